@@ -24,7 +24,7 @@ use tokio::time::sleep;
 pub const DELAY_MS_MAX: u64 = 6_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum LinkFault {
+pub enum LinkFault {
     RequestLost,
     RequestTruncated,
     RequestSlow,
@@ -43,7 +43,8 @@ pub struct WanLink {
     latency_ms: u64,
     /// Each fault with its chance per mille.
     chances: [(LinkFault, u64); 7],
-    only_delays_posts: AtomicBool,
+    /// If set, this is the only fault, and it strikes only writes.
+    fault_of_writes: Mutex<Option<LinkFault>>,
     is_faulty: AtomicBool,
     is_down: AtomicBool,
 }
@@ -77,16 +78,16 @@ impl WanLink {
             runtime: Handle::current(),
             latency_ms: rng.spread(1, 100),
             chances,
-            only_delays_posts: AtomicBool::new(false),
+            fault_of_writes: Mutex::default(),
             rng: Mutex::new(rng),
             is_faulty: AtomicBool::new(false),
             is_down: AtomicBool::new(false),
         })
     }
 
-    /// Replaces the drawn faults with frequent POSTs that arrive after their sender has given up.
-    pub fn only_delay_posts(&self) {
-        self.only_delays_posts.store(true, Ordering::Relaxed);
+    /// Replaces the drawn faults with frequent writes that are slow, or arrive after their sender has given up.
+    pub fn only_delay_writes(&self, fault: LinkFault) {
+        *self.fault_of_writes.lock() = Some(fault);
     }
 
     pub fn set_faulty(&self, is_faulty: bool) {
@@ -98,10 +99,10 @@ impl WanLink {
     }
 
     fn draw_fault(&self, method: &Method) -> Option<LinkFault> {
-        let chances: &[_] = match self.only_delays_posts.load(Ordering::Relaxed) {
-            false => &self.chances,
-            true if method == Method::POST => &[(LinkFault::RequestLate, 400)],
-            true => &[],
+        let chances: &[_] = match *self.fault_of_writes.lock() {
+            None => &self.chances,
+            Some(fault) if !method.is_safe() => &[(fault, 400)],
+            Some(_) => &[],
         };
         let drawn = chances.iter().find(|(_, chance)| self.rng.lock().per_mille(*chance));
         Some(drawn.filter(|_| self.is_faulty.load(Ordering::Relaxed))?.0)

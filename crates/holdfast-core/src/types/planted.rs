@@ -402,6 +402,8 @@ pub enum Planted {
     ClientValueKept,
     /// M12: the job drops an entry after a plain read, which may lack the write.
     EntryDroppedUnread,
+    /// M12: a job drops its entries although another node is sending, too.
+    OtherJobIgnored,
     /// M12: a pass deletes at the target what the origin lacks.
     SurplusDeleted,
     /// M12: the removal of a marker reaches a replica only if the rule sends removals.

@@ -11,6 +11,7 @@ pub(crate) use runner::Job;
 use std::sync::Arc;
 
 use holdfast_core::registry::Registry;
+use holdfast_core::types::ids::NodeId;
 use tokio::task::JoinSet;
 use tracing::debug;
 
@@ -59,7 +60,12 @@ pub(crate) fn is_mine(backend: &Backend, work: &str) -> bool {
         return false;
     }
     let up = view.members.iter().filter(|member| member.up).map(|member| member.id);
-    up.max_by_key(|node| <[u8; 32]>::from(blake3::hash(format!("{node} {work}").as_bytes()))) == Some(view.node)
+    up.max_by_key(|node| priority(*node, work)) == Some(view.node)
+}
+
+/// Work is assigned to the node with the highest priority among those that are up.
+pub(crate) fn priority(node: NodeId, work: &str) -> [u8; 32] {
+    blake3::hash(format!("{node} {work}").as_bytes()).into()
 }
 
 /// Resolves when this node's copy of the registry satisfies the condition.

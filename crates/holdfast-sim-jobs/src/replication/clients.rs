@@ -72,7 +72,7 @@ impl ClientRequest {
 impl ReplicatedPair {
     pub(super) async fn run_clients(&self, index: usize) {
         let mut rng = self.sim.rng();
-        if self.plan.focus == Some(ReplicationFocus::LateRequests) {
+        if self.plan.races_requests() {
             // Sparse writes travel in separate requests, and no later write masks the effect of a late one.
             while self.pause(rng.between(5_000, 25_000)).await {
                 self.run_writer(index).await;
@@ -107,7 +107,7 @@ impl ReplicatedPair {
                 // An undelete continues until all delete markers are gone. Lifting a legal hold often precedes a removal.
                 let marker = self.keys[index].lock().markers.last().copied();
                 next = match kind {
-                    RequestKind::Put if self.plan.focus == Some(ReplicationFocus::LateRequests) => {
+                    RequestKind::Put if self.plan.races_requests() => {
                         // The job polls its queue every 300 ms, and should be sending the put when the deletion arrives.
                         self.sim.sleep_ms(rng.between(100, 400)).await;
                         Some((RequestKind::Delete, None))

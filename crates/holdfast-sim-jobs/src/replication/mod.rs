@@ -27,7 +27,7 @@ use crate::foreign_store::ForeignStore;
 use crate::objects::{operator, root};
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions};
-use crate::wan::{DELAY_MS_MAX, WanLink};
+use crate::wan::{DELAY_MS_MAX, LinkFault, WanLink};
 use contents::TargetStore;
 use history::ReplicatedPair;
 use operator::{REMOTE, SettledStatus};
@@ -52,8 +52,11 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::AbsentDeletionUnwritten, 1),
     (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
+    (Planted::OtherJobIgnored, 502),
 ];
 
+/// Clocks that are this far from the true time are still within the 10 s that rule S4 tolerates.
+const SKEW_MS_MAX: u64 = 3_000;
 /// The timeout for the queue to drain. It covers an entry's wait for an unreadable write, plus the longest retry backoff.
 const SETTLES_WITHIN_US: u64 = 300_000_000;
 
@@ -115,10 +118,15 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
         (TargetStore::Foreign(Arc::clone(&store)), store)
     };
     let link = WanLink::new(sim.rng().next_u64(), port);
-    if plan.focus == Some(ReplicationFocus::LateRequests) {
-        link.only_delay_posts();
+    match plan.focus {
+        Some(ReplicationFocus::LateRequests) => link.only_delay_writes(LinkFault::RequestLate),
+        Some(ReplicationFocus::TwoJobs) => link.only_delay_writes(LinkFault::RequestSlow),
+        _ => {}
     }
-    let only_cuts_links = plan.focus == Some(ReplicationFocus::StaleHomes);
+    let only_cuts_links = matches!(
+        plan.focus,
+        Some(ReplicationFocus::StaleHomes | ReplicationFocus::TwoJobs)
+    );
     let options = SiteOptions {
         transport: Some(link.clone()),
         day_ms: plan.day_ms,
@@ -161,6 +169,9 @@ impl ReplicatedPair {
         self.link.set_faulty(plan.has_link_faults);
         if plan.has_origin_faults {
             self.origin.begin_faults();
+        }
+        if plan.focus == Some(ReplicationFocus::TwoJobs) {
+            self.origin.skew_clocks(SKEW_MS_MAX);
         }
         match &self.target {
             TargetStore::Replica(site) if plan.has_target_faults => site.begin_faults(),

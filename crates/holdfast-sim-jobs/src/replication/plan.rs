@@ -30,6 +30,9 @@ pub(super) enum RequestKind {
 pub(super) enum ReplicationFocus {
     /// Objects without versions are put and soon deleted, while the link reorders requests.
     LateRequests,
+    /// Objects without versions are put and soon deleted, while cut links let two nodes run the job. Their
+    /// clocks differ by seconds, and their requests are often slow.
+    TwoJobs,
     /// The origin reads with R = 1, while cut links make its homes miss writes.
     StaleHomes,
     /// Concurrent clients write, lock and remove versions.
@@ -73,7 +76,7 @@ pub(super) struct ReplicationPlan {
 
 impl ReplicationPlan {
     pub(super) fn draw(seed: u64, rng: &mut Rng) -> Self {
-        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes};
+        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes, TwoJobs};
         let plan = Self::draw_independently(rng);
         match seed % 8 {
             1 => plan.focused_on(LateRequests),
@@ -84,16 +87,25 @@ impl ReplicationPlan {
                 duration_ms: 15_000,
                 ..plan.focused_on(Locks)
             },
+            6 if seed % 16 == 6 => plan.focused_on(TwoJobs),
             7 => plan.focused_on(Expiry),
             _ => plan,
         }
     }
 
+    /// Whether each put is soon followed by a deletion, so that their requests to the target race.
+    pub(super) const fn races_requests(&self) -> bool {
+        matches!(
+            self.focus,
+            Some(ReplicationFocus::LateRequests | ReplicationFocus::TwoJobs)
+        )
+    }
+
     fn focused_on(self, focus: ReplicationFocus) -> Self {
-        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes};
+        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes, TwoJobs};
         use RequestKind::{Delete, Hold, LiftHold, Put, Remove, Retain, Undelete};
         let (versioning, outage_ms_max, requests) = match focus {
-            LateRequests => (Versioning::Off, 0, vec![Put]),
+            LateRequests | TwoJobs => (Versioning::Off, 0, vec![Put]),
             StaleHomes => (Versioning::Off, 0, vec![Put, Put, Delete]),
             Locks => (
                 Versioning::Locked,
@@ -107,7 +119,7 @@ impl ReplicationPlan {
         };
         Self {
             focus: Some(focus),
-            has_replica: self.has_replica || focus != StaleHomes,
+            has_replica: self.has_replica || !matches!(focus, StaleHomes | TwoJobs),
             first_versioning: versioning,
             later_versioning: versioning,
             has_default_retention: false,
@@ -115,9 +127,9 @@ impl ReplicationPlan {
             expires: focus == Expiry,
             day_ms: if focus == Expiry { DAY_MS } else { REAL_DAY_MS },
             prunes_early: false,
-            has_origin_faults: focus == StaleHomes,
+            has_origin_faults: matches!(focus, StaleHomes | TwoJobs),
             has_target_faults: false,
-            has_link_faults: focus == LateRequests,
+            has_link_faults: matches!(focus, LateRequests | TwoJobs),
             outage_ms_max,
             awaits_first_pass: true,
             read_quorum: if focus == StaleHomes { 1 } else { self.read_quorum },

@@ -215,6 +215,14 @@ impl Site {
         }
     }
 
+    /// Gives each clock a random offset, which lasts until the site heals.
+    pub fn skew_clocks(&self, offset_ms_max: u64) {
+        let mut rng = self.sim.rng();
+        for machine in &mut self.cluster.lock().world.members {
+            (machine.clock.offset_ms, machine.struck_us) = (rng.around_zero(offset_ms_max), self.sim.now_us());
+        }
+    }
+
     /// The requests that backends have made since the last call, each with its time in microseconds.
     pub fn take_requests(&self) -> Vec<(u64, Request)> {
         self.cluster.lock().requests.replace(Vec::new()).unwrap_or_default()

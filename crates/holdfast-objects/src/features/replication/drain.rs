@@ -55,8 +55,10 @@ impl ReplicationRun {
 }
 
 impl QueueDrain<'_> {
-    fn offer(&self, entries: Vec<QueueEntry>) {
+    async fn offer(&self, entries: Vec<QueueEntry>) {
         if !entries.is_empty() {
+            // A job that announces itself after this read sees the writes of these entries. The report shows a failure.
+            self.run.merge_and_save(true).await.ok();
             self.run
                 .active_ms
                 .fetch_max(self.run.backend.agreed_ms(), Ordering::Relaxed);
@@ -75,7 +77,7 @@ impl QueueDrain<'_> {
             let mut reader = queue.stored().read_from(from_ms.saturating_sub(OVERLAP_MS), begun_ms);
             // The count of the queue reports a listing that fails.
             while let Ok(Some(page)) = reader.next_page().await {
-                self.offer(QueueEntry::all_of(page));
+                self.offer(QueueEntry::all_of(page)).await;
             }
             from_ms = begun_ms;
             let is_idle = self.run.active_ms.load(Ordering::Relaxed) + IDLE_AFTER_MS < begun_ms;
@@ -127,7 +129,7 @@ impl QueueDrain<'_> {
                 self.replace_by_pass(entries, stale_before_ms).await?;
                 reader.stop_if_past(stale_before_ms);
             } else {
-                self.offer(entries);
+                self.offer(entries).await;
             }
         }
         Ok(())
@@ -176,6 +178,7 @@ impl QueueDrain<'_> {
     }
 
     async fn send<'a>(&'a self, slot: Option<SemaphorePermit<'a>>, batch: Vec<KeyWork>) {
+        self.run.renew_lease().await;
         let (mut keys, begun) = (Vec::new(), Instant::now());
         for key in self.run.sender.send(&self.slots, slot, batch).await {
             keys.push(async move {

@@ -15,6 +15,9 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::announcements::Announcements;
+use super::late_requests::LEASE;
+use super::lease::LeaseEnd;
 use super::queue::ReplicationQueue;
 use super::run::{ReplicationRun, describe_metrics};
 use super::state::{ReplicationOrders, ReplicationProgress};
@@ -130,10 +133,39 @@ impl Replications {
         let run = ReplicationRun::load(&self.0, &bucket, rules, plan.since_ms).await?;
         if run.is_paused() {
             run.report().await;
-        } else {
-            tokio::join!(run.report(), run.keep_contact(), run.drain_queue(), run.run_passes());
+            return Ok(());
+        }
+        let loops = async {
+            tokio::join!(
+                run.report(),
+                run.keep_contact(),
+                run.keep_lease(),
+                run.drain_queue(),
+                run.run_passes()
+            )
+        };
+        let end = tokio::select! {
+            biased;
+            end = run.lease_end() => end,
+            _ = loops => return Ok(()),
+        };
+        drop(run);
+        if end == LeaseEnd::Yielded {
+            self.await_other_jobs(plan).await?;
         }
         Ok(())
+    }
+
+    /// Resolves when no job has renewed its lease for the duration of one.
+    async fn await_other_jobs(&self, plan: &ReplicationPlan) -> BackendResult<()> {
+        let mut known = Announcements::default();
+        loop {
+            let stored = ReplicationProgress::read(&self.0, plan.id, plan.since_ms).await?;
+            if known.merge(&stored.senders).is_none() {
+                return Ok(());
+            }
+            sleep(LEASE).await;
+        }
     }
 
     /// A node that is cut off may not know of new rules, so a majority must confirm that there are none.

@@ -126,8 +126,9 @@ fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool)
 
 /// Whether a removed version may rank above our current one at a replica. A replica ranks by dates, and within one
 /// millisecond only by the offered chain, which lacks the removed version. Tick 0 means that the tick is unknown.
-const fn may_outrank(removed: Tick, current: Tick) -> bool {
-    removed.0 == 0 || removed.millis() >= current.millis()
+fn may_outrank(removed: Tick, marker_ms: Option<u64>, current: Option<&PortableVersion>) -> bool {
+    let current_ms = Tick(current.map_or(0, tick_of)).millis();
+    removed.0 == 0 || removed.millis().max(marker_ms.unwrap_or(0)) >= current_ms
 }
 
 /// Rebuilds an acknowledged marker from its entry, unless the key has since got an object or a later marker.
@@ -267,7 +268,7 @@ impl KeyReader {
         for (entry, record) in vanished {
             let id = &entry.write.version;
             // A tombstone keeps the tick of its version (rule V2), so most expired versions need no check.
-            state.may_differ |= may_outrank(record.tick_max(), Tick(current.as_ref().map_or(0, tick_of)));
+            state.may_differ |= may_outrank(record.tick_max(), entry.write.marker_ms, current.as_ref());
             if versioning == Versioning::Locked
                 && proves_lifted_hold(entry, record, rule.sends_removals)
                 && !self.is_planted(Planted::LiftedHoldSkipped)
@@ -284,8 +285,13 @@ impl KeyReader {
 
     /// The current object or marker.
     pub(super) async fn current(&self, key: &str) -> SendResult<Option<PortableVersion>> {
+        Ok(self.current_siblings(key).await?.into_iter().next())
+    }
+
+    /// The current object or marker, and then its hidden siblings.
+    pub(super) async fn current_siblings(&self, key: &str) -> SendResult<Vec<PortableVersion>> {
         let (record, _) = self.read_current(key).await?;
-        Ok(self.describe(key, record).await?.into_iter().next())
+        self.describe(key, record).await
     }
 
     /// The named versions, and all versions from the predecessor of this tick on, oldest first.
@@ -488,9 +494,23 @@ mod tests {
     /// status reported no difference (seed 17987792780133 of the workload `replication`).
     #[test]
     fn a_removed_version_of_the_same_millisecond_is_checked_at_the_replica() {
-        let removed = Tick::from_millis(5);
-        assert!(may_outrank(removed, removed.next()));
-        assert!(!may_outrank(removed, Tick::from_millis(6)));
-        assert!(may_outrank(Tick(0), removed) && may_outrank(removed, Tick(0)));
+        let (removed, current) = (Tick::from_millis(5), version_at);
+        assert!(may_outrank(removed, None, Some(&current(removed.next()))));
+        assert!(!may_outrank(removed, None, Some(&current(Tick::from_millis(6)))));
+        assert!(may_outrank(Tick(0), None, Some(&current(removed))) && may_outrank(removed, None, None));
+    }
+
+    /// The marker of an expiry has the tick of the expired version, so it seemed older than a concurrent put.
+    #[test]
+    fn the_removed_marker_of_an_expiry_is_judged_by_its_date() {
+        let (expired, put) = (Tick::from_millis(5), version_at(Tick::from_millis(90)));
+        assert!(may_outrank(expired, Some(90), Some(&put)) && !may_outrank(expired, Some(89), Some(&put)));
+    }
+
+    fn version_at(tick: Tick) -> PortableVersion {
+        PortableVersion {
+            stamp: dot_text(Dot { tick, ..Dot::default() }),
+            ..PortableVersion::default()
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Remembers for which keys a write may still be on its way to the target, although its sender has given up or died.
+//! Remembers for which keys a write may still be on its way to the target, from a sender that has given up or died, or
+//! from another node that runs the job.
 //!
 //! Such a write can overtake a later one, and bring back a deleted object or lift a legal hold. So the key's entries stay
 //! queued, and the key is sent once more when that can no longer happen (rule M12).
@@ -9,11 +10,16 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
+/// A job may send for this long after it has announced itself.
+pub(super) const LEASE: Duration = Duration::from_secs(10);
+/// The writes under a lease have arrived this long after its announcement.
+pub(super) const LEASE_SETTLES_WITHIN: Duration = LEASE.saturating_add(ARRIVES_WITHIN);
 
 #[derive(Default)]
 pub(super) struct LateRequests {
     until: HashMap<String, Instant>,
     all_until: Option<Instant>,
+    other_job_until: Option<Instant>,
 }
 
 impl LateRequests {
@@ -22,12 +28,22 @@ impl LateRequests {
         self.all_until = Some(now + ARRIVES_WITHIN);
     }
 
+    /// Another node has announced that it is sending.
+    pub(super) fn note_other_job(&mut self, now: Instant) {
+        self.other_job_until = Some(now + LEASE_SETTLES_WITHIN);
+    }
+
+    /// `None`: no other job can undo what is sent from `now` on.
+    pub(super) fn other_job_until(&self, now: Instant) -> Option<Instant> {
+        self.other_job_until.filter(|until| now < *until)
+    }
+
     pub(super) fn note_unanswered(&mut self, key: &str, now: Instant) {
         self.until.retain(|_, until| now < *until);
         self.until.insert(key.to_owned(), now + ARRIVES_WITHIN);
     }
 
-    /// `None`: no earlier write can undo what is sent from `now` on.
+    /// `None`: no abandoned write can undo what is sent from `now` on.
     pub(super) fn possible_until(&self, key: &str, now: Instant) -> Option<Instant> {
         self.until
             .get(key)

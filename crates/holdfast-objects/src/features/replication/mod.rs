@@ -9,11 +9,12 @@
 //! | `key_state.rs` | reads a key, and decides what the target must get |
 //! | `deletions.rs` | demands the evidence for each deletion at the target |
 //! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
-//! | `replica_key.rs` | lifts the holds and removes the markers that only a replica still has |
+//! | `replica_key.rs` | lifts the holds, and removes or outranks the versions, that only a replica still has |
 //! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
 //! | `differences.rs` | names the keys for which the target serves something else |
 //! | `sender.rs` | batches keys, and keeps large ones apart |
 //! | `late_requests.rs` | remembers the writes that may still reach the target |
+//! | `lease.rs`, `announcements.rs` | keep two nodes that run the job from undoing each other's writes |
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
 //! | `pass.rs`, `surplus.rs` | walk both listings, send what differs, and count or prune what only the target has |
@@ -23,6 +24,7 @@
 //! | `replicas.rs` | is the receiving side: creates, promotes and demotes replicas |
 
 pub mod activity;
+mod announcements;
 mod backlog;
 mod deletions;
 pub mod differences;
@@ -31,11 +33,11 @@ pub(super) mod enqueue;
 pub(super) mod job;
 mod key_state;
 mod late_requests;
+mod lease;
 pub mod ledger;
 mod pass;
 mod queue;
 mod queued_key;
-mod removed_markers;
 mod replica_key;
 pub mod replicas;
 pub mod rules;

@@ -484,6 +484,7 @@ async fn send_batch(
 ) -> Vec<(KeyWork, SendResult<Amount>)> {
     let slot = run.sender.batch_slot(slots).await;
     run.await_connection().await;
+    run.renew_lease().await;
     let outcomes = join_all(run.sender.send(slots, slot, batch).await).await;
     for error in outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().err()) {
         run.note_error(error);

@@ -22,6 +22,9 @@ pub(crate) struct QueuedKey {
     /// The write has lifted a legal hold, which no read shows once the version is removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) lifts_hold: bool,
+    /// The date of the marker that the write has removed. That of an expiry is later than its tick (rule V9).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) marker_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -9,17 +9,25 @@ use holdfast_core::types::ids::KEY_BYTES_MAX;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_core::types::planted::Planted;
 use holdfast_s3::portable::PortableVersion;
-use parking_lot::Mutex;
 
 use super::differences::{KeyDifference, version_lock};
-use super::key_state::KeyState;
-use super::removed_markers::RemovedMarkers;
+use super::key_state::{KeyState, is_null};
 use super::target::SendResult;
 use super::to_replica::{ReplicaWrites, list_replica};
 use crate::features::portable::export::position_after;
 
 /// How many of a key's newest versions are compared, which also limits the markers that one request removes.
 const NEWEST_VERSIONS: usize = 32;
+
+/// The result of comparing a key's current versions.
+#[derive(Default)]
+pub(super) struct Reconciled {
+    pub(super) difference: Option<KeyDifference>,
+    /// The ids of the markers that were removed at the replica.
+    pub(super) removed: BTreeSet<String>,
+    /// The replica's current version is not ours, and may outrank a new one up to this date. Otherwise 0.
+    pub(super) surplus_until_ms: u64,
+}
 
 /// A text that sorts closely before the key. A replica of release 0.3 ignores the prefix, and lists from there.
 fn shortly_before(key: &str) -> String {
@@ -90,36 +98,61 @@ impl ReplicaWrites<'_> {
         self.send_alone(key, state).await.map(drop)
     }
 
-    /// Compares the current versions. After a queued removal, it first removes the markers that hide our object only there,
-    /// and adds their ids to `removed`. A removed marker that stays current there is added to `kept`.
-    pub(super) async fn reconcile(
+    /// Compares the current versions. For a queued write it first corrects the replica, where versions that are gone here
+    /// may hide ours.
+    pub(super) async fn reconcile(&self, key: &str, is_queued: bool, follows_removal: bool) -> SendResult<Reconciled> {
+        let (ours, mut found) = (self.reader.current_siblings(key).await?, Reconciled::default());
+        let mut theirs = self.newest(key).await?;
+        let undeletes = follows_removal && !self.reader.is_planted(Planted::MarkerRemovalUnsent);
+        while undeletes && KeyDifference::at_replica(ours.first(), &theirs) == Some(KeyDifference::DeletedThere) {
+            let markers = Vec::from_iter(theirs.iter().map_while(|held| held.is_marker.then(|| held.id.clone())));
+            let state = self.reader.confirmed_surplus(key, &markers, true).await?;
+            if state.deletions.ids().is_subset(&found.removed) {
+                break;
+            }
+            found.removed.extend(state.deletions.ids().iter().cloned());
+            self.send_alone(key, state).await?;
+            theirs = self.newest(key).await?;
+        }
+        if is_queued && self.outrank_surplus(key, &ours, &theirs).await? {
+            theirs = self.newest(key).await?;
+        }
+        found.difference = KeyDifference::at_replica(ours.first(), &theirs);
+        if theirs.first().map(|top| &top.id) != ours.first().map(|own| &own.id) {
+            // A null version ranks by the time of its read.
+            let rank_ms = |held: &PortableVersion| held.date_ms.max(if is_null(held) { self.read_ms } else { 0 });
+            found.surplus_until_ms = theirs.iter().map(rank_ms).max().unwrap_or(0);
+        }
+        Ok(found)
+    }
+
+    /// Moves our current version above the replica's, if that is gone here and has no later date. A replica orders equal
+    /// dates only by the offered chain, which lacks a removed version. Returns whether anything was sent.
+    async fn outrank_surplus(
         &self,
         key: &str,
-        follows_removal: bool,
-        removed: &mut BTreeSet<String>,
-        kept: &Mutex<RemovedMarkers>,
-    ) -> SendResult<Option<KeyDifference>> {
-        let ours = self.reader.current(key).await?;
-        let undeletes = follows_removal && !self.reader.is_planted(Planted::MarkerRemovalUnsent);
-        loop {
-            let theirs = self.newest(key).await?;
-            let difference = KeyDifference::at_replica(ours.as_ref(), &theirs);
-            if difference != Some(KeyDifference::DeletedThere) || !undeletes {
-                if let Some(top) = theirs.first().filter(|top| undeletes && top.is_marker)
-                    && ours.as_ref().is_none_or(|own| own.id != top.id)
-                {
-                    kept.lock().insert(key, top.date_ms);
-                }
-                return Ok(difference);
-            }
-            let markers = Vec::from_iter(theirs.into_iter().map_while(|held| held.is_marker.then_some(held.id)));
-            let state = self.reader.confirmed_surplus(key, &markers, true).await?;
-            if state.deletions.ids().is_subset(removed) {
-                return Ok(difference);
-            }
-            removed.extend(state.deletions.ids().iter().cloned());
-            self.send_alone(key, state).await?;
+        ours: &[PortableVersion],
+        theirs: &[PortableVersion],
+    ) -> SendResult<bool> {
+        let (Some(own), Some((top, below))) = (ours.first(), theirs.split_first()) else {
+            return Ok(false);
+        };
+        let is_outranked = below.iter().any(|held| held.id == own.id)
+            && top.date_ms <= own.date_ms
+            && KeyDifference::at_replica(Some(own), theirs).is_some();
+        if !is_outranked {
+            return Ok(false);
         }
+        let gone = self.reader.confirmed_surplus(key, std::slice::from_ref(&top.id), true);
+        if gone.await?.deletions.ids().is_empty() {
+            return Ok(false);
+        }
+        let state = KeyState {
+            versions: Vec::from_iter([top].into_iter().chain(ours.iter().rev()).cloned()),
+            missing_from: u64::MAX,
+            ..KeyState::default()
+        };
+        self.send_alone(key, state).await.map(|_| true)
     }
 }
 

@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use super::REPLICATION_BEHIND;
 use super::activity::ReplicationFigures;
+use super::announcements::Announcements;
 use super::backlog::ReplicationBacklog;
 use super::key_state::KeyReader;
 use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
@@ -53,6 +54,16 @@ pub(super) enum FailedLoop {
     Pass,
 }
 
+/// What `lease.rs` decides by.
+#[derive(Default)]
+pub(super) struct LeaseState {
+    /// When this job last announced itself.
+    pub(super) renewed: Option<Instant>,
+    pub(super) must_yield: bool,
+    /// When the last successful read of the stored progress began.
+    last_read: Option<Instant>,
+}
+
 /// The work on one bucket, for as long as its rules stay the same and it is assigned to this node.
 pub(crate) struct ReplicationRun {
     pub(super) backend: Arc<Backend>,
@@ -63,6 +74,9 @@ pub(crate) struct ReplicationRun {
     pub(super) progress: Arc<Mutex<ReplicationProgress>>,
     /// Held while the progress is written, so that an older one cannot overwrite a newer one.
     saved: tokio::sync::Mutex<ReplicationProgress>,
+    pub(super) lease: Mutex<LeaseState>,
+    /// Held during a renewal of the lease, so that concurrent batches share it.
+    pub(super) renewals: tokio::sync::Mutex<()>,
     /// Whether requests may be sent. A request that blames the target clears it, and the next contact sets it.
     pub(super) is_connected: watch::Sender<bool>,
     failures: Mutex<BTreeMap<FailedLoop, (Instant, String)>>,
@@ -111,7 +125,8 @@ impl ReplicationRun {
         if !saved.rules.is_empty() {
             sender.late_requests.lock().note_takeover(Instant::now());
         }
-        Ok(Self {
+        let senders = saved.senders.clone();
+        let run = Self {
             backend: Arc::clone(backend),
             id: bucket.settings.id,
             name: bucket.name.clone(),
@@ -119,11 +134,16 @@ impl ReplicationRun {
             backlog: Mutex::default(),
             progress,
             saved: tokio::sync::Mutex::new(saved),
+            lease: Mutex::default(),
+            renewals: tokio::sync::Mutex::default(),
             is_connected: watch::Sender::new(false),
             failures: Mutex::default(),
             active_ms: AtomicU64::new(backend.agreed_ms()),
             scanned_ms: AtomicU64::new(u64::MAX),
-        })
+        };
+        // The former job has usually stopped, so this one does not yield to it.
+        run.note_other_jobs(&senders, &Announcements::default());
+        Ok(run)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
@@ -178,22 +198,36 @@ impl ReplicationRun {
     }
 
     /// With `always_reads`, it notices the writes of another node even if nothing has changed here.
-    async fn merge_and_save(&self, always_reads: bool) -> BackendResult<()> {
+    pub(super) async fn merge_and_save(&self, always_reads: bool) -> BackendResult<()> {
+        let called = Instant::now();
         let mut saved = self.saved.lock().await;
-        if !always_reads && *self.progress.lock() == *saved {
+        // Callers that have waited for the lock share one read.
+        let must_read = always_reads && self.lease.lock().last_read <= Some(called);
+        if !must_read && *self.progress.lock() == *saved {
             return Ok(());
         }
-        let read = ReplicationProgress::read_record(&self.backend, self.id).await?;
+        let begun = Instant::now();
+        let read = ReplicationProgress::read_record(&self.backend, self.id).await;
+        let has_gap = !read.as_ref().is_ok_and(|(_, gap)| gap.is_empty());
+        self.progress.lock().is_isolated |= has_gap;
+        let (read, _) = read?;
+        self.lease.lock().last_read = Some(begun);
         let stored = ReplicationProgress::siblings_in(&read, saved.since_ms);
         for other in stored.iter().filter(|other| **other != *saved) {
+            let known = self.progress.lock().senders.clone();
+            let must_yield = self.note_other_jobs(&other.senders, &known);
+            self.lease.lock().must_yield |= must_yield;
             self.progress.lock().merge(other);
         }
-        self.progress.lock().forget_future(self.backend.agreed_ms());
-        let progress = self.progress.lock().clone();
+        let progress = {
+            let mut progress = self.progress.lock();
+            progress.forget_future(self.backend.agreed_ms());
+            progress.is_isolated = has_gap;
+            progress.clone()
+        };
         if progress != *saved || stored != std::slice::from_ref(&progress) {
-            progress
-                .write(&self.backend, self.id, read.record.context().clone())
-                .await?;
+            let written = progress.write(&self.backend, self.id, read.record.context().clone());
+            (written.await).inspect_err(|_| self.progress.lock().is_isolated = true)?;
             *saved = progress;
         }
         Ok(())
@@ -201,7 +235,10 @@ impl ReplicationRun {
 
     /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused.
     pub(super) async fn save_differences(&self) -> BackendResult<()> {
-        let surplus = |progress: &ReplicationProgress| progress.last_pass.as_ref().map(|last| last.surplus);
+        let surplus = |progress: &ReplicationProgress| {
+            let counted = progress.last_pass.as_ref().map(|last| last.surplus);
+            (counted, progress.surplus_until_ms)
+        };
         let is_saved = {
             let saved = self.saved.lock().await;
             let progress = self.progress.lock();

@@ -21,7 +21,6 @@ use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
 use super::late_requests::LateRequests;
 use super::queued_key::ChangeKind;
-use super::removed_markers::RemovedMarkers;
 use super::state::ReplicationProgress;
 use super::store_probes::StoreProbes;
 use super::surplus::SurplusVersions;
@@ -73,7 +72,6 @@ pub(super) struct KeySender {
     pub(super) probes: StoreProbes,
     pub(super) surplus: Mutex<SurplusVersions>,
     pub(super) late_requests: Mutex<LateRequests>,
-    removed_markers: Mutex<RemovedMarkers>,
     lookups: Semaphore,
     progress: Arc<Mutex<ReplicationProgress>>,
 }
@@ -113,7 +111,6 @@ impl KeySender {
             probes: StoreProbes::default(),
             surplus: Mutex::default(),
             late_requests: Mutex::default(),
-            removed_markers: Mutex::default(),
             lookups: Semaphore::new(LOOKUP_SLOTS),
             progress,
         }
@@ -194,6 +191,11 @@ impl KeySender {
         batch.into_iter().zip(outcomes).map(finish).collect()
     }
 
+    /// Whether a key is being read or sent.
+    pub(super) fn is_sending(&self) -> bool {
+        !self.busy_keys.lock().is_empty()
+    }
+
     fn claim<'a>(&'a self, key: &'a str) -> Option<KeyClaim<'a>> {
         let is_free = self.busy_keys.lock().insert(key.to_owned());
         is_free.then(|| KeyClaim(self, key))
@@ -217,20 +219,22 @@ impl KeySender {
         Ok(state)
     }
 
-    /// Whether a removed marker may rank above one of these puts at the replica.
+    /// Whether a version that is gone here may rank above one of these new ones at the replica.
     fn may_be_hidden(&self, work: &KeyWork) -> bool {
-        let markers = self.removed_markers.lock();
-        let mut puts = work.entries.iter().filter(|entry| entry.write.kind == ChangeKind::Put);
-        puts.any(|put| markers.may_hide(&work.key, Tick(put.write.tick).millis()))
+        let until_ms = self.progress.lock().surplus_until_ms;
+        work.entries.iter().map(|entry| &entry.write).any(|write| {
+            matches!(write.kind, ChangeKind::Put | ChangeKind::Marker) && Tick(write.tick).millis() <= until_ms
+        })
     }
 
-    /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders objects and
-    /// their deletions itself, but neither amendments nor a marker that has been removed here.
+    /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders the objects and
+    /// deletions of one job itself, but neither amendments nor a marker that has been removed here.
     pub(super) fn undoable_until(&self, work: &KeyWork, begun: Instant) -> Option<Instant> {
         let mut kinds = work.entries.iter().map(|entry| entry.write.kind);
         let is_unordered = kinds.any(|kind| matches!(kind, ChangeKind::Amendment | ChangeKind::Removal));
-        let until = self.late_requests.lock().possible_until(&work.key, begun);
-        until.filter(|_| is_unordered || !self.keeps_versions())
+        let late = self.late_requests.lock();
+        let abandoned = late.possible_until(&work.key, begun);
+        (abandoned.filter(|_| is_unordered || !self.keeps_versions())).max(late.other_job_until(begun))
     }
 
     /// Must be called while the key is still claimed.
@@ -273,13 +277,12 @@ impl KeySender {
             return Ok(());
         }
         let difference = if self.keeps_versions() {
-            let mut removed = BTreeSet::new();
-            let difference = self
-                .to_replica(reader)
-                .reconcile(key, follows_removal, &mut removed, &self.removed_markers)
-                .await?;
-            self.note_deleted(key, &removed);
-            difference
+            let (replica, is_queued) = (self.to_replica(reader), !work.entries.is_empty());
+            let found = replica.reconcile(key, is_queued, follows_removal).await?;
+            self.note_deleted(key, &found.removed);
+            let mut progress = self.progress.lock();
+            progress.surplus_until_ms = progress.surplus_until_ms.max(found.surplus_until_ms);
+            found.difference
         } else {
             self.to_store(reader, key).difference().await?
         };

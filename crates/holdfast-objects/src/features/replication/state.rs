@@ -9,13 +9,15 @@ use std::sync::Arc;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies};
+use holdfast_core::wire::request::{GetOutcome, PutValue, ReadGap, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
 use holdfast_node::random::unique_id;
 use serde::{Deserialize, Serialize};
 
+use super::announcements::Announcements;
 use super::differences::DifferingKeys;
+use super::late_requests::LEASE_SETTLES_WITHIN;
 use super::queue::QueueCount;
 use crate::backend::Backend;
 use crate::backend::records::{RecordRef, WriteOptions};
@@ -98,6 +100,13 @@ pub struct ReplicationProgress {
     pub problems: KeyList,
     /// Keys for which the target serves something else, although nothing is left to send.
     pub(crate) differing: DifferingKeys,
+    /// The latest date of a version that is gone here, but was found current at the replica. It may outrank a new version
+    /// that has no later date.
+    pub(super) surplus_until_ms: u64,
+    /// The nodes that have been sending recently.
+    pub(super) senders: Announcements,
+    /// The job may have missed the announcements of another, or failed to store its own.
+    pub(super) is_isolated: bool,
     pub pass: Option<PassProgress>,
     pub last_pass: Option<PassProgress>,
 }
@@ -129,15 +138,14 @@ impl ReplicationProgress {
         format!("/progress/{bucket}")
     }
 
-    pub(super) async fn read_record(backend: &Backend, bucket: BucketId) -> BackendResult<GetOutcome> {
+    pub(super) async fn read_record(backend: &Backend, bucket: BucketId) -> BackendResult<(GetOutcome, ReadGap)> {
         let (entries, key) = (
             HiddenBucket::Replication.open(&backend.client).await?,
             Self::key(bucket),
         );
-        Ok(RecordRef::new(backend, &entries, &key)
+        RecordRef::new(backend, &entries, &key)
             .read_whole(WantedBodies::All)
-            .await?
-            .0)
+            .await
     }
 
     /// Oldest first. The progress that was stored for another target is ignored.
@@ -163,6 +171,13 @@ impl ReplicationProgress {
     /// Adds what another node has found to differ, or to be owed.
     pub(super) fn merge(&mut self, other: &Self) {
         self.differing.merge(&other.differing);
+        self.surplus_until_ms = self.surplus_until_ms.max(other.surplus_until_ms);
+        if let Some(announced_ms) = self.senders.merge(&other.senders)
+            && (self.is_isolated || other.is_isolated)
+        {
+            // Neither job may have known of the other, so each may have overwritten the other's newer state.
+            self.cover_by_pass(announced_ms + LEASE_SETTLES_WITHIN.as_millis() as u64);
+        }
         self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
         if other.unqueued_until_ms > 0 && !self.cover_by_pass(other.unqueued_until_ms) {
             self.replaced_since_ms = self.replaced_since_ms.into_iter().chain(other.replaced_since_ms).min();
@@ -173,7 +188,7 @@ impl ReplicationProgress {
     }
 
     pub(crate) async fn read(backend: &Backend, bucket: BucketId, since_ms: u64) -> BackendResult<Self> {
-        Ok(Self::merged(&Self::read_record(backend, bucket).await?, since_ms))
+        Ok(Self::merged(&Self::read_record(backend, bucket).await?.0, since_ms))
     }
 
     pub(super) async fn write(&self, backend: &Backend, bucket: BucketId, read: Context) -> BackendResult<()> {
@@ -276,4 +291,27 @@ impl ReplicationProgress {
 
 pub(crate) fn rules_digest(document: &str) -> String {
     blake3::hash(document.as_bytes()).to_hex()[..16].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::types::ids::NodeId;
+
+    use super::*;
+
+    /// Both sides of a partition replicated one key, and the replica kept the value that lost at the origin.
+    #[test]
+    fn a_pass_is_owed_if_a_job_has_sent_while_it_was_cut_off_from_another() {
+        for (own, other, is_owed) in [(false, false, false), (true, false, true), (false, true, true)] {
+            let [mut own, mut other] = [own, other].map(|is_isolated| ReplicationProgress {
+                is_isolated,
+                ..ReplicationProgress::default()
+            });
+            own.merge(&other);
+            assert_eq!(own.unqueued_until_ms, 0, "nothing was sent");
+            other.senders.renew(NodeId(2), 1_000);
+            own.merge(&other);
+            assert_eq!(own.unqueued_until_ms > 1_000, is_owed);
+        }
+    }
 }
