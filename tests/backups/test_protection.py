@@ -1,6 +1,5 @@
 """An archive is as safe as it seems: under object lock, after deletions and signals, with wrong clocks and incomplete listings."""
 
-import glob
 import os
 import shutil
 import signal
@@ -9,6 +8,7 @@ from unittest.mock import patch
 
 import pytest
 from archives import damaged, end_second, flip_a_bit, inventories, photos
+from fixtures.clocks import clock
 from fixtures.cluster import until
 from fixtures.comparison import assert_holds
 from fixtures.contents import MIB, put
@@ -148,8 +148,7 @@ def test_forget_harms_no_backup_that_a_listing_omits(site, archive, minio):
 
 
 def test_a_backup_from_the_future_displaces_no_later_one(site, archive, new_site):
-    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") or pytest.skip("libfaketime is not installed")
-    with patch.dict(os.environ, LD_PRELOAD=libraries[0], FAKETIME="+365d", FAKETIME_DONT_FAKE_MONOTONIC="1"):
+    with patch.dict(os.environ, clock("+365d")):
         ahead = new_site()
     misdated = replace(archive, site=ahead).create()
     photos(site)

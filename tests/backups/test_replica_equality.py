@@ -1,10 +1,10 @@
 """A target serves what its origin serves, or the status names the key (rules M12, M13)."""
 
-import glob
 import json
 
 import pytest
 from fixtures import contents, stores
+from fixtures.clocks import MovableClock
 from fixtures.cluster import until
 from fixtures.comparison import inventory, read, refusal
 from fixtures.contents import MIB, days_from_now, put
@@ -62,32 +62,42 @@ def test_an_undelete_reaches_the_replica(site, new_site, versioning):
 
 
 @one_node
-def test_a_put_after_the_clock_stepped_back_is_not_hidden_by_removed_markers(site, new_site, work):
-    """After the origin's clock stepped back, a put got the same date as delete markers that only the replica still had.
+@pytest.mark.parametrize(("removed", "last"), [("markers", "put"), ("objects", "put"), ("objects", "marker")])
+def test_removed_versions_hide_no_later_one_with_the_same_date(site, new_site, work, removed, last):
+    """After the origin's clock stepped back, a write got the same date as versions that only the replica still had.
 
-    It ranked below them there, so the replica answered 404 while the status said up to date.
+    It ranked below them there, so the replica answered 404 or served a removed object.
     """
-    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") or pytest.skip("libfaketime is not installed")
-    (work / "clock").write_text("+0\n")
-    (work / "earlier").write_text("-9\n")
-    clock = {"FAKETIME_TIMESTAMP_FILE": str(work / "clock"), "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    clock = MovableClock(work / "clock")
     site.stop()
-    site.holdfast("dev", "start-node", "0", "--data", site.cluster.data, LD_PRELOAD=libraries[0], **clock)
+    site.holdfast("dev", "start-node", "0", "--data", site.cluster.data, **clock.environment)
     replica, s3 = new_site(), versioned_bucket(site)
     there = replica.s3()
     replicate(site, replica, "photos")
     wait_for(site, is_sent)
 
+    def write(is_marker, body=b"removed"):
+        return delete(s3, "cat") if is_marker else s3.put_object(Bucket="photos", Key="cat", Body=body)["VersionId"]
+
+    def versions(client):
+        listing = client.list_object_versions(Bucket="photos")
+        return {one["VersionId"]: one for one in listing.get("Versions", []) + listing.get("DeleteMarkers", [])}
+
     put(s3, "photos", "cat")
-    (work / "earlier").replace(work / "clock")
-    markers = [delete(s3, "cat") for _ in range(3)]
-    wait_for_status(lambda: there.list_object_versions(Bucket="photos").get("DeleteMarkers", []), lambda found: len(found) == 3)
-    for marker in markers[1:]:
-        delete(s3, "cat", marker)
+    clock.set("-25")
+    ids = [write(removed == "markers") for _ in range(3)]
+    wait_for_status(lambda: versions(there), lambda found: len(found) == 4)
+    for version in ids[1:]:
+        delete(s3, "cat", version)
     wait_for(site, is_sent)
-    s3.put_object(Bucket="photos", Key="cat", Body=b"last")
+    # New rules restart the job, which must still know of the removed versions.
+    site.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos", "--prefix", "c")
     wait_for(site, is_sent)
-    until(lambda: keys_of(there, "photos") and read(there, "photos", "cat") == b"last")
+    newest = write(last == "marker", b"last")
+    assert versions(s3)[newest]["LastModified"] == versions(there)[ids[-1]]["LastModified"]
+    until(lambda: versions(there).get(newest, {}).get("IsLatest"))
+    assert not named(wait_for(site, is_sent))
+    assert removed == "markers" or versions(there).keys() >= set(ids)
 
 
 @one_node

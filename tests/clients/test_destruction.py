@@ -1,6 +1,5 @@
 """Promise P10: outages and wrong clocks make no job destroy data (rules J1, J2, J4)."""
 
-import glob
 import json
 import os
 import subprocess
@@ -8,6 +7,7 @@ import time
 from pathlib import Path
 
 import pytest
+from fixtures.clocks import clock
 from fixtures.cluster import Cluster, until
 from fixtures.comparison import refusal
 from fixtures.contents import days_from_now, put, put_many, set_versioning, tag_set
@@ -15,14 +15,6 @@ from fixtures.site import Site, wait_for_status
 
 pytestmark = pytest.mark.soak
 UNAVAILABLE = 4
-
-
-def clock(offset):
-    """The environment of a process whose wall clock is wrong."""
-    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-    if not libraries:
-        pytest.skip("libfaketime is not installed")
-    return {"LD_PRELOAD": libraries[0], "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
 
 def keys_of(site, bucket):
