@@ -1,7 +1,8 @@
 //! Runs the work that nodes do without a client. The features implement `Job`, and `features::start_jobs` lists them.
 //!
 //! Each unit of work, such as an index shard or a webhook, is assigned to one of the nodes that are up. While nodes
-//! disagree on who is up, two may do the same work. That repeats a deletion or an event, and loses nothing.
+//! disagree on who is up, two may do the same work. That repeats a deletion or an event. A job whose writes need an
+//! order must ensure it itself, as replication does (rule M12).
 
 pub(crate) mod runner;
 pub(crate) mod shard_shares;

@@ -29,7 +29,8 @@ const DELETED_KEPT_FOR: Duration = Duration::from_secs(10);
 pub(super) struct ReplicationBacklog {
     /// The names of the entries that wait here or are being sent.
     held: HashSet<String>,
-    deleted: HashMap<String, Instant>,
+    /// The names of the entries that have been sent, and until when listings of them are ignored.
+    ignored: HashMap<String, Instant>,
     waiting: HashMap<String, Vec<QueueEntry>>,
     /// The keys that wait and are not being sent, oldest first.
     ready: VecDeque<String>,
@@ -46,14 +47,20 @@ struct KeyRetry {
 }
 
 impl ReplicationBacklog {
+    /// Whether [`Self::offer`] would take this entry.
+    pub(super) fn wants(&self, entry: &QueueEntry, now: Instant) -> bool {
+        let retry = self.retries.get(&entry.write.key);
+        let is_delayed = retry.is_some_and(|it| now < it.due && entry.name <= it.newest_entry)
+            || self.ignored.get(&entry.name).is_some_and(|until| now < *until);
+        !is_delayed && self.held.len() < HELD_ENTRIES_MAX && !self.held.contains(&entry.name)
+    }
+
     pub(super) fn offer(&mut self, entries: Vec<QueueEntry>, now: Instant) {
-        self.deleted.retain(|_, at| now < *at + DELETED_KEPT_FOR);
+        self.ignored.retain(|_, until| now < *until);
         for entry in entries {
             let key = &entry.write.key;
-            let is_delayed = (self.retries.get(key)).is_some_and(|it| now < it.due && entry.name <= it.newest_entry);
-            let is_wanted =
-                !is_delayed && self.held.len() < HELD_ENTRIES_MAX && !self.deleted.contains_key(&entry.name);
-            if is_wanted && self.held.insert(entry.name.clone()) {
+            if self.wants(&entry, now) {
+                self.held.insert(entry.name.clone());
                 if !self.waiting.contains_key(key) && !self.sending.contains(key) {
                     self.ready.push_back(key.clone());
                 }
@@ -92,7 +99,7 @@ impl ReplicationBacklog {
         }
         let earlier = self.retries.remove(&key).map_or(0, |retry| retry.failures);
         match error {
-            None => self.deleted.extend(names.into_iter().map(|name| (name, now))),
+            None => (self.ignored).extend(names.into_iter().map(|name| (name, now + DELETED_KEPT_FOR))),
             Some(error) if self.retries.len() < RETRIES_MAX => {
                 let backoff = FIRST_RETRY_AFTER.saturating_mul(2_u32.saturating_pow(earlier));
                 let retry = KeyRetry {
@@ -109,11 +116,9 @@ impl ReplicationBacklog {
 
     /// Keeps the entries of a key that has been sent, so that it is sent again from `due` on. That is no failure.
     pub(super) fn repeat(&mut self, work: KeyWork, due: Instant) {
-        let key = work.key.clone();
-        self.finish(work, Some(SendError::Alone), due);
-        if let Some(retry) = self.retries.get_mut(&key) {
-            (retry.failures, retry.due) = (0, due);
-        }
+        let names = Vec::from_iter(work.entries.iter().map(|entry| (entry.name.clone(), due)));
+        self.finish(work, None, due);
+        self.ignored.extend(names);
     }
 
     /// Forgets the failures that an outage of the target has caused.
@@ -130,7 +135,7 @@ impl ReplicationBacklog {
         self.retries.retain(|_, retry| now < retry.due + RETRY_KEPT_FOR);
         let mut problems = KeyList::default();
         for (key, retry) in &self.retries {
-            if retry.failures >= FAILURES_OF_PROBLEM || matches!(retry.error, SendError::Refused(_)) {
+            if retry.failures >= FAILURES_OF_PROBLEM || retry.error.is_refusal() {
                 problems.add(key, &retry.error.to_string());
             }
         }
@@ -189,6 +194,21 @@ mod tests {
         for (at, sent) in [(now, 0), (due, 1)] {
             backlog.offer(entries(&[(1, "a")]), at);
             assert_eq!(backlog.take_batch(1).len(), sent);
+        }
+    }
+
+    /// After a takeover under load, every poll sent again the keys that did not fit the list of retries.
+    #[test]
+    fn any_number_of_repeated_keys_waits_until_it_is_due() {
+        let (mut backlog, now) = (ReplicationBacklog::default(), Instant::now());
+        let keys = Vec::from_iter((0..2 * RETRIES_MAX as u64).map(|number| (number, number.to_string())));
+        let listed = entries(&Vec::from_iter(keys.iter().map(|(ms, key)| (*ms, key.as_str()))));
+        let due = now + Duration::from_secs(20);
+        for (at, sent) in [(now, keys.len()), (due - Duration::from_secs(1), 0), (due, keys.len())] {
+            backlog.offer(listed.clone(), at);
+            let batch = backlog.take_batch(usize::MAX);
+            assert_eq!(batch.len(), sent);
+            batch.into_iter().for_each(|work| backlog.repeat(work, due));
         }
     }
 

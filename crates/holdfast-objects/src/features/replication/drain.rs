@@ -55,14 +55,17 @@ impl ReplicationRun {
 }
 
 impl QueueDrain<'_> {
-    async fn offer(&self, entries: Vec<QueueEntry>) {
+    async fn offer(&self, mut entries: Vec<QueueEntry>) {
+        let (run, now) = (self.run, Instant::now());
         if !entries.is_empty() {
-            // A job that announces itself after this read sees the writes of these entries. The report shows a failure.
-            self.run.merge_and_save(true).await.ok();
-            self.run
-                .active_ms
-                .fetch_max(self.run.backend.agreed_ms(), Ordering::Relaxed);
-            self.run.backlog.lock().offer(entries, Instant::now());
+            run.active_ms.fetch_max(run.backend.agreed_ms(), Ordering::Relaxed);
+        }
+        entries.retain(|entry| run.backlog.lock().wants(entry, now));
+        if !entries.is_empty() {
+            // This read finds every job that could have read these keys before their writes (see `lease.rs`). If it fails,
+            // the job counts as isolated, and `report` shows the error in the status.
+            run.merge_and_save(true).await.ok();
+            run.backlog.lock().offer(entries, Instant::now());
             self.has_work.notify_one();
         }
     }

@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use holdfast_core::registry::{Registry, bucket_setting_name};
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::announcements::Announcements;
-use super::late_requests::LEASE;
+use super::late_requests::LEASE_SETTLES_WITHIN;
 use super::lease::LeaseEnd;
 use super::queue::ReplicationQueue;
 use super::run::{ReplicationRun, describe_metrics};
@@ -27,6 +27,9 @@ use crate::jobs::{Job, await_registry, is_mine};
 
 const POLL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// The job to which this one has yielded keeps its entries for a while, and is silent meanwhile. An earlier return would
+/// make it keep them longer.
+const OTHER_JOB_ENDED_AFTER: Duration = LEASE_SETTLES_WITHIN.saturating_add(Duration::from_secs(10));
 /// A queue is deleted this long after its rules, when the writes that began under them have been queued.
 const CLEAR_AFTER: Duration = Duration::from_secs(40);
 
@@ -151,20 +154,20 @@ impl Replications {
         };
         drop(run);
         if end == LeaseEnd::Yielded {
-            self.await_other_jobs(plan).await?;
+            self.await_other_jobs(plan).await;
         }
         Ok(())
     }
 
-    /// Resolves when no job has renewed its lease for the duration of one.
-    async fn await_other_jobs(&self, plan: &ReplicationPlan) -> BackendResult<()> {
-        let mut known = Announcements::default();
-        loop {
-            let stored = ReplicationProgress::read(&self.0, plan.id, plan.since_ms).await?;
-            if known.merge(&stored.senders).is_none() {
-                return Ok(());
+    /// Resolves when no job has announced itself for [`OTHER_JOB_ENDED_AFTER`].
+    async fn await_other_jobs(&self, plan: &ReplicationPlan) {
+        let (mut known, mut announced) = (Announcements::default(), Instant::now());
+        while announced.elapsed() < OTHER_JOB_ENDED_AFTER {
+            let stored = ReplicationProgress::read(&self.0, plan.id, plan.since_ms).await;
+            if stored.is_ok_and(|stored| known.merge(&stored.senders).is_some()) {
+                announced = Instant::now();
             }
-            sleep(LEASE).await;
+            sleep(RETRY_AFTER).await;
         }
     }
 

@@ -61,6 +61,8 @@ pub(super) struct KeyState {
     pub(super) lifted_holds: BTreeSet<String>,
     /// The target may serve something else even after it has got this state.
     pub(super) may_differ: bool,
+    /// A version that is gone here may outrank the newest of `versions` at a replica.
+    pub(super) may_be_hidden: bool,
 }
 
 #[derive(Clone)]
@@ -269,6 +271,8 @@ impl KeyReader {
             let id = &entry.write.version;
             // A tombstone keeps the tick of its version (rule V2), so most expired versions need no check.
             state.may_differ |= may_outrank(record.tick_max(), entry.write.marker_ms, current.as_ref());
+            // A replica ranks a null version by the time at which it was read, which is unknown here.
+            state.may_differ |= version_id(id).is_null() && entry.write.kind == ChangeKind::Removal;
             if versioning == Versioning::Locked
                 && proves_lifted_hold(entry, record, rule.sends_removals)
                 && !self.is_planted(Planted::LiftedHoldSkipped)

@@ -5,52 +5,81 @@
 //! listed entries. Either the first job sees the announcement and keeps its entries, or the second sees their writes.
 //!
 //! **Invariant**: a job reads and sends keys only within [`LEASE`] of an announcement. The lease is not exclusive, because
-//! a round would stop the replication without a majority.
+//! that would need consensus, and the replication would stop whenever no majority is reachable.
 //!
-//! **Weak**: jobs that cannot read each other's announcements only owe a pass afterwards, and a pass deletes nothing.
+//! **Weak**: jobs that cannot read or store announcements, as in a partition or on full disks, only owe a pass once they
+//! learn of each other, and a pass deletes nothing.
 
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use holdfast_core::types::context::Context;
 use holdfast_core::types::planted::Planted;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::announcements::{Announcements, is_recent};
 use super::late_requests::LEASE;
 use super::run::ReplicationRun;
-use super::state::ReplicationOrders;
+use super::state::{ReplicationOrders, ReplicationProgress};
 use crate::jobs::priority;
 
-/// Leaves a slow write of the progress seven seconds.
+/// A renewal begins early, so that it can be slow without the lease expiring.
 const RENEW_AFTER: Duration = Duration::from_secs(3);
-/// While keys are being sent, the job checks this often whether a renewal is due.
+/// A whole read can wait for a silent member as long as a lease lasts. So after this timeout, a renewal skips the read.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// While keys are being sent, the job checks this often whether a renewal is due. A failed one is retried as often.
 const RENEWAL_POLL: Duration = Duration::from_secs(1);
 
 /// Why a job must stop at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LeaseEnd {
-    /// The node was frozen or could not store its progress in time, so what it has read may be outdated.
+    /// The node was frozen or cut off, so what it has read may be outdated.
     Expired,
     /// A node with a higher priority is sending.
     Yielded,
 }
 
 impl ReplicationRun {
-    /// Must precede the reads of the keys that are sent.
+    /// Waits until the job has a lease. Must precede the reads of the keys that are sent.
     pub(super) async fn renew_lease(&self) {
         let _turn = self.renewals.lock().await;
         if self.lease.lock().renewed.is_some_and(|at| at.elapsed() < RENEW_AFTER) {
             return;
         }
-        let (begun, node) = (Instant::now(), self.backend.server.view().node);
-        self.progress.lock().senders.renew(node, self.backend.agreed_ms());
-        // The job goes on after a failure, or a cluster whose disks are full could not send its backlog.
-        if self.save().await.is_err() || begun.elapsed() > LEASE {
-            self.progress.lock().is_isolated = true;
+        loop {
+            if let Some(announced) = self.announce().await {
+                self.lease.lock().renewed = Some(announced);
+                return;
+            }
+            sleep(RENEWAL_POLL).await;
         }
-        self.lease.lock().renewed = Some(Instant::now());
+    }
+
+    /// Returns when the new lease has begun, or `None` if this node may be cut off.
+    async fn announce(&self) -> Option<Instant> {
+        let (backend, node) = (&*self.backend, self.backend.server.view().node);
+        let renew = || {
+            self.progress.lock().senders.renew(node, backend.agreed_ms());
+            Instant::now()
+        };
+        let mut announced = renew();
+        let stored = if let Ok(saved) = timeout(SAVE_TIMEOUT, self.save()).await {
+            saved
+        } else {
+            // Without a context this write becomes a sibling, which the next save merges.
+            announced = renew();
+            let progress = self.progress.lock().clone();
+            progress.write(backend, self.id, Context::new()).await
+        };
+        if stored.is_ok() {
+            return Some(announced);
+        }
+        // A cluster that can be read but not written, because its disks are full, must still send its backlog.
+        let (_, gap) = ReplicationProgress::read_record(backend, self.id).await.ok()?;
+        self.progress.lock().is_isolated = true;
+        gap.is_empty().then_some(announced)
     }
 
     /// Renews the lease during long transfers.
@@ -80,7 +109,7 @@ impl ReplicationRun {
         match end {
             LeaseEnd::Expired => warn!(
                 bucket,
-                "a replication restarts, because this node was frozen or too slow to store the progress"
+                "a replication restarts, because this node was frozen, or could not store its progress in time"
             ),
             LeaseEnd::Yielded => info!(
                 bucket,

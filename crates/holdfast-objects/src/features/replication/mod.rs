@@ -10,6 +10,7 @@
 //! | `deletions.rs` | demands the evidence for each deletion at the target |
 //! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
 //! | `replica_key.rs` | lifts the holds, and removes or outranks the versions, that only a replica still has |
+//! | `surplus_dates.rs` | remembers which new versions those could hide |
 //! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
 //! | `differences.rs` | names the keys for which the target serves something else |
 //! | `sender.rs` | batches keys, and keeps large ones apart |
@@ -47,6 +48,7 @@ pub mod state;
 pub mod status;
 mod store_probes;
 mod surplus;
+mod surplus_dates;
 pub mod target;
 mod to_replica;
 mod to_store;

@@ -25,8 +25,8 @@ pub(super) struct Reconciled {
     pub(super) difference: Option<KeyDifference>,
     /// The ids of the markers that were removed at the replica.
     pub(super) removed: BTreeSet<String>,
-    /// The replica's current version is not ours, and may outrank a new one up to this date. Otherwise 0.
-    pub(super) surplus_until_ms: u64,
+    /// If the replica's current version is not ours, the latest date by which it ranks a version of the key.
+    pub(super) surplus_ms: Option<u64>,
 }
 
 /// A text that sorts closely before the key. A replica of release 0.3 ignores the prefix, and lists from there.
@@ -121,7 +121,7 @@ impl ReplicaWrites<'_> {
         if theirs.first().map(|top| &top.id) != ours.first().map(|own| &own.id) {
             // A null version ranks by the time of its read.
             let rank_ms = |held: &PortableVersion| held.date_ms.max(if is_null(held) { self.read_ms } else { 0 });
-            found.surplus_until_ms = theirs.iter().map(rank_ms).max().unwrap_or(0);
+            found.surplus_ms = theirs.iter().map(rank_ms).max();
         }
         Ok(found)
     }

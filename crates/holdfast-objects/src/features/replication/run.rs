@@ -54,7 +54,7 @@ pub(super) enum FailedLoop {
     Pass,
 }
 
-/// What `lease.rs` decides by.
+/// The state of the job's lease, which `lease.rs` renews and checks.
 #[derive(Default)]
 pub(super) struct LeaseState {
     /// When this job last announced itself.
@@ -141,7 +141,8 @@ impl ReplicationRun {
             active_ms: AtomicU64::new(backend.agreed_ms()),
             scanned_ms: AtomicU64::new(u64::MAX),
         };
-        // The former job has usually stopped, so this one does not yield to it.
+        // Requests of the former job may still be on their way, so entries are kept for a while. That job has usually
+        // stopped, so this one does not yield to it.
         run.note_other_jobs(&senders, &Announcements::default());
         Ok(run)
     }
@@ -237,7 +238,7 @@ impl ReplicationRun {
     pub(super) async fn save_differences(&self) -> BackendResult<()> {
         let surplus = |progress: &ReplicationProgress| {
             let counted = progress.last_pass.as_ref().map(|last| last.surplus);
-            (counted, progress.surplus_until_ms)
+            (counted, progress.surplus_dates.clone())
         };
         let is_saved = {
             let saved = self.saved.lock().await;
@@ -376,6 +377,10 @@ impl ReplicationRun {
         } else if let Some(since_ms) = progress.gap_since_ms.take() {
             progress.floor_ms = progress.floor_ms.min(since_ms);
             progress.confirmed_ms = progress.confirmed_ms.min(since_ms);
+        }
+        if !count.has_gap {
+            let sent_before_ms = progress.floor_ms.saturating_sub(lateness_ms(&self.backend));
+            progress.surplus_dates.forget_before(sent_before_ms);
         }
         progress.problems = problems;
         Ok(count)

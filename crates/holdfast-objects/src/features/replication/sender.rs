@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use holdfast_core::types::ids::Tick;
 use metrics::counter;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -20,6 +19,7 @@ use tokio::time::sleep;
 use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
 use super::late_requests::LateRequests;
+use super::queue::lateness_ms;
 use super::queued_key::ChangeKind;
 use super::state::ReplicationProgress;
 use super::store_probes::StoreProbes;
@@ -80,13 +80,15 @@ pub(super) struct KeySender {
 #[derive(Default)]
 struct SentState {
     may_differ: bool,
+    may_be_hidden: bool,
     deleted: BTreeSet<String>,
 }
 
 impl SentState {
     fn of(state: &KeyState) -> Self {
         Self {
-            may_differ: state.may_differ,
+            may_differ: state.may_differ || state.may_be_hidden,
+            may_be_hidden: state.may_be_hidden,
             deleted: state.deletions.ids().clone(),
         }
     }
@@ -177,12 +179,12 @@ impl KeySender {
                 if outcome == Err(SendError::Alone) {
                     outcome = self.send_alone(slots, &work).boxed().await;
                 }
-                match &outcome {
-                    Ok(sent) => {
-                        counter!(SENT_VERSIONS).increment(sent.versions);
-                        counter!(SENT_BYTES).increment(sent.bytes);
-                    }
-                    Err(_) => counter!(FAILURES).increment(1),
+                if let Ok(sent) | Err(SendError::PartlyRefused(_, sent)) = &outcome {
+                    counter!(SENT_VERSIONS).increment(sent.versions);
+                    counter!(SENT_BYTES).increment(sent.bytes);
+                }
+                if outcome.is_err() {
+                    counter!(FAILURES).increment(1);
                 }
                 (work, outcome)
             }
@@ -215,16 +217,9 @@ impl KeySender {
                 .await?;
         }
         state.may_differ |= self.progress.lock().differing.names(&work.key);
-        state.may_differ |= self.may_be_hidden(work);
+        let newest = state.versions.last().filter(|_| !work.entries.is_empty());
+        state.may_be_hidden = newest.is_some_and(|newest| self.progress.lock().surplus_dates.contains(newest.date_ms));
         Ok(state)
-    }
-
-    /// Whether a version that is gone here may rank above one of these new ones at the replica.
-    fn may_be_hidden(&self, work: &KeyWork) -> bool {
-        let until_ms = self.progress.lock().surplus_until_ms;
-        work.entries.iter().map(|entry| &entry.write).any(|write| {
-            matches!(write.kind, ChangeKind::Put | ChangeKind::Marker) && Tick(write.tick).millis() <= until_ms
-        })
     }
 
     /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders the objects and
@@ -250,7 +245,7 @@ impl KeySender {
             self.note_deleted(&work.key, &sent.deleted);
         }
         if outcome.is_ok() && sent.may_differ {
-            outcome = self.check(reader, work).boxed().await.and(outcome);
+            outcome = self.check(reader, work, sent.may_be_hidden).boxed().await.and(outcome);
         }
         if matches!(outcome, Err(SendError::Unanswered(_))) {
             self.late_requests.lock().note_unanswered(&work.key, Instant::now());
@@ -269,10 +264,9 @@ impl KeySender {
     }
 
     /// Records whether the target serves something else for a key that has been sent, and is still claimed.
-    async fn check(&self, reader: &KeyReader, work: &KeyWork) -> SendResult<()> {
+    async fn check(&self, reader: &KeyReader, work: &KeyWork, may_be_hidden: bool) -> SendResult<()> {
         let (key, _slot) = (&work.key, self.lookups.acquire().await);
-        let follows_removal =
-            work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal) || self.may_be_hidden(work);
+        let follows_removal = work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal) || may_be_hidden;
         if !follows_removal && !self.progress.lock().differing.is_worth_checking(key) {
             return Ok(());
         }
@@ -280,8 +274,10 @@ impl KeySender {
             let (replica, is_queued) = (self.to_replica(reader), !work.entries.is_empty());
             let found = replica.reconcile(key, is_queued, follows_removal).await?;
             self.note_deleted(key, &found.removed);
-            let mut progress = self.progress.lock();
-            progress.surplus_until_ms = progress.surplus_until_ms.max(found.surplus_until_ms);
+            if let Some(date_ms) = found.surplus_ms {
+                let earliest_ms = replica.read_ms.saturating_sub(lateness_ms(&reader.backend));
+                self.progress.lock().surplus_dates.insert(date_ms, earliest_ms);
+            }
             found.difference
         } else {
             self.to_store(reader, key).difference().await?

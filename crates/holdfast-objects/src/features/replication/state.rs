@@ -19,6 +19,7 @@ use super::announcements::Announcements;
 use super::differences::DifferingKeys;
 use super::late_requests::LEASE_SETTLES_WITHIN;
 use super::queue::QueueCount;
+use super::surplus_dates::SurplusDates;
 use crate::backend::Backend;
 use crate::backend::records::{RecordRef, WriteOptions};
 use crate::error::BackendResult;
@@ -100,9 +101,7 @@ pub struct ReplicationProgress {
     pub problems: KeyList,
     /// Keys for which the target serves something else, although nothing is left to send.
     pub(crate) differing: DifferingKeys,
-    /// The latest date of a version that is gone here, but was found current at the replica. It may outrank a new version
-    /// that has no later date.
-    pub(super) surplus_until_ms: u64,
+    pub(super) surplus_dates: SurplusDates,
     /// The nodes that have been sending recently.
     pub(super) senders: Announcements,
     /// The job may have missed the announcements of another, or failed to store its own.
@@ -171,7 +170,7 @@ impl ReplicationProgress {
     /// Adds what another node has found to differ, or to be owed.
     pub(super) fn merge(&mut self, other: &Self) {
         self.differing.merge(&other.differing);
-        self.surplus_until_ms = self.surplus_until_ms.max(other.surplus_until_ms);
+        self.surplus_dates.merge(&other.surplus_dates);
         if let Some(announced_ms) = self.senders.merge(&other.senders)
             && (self.is_isolated || other.is_isolated)
         {

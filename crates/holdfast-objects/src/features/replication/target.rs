@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::backend::Backend;
 use crate::error::OperationError;
+use crate::features::imports::state::Amount;
 use crate::features::remotes;
 
 /// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
@@ -44,12 +45,19 @@ pub(crate) enum SendError {
     /// No retry of this key will succeed until somebody acts.
     #[error("{0}")]
     Refused(String),
+    /// Like `Refused`, for one version. The target has taken this amount of the key's other versions.
+    #[error("{0}")]
+    PartlyRefused(String, Amount),
     /// The key is too large for a batch, or must be read again.
     #[error("the key changes while it is sent")]
     Alone,
 }
 
 impl SendError {
+    pub(super) const fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::PartlyRefused(..))
+    }
+
     pub(super) const fn blames_target(&self) -> bool {
         matches!(self, Self::Target(_) | Self::Unanswered(_))
     }

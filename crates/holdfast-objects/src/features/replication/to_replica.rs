@@ -50,7 +50,7 @@ struct KeyOffers {
     sent: Amount,
     idle_rounds: u32,
     /// One refused version does not keep the others of its key from being sent.
-    refusal: Option<SendError>,
+    refusal: Option<String>,
     failure: Option<SendError>,
 }
 
@@ -160,7 +160,7 @@ impl KeyOffers {
                 }
                 VersionReceipt::Refused { why } => {
                     let why = format!("the replica refuses version {:.64}: {why}", offer.version.id);
-                    self.refusal = Some(SendError::Refused(shortened(&why)));
+                    self.refusal = Some(shortened(&why));
                 }
             }
         }
@@ -177,7 +177,8 @@ impl KeyOffers {
     }
 
     fn outcome(self) -> SendResult<Amount> {
-        self.failure.or(self.refusal).map_or(Ok(self.sent), Err)
+        let refusal = self.refusal.map(|why| SendError::PartlyRefused(why, self.sent));
+        self.failure.or(refusal).map_or(Ok(self.sent), Err)
     }
 }
 
@@ -401,7 +402,9 @@ mod tests {
         answer(&mut key, receipts);
         assert_eq!(key.window(), Some(WINDOW_OFFERS - 1..WINDOW_OFFERS + 1));
         answer(&mut key, vec![Present, Stored]);
-        assert!(matches!(key.outcome(), Err(SendError::Refused(_))));
+        // A prune that met one locked version did not count the others of its key, and the status kept them as surplus.
+        let sent = WINDOW_OFFERS as u64;
+        assert!(matches!(key.outcome(), Err(SendError::PartlyRefused(_, amount)) if amount.versions == sent));
     }
 
     #[test]
