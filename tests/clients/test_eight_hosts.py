@@ -23,7 +23,6 @@ ALL = READS | WRITES
 PROGRESS_S_MAX = 900
 # Each status asks all members.
 POLL_PAUSE_S = 3
-UNAVAILABLE = 4
 
 
 class LargeRack(Rack):
@@ -33,14 +32,8 @@ class LargeRack(Rack):
         machine.launch(self.paths[machine], "--allow-shared-disk", *founding)
 
     def change(self, *command):
-        """A command that gets no answer in time says that it is safe to repeat, once the members are up."""
-
-        def attempt():
-            self.wait_until_noticed()
-            return self.first.holdfast(*command, "--yes", "--no-wait", check=False)
-
-        done = self.first.wait_for(attempt, lambda done: done.returncode != UNAVAILABLE)
-        assert done.returncode == 0, done.stderr
+        self.wait_until_noticed()
+        self.first.holdfast(*command, "--yes", "--no-wait")
 
     def settle(self):
         """Waits until each host sees only members that serve and are up, no change, and full protection."""

@@ -202,7 +202,7 @@ class Run:
     def compare_sites(self):
         self.cluster.restart(SHORT_DAY_S)
         # A write with an unknown outcome may lie on one home. The repair spreads it, so that all later reads agree.
-        self.cluster.command("repair")
+        self.cluster.attempt("repair")
         ending.await_expiry(self.cluster.store, self.oracle)
         found = ending.compare("the cluster", self.cluster, self.oracle)
         self.figures["versions"] = sum(map(len, found.values()))
@@ -219,9 +219,9 @@ class Run:
     def check_backup(self):
         restored = Deployment(self.tally, [self.new_server(OFFSITE, "restored", port=9100)])
         restored.found()
-        self.cluster.command("backup", "create", *ARCHIVE)
+        self.cluster.attempt("backup", "create", *ARCHIVE)
         restored.settle()
-        restored.command("restore", *ARCHIVE, "--yes")
+        restored.attempt("restore", *ARCHIVE, "--yes")
         ending.compare("the restored backup", restored, self.oracle)
         restored.servers[0].power_off()
 
@@ -233,7 +233,7 @@ class Run:
         ending.await_space(self.cluster, self.conditions.has_holes)
         self.figures["left_kib"] = ending.used_bytes(self.cluster) >> 10
         self.cluster.settle(tolerated=())
-        self.cluster.command("cluster", "status")
+        self.cluster.attempt("cluster", "status")
         self.tally.say("the space has returned, and the status is green")
 
     def play(self):

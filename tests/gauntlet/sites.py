@@ -122,6 +122,7 @@ class Deployment:
         return done
 
     def command(self, *arguments, **options):
+        """Repeats a command that a fault may interrupt. One whose exit code is a verdict must use `attempt`."""
         return patiently("a command", lambda: self.attempt(*arguments, **options))
 
     def member(self, server, disk):

@@ -63,7 +63,7 @@ impl QueueDrain<'_> {
         entries.retain(|entry| run.backlog.lock().wants(entry, now));
         if !entries.is_empty() {
             // This read finds every job that could have read these keys before their writes (see `lease.rs`). If it fails,
-            // the job counts as isolated, and `report` shows the error in the status.
+            // the job keeps its entries for a while, and `report` shows the error in the status.
             run.merge_and_save(true).await.ok();
             run.backlog.lock().offer(entries, Instant::now());
             self.has_work.notify_one();

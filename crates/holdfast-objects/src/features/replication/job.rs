@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::announcements::Announcements;
-use super::late_requests::LEASE_SETTLES_WITHIN;
+use super::late_requests::{ARRIVES_WITHIN, LEASE_SETTLES_WITHIN};
 use super::lease::LeaseEnd;
 use super::queue::ReplicationQueue;
 use super::run::{ReplicationRun, describe_metrics};
@@ -152,9 +152,16 @@ impl Replications {
             end = run.lease_end() => end,
             _ = loops => return Ok(()),
         };
-        drop(run);
-        if end == LeaseEnd::Yielded {
-            self.await_other_jobs(plan).await;
+        match end {
+            LeaseEnd::Expired => {
+                // A request that the node had begun before it froze may have left only now.
+                run.owe_pass(self.0.agreed_ms() + ARRIVES_WITHIN.as_millis() as u64);
+                run.save().await?;
+            }
+            LeaseEnd::Yielded => {
+                drop(run);
+                self.await_other_jobs(plan).await;
+            }
         }
         Ok(())
     }

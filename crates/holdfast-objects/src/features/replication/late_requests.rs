@@ -9,7 +9,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
 /// A job may send for this long after it has announced itself.
 pub(super) const LEASE: Duration = Duration::from_secs(10);
 /// The writes under a lease have arrived this long after its announcement.

@@ -211,7 +211,8 @@ impl ReplicationRun {
         let read = ReplicationProgress::read_record(&self.backend, self.id).await;
         let has_gap = !read.as_ref().is_ok_and(|(_, gap)| gap.is_empty());
         self.progress.lock().is_isolated |= has_gap;
-        let (read, _) = read?;
+        // The record that could not be read may have the announcement of another job.
+        let (read, _) = read.inspect_err(|_| self.sender.late_requests.lock().note_other_job(Instant::now()))?;
         self.lease.lock().last_read = Some(begun);
         let stored = ReplicationProgress::siblings_in(&read, saved.since_ms);
         for other in stored.iter().filter(|other| **other != *saved) {
