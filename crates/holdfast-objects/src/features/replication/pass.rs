@@ -578,6 +578,20 @@ mod tests {
         assert_eq!(progress.floor_ms, 0);
     }
 
+    /// The rules changed after the clock had stepped back by seconds, and their pass waited for a day.
+    #[test]
+    fn a_pass_that_a_faster_clock_has_dated_does_not_count_as_the_owed_one() {
+        let mut progress = ReplicationProgress {
+            last_pass: Some(PassProgress {
+                began_ms: 25_000,
+                ..PassProgress::default()
+            }),
+            ..ReplicationProgress::default()
+        };
+        progress.owe_pass(3_000);
+        assert!(due_pass(&progress, ReplicationOrders::default(), 86_400_000, 3_001).is_some());
+    }
+
     /// Two nodes were away for seconds during the first pass, and the status reported a growing lag for ten minutes.
     #[test]
     fn a_short_pass_with_gaps_is_repeated_after_a_minute() {

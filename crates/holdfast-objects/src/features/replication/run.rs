@@ -109,7 +109,8 @@ impl ReplicationRun {
         let saved = ReplicationProgress::read(backend, bucket.settings.id, since_ms).await?;
         let (mut progress, digest) = (saved.clone(), rules_digest(document));
         if progress.rules != digest {
-            (progress.rules, progress.unqueued_until_ms) = (digest, backend.agreed_ms() + RULES_SPREAD_MS);
+            progress.rules = digest;
+            progress.owe_pass(backend.agreed_ms() + RULES_SPREAD_MS);
         }
         let target = ReplicationTarget {
             backend: Arc::clone(backend),
@@ -190,8 +191,7 @@ impl ReplicationRun {
 
     /// Makes sure that a pass begins after this time.
     pub(super) fn owe_pass(&self, after_ms: u64) {
-        let mut progress = self.progress.lock();
-        progress.unqueued_until_ms = progress.unqueued_until_ms.max(after_ms);
+        self.progress.lock().owe_pass(after_ms);
     }
 
     pub(super) async fn save(&self) -> BackendResult<()> {

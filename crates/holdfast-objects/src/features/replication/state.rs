@@ -252,6 +252,15 @@ impl ReplicationProgress {
         self.differing.settled(queue.oldest_other_ms)
     }
 
+    /// Demands a new pass, which begins after this time.
+    pub(super) fn owe_pass(&mut self, after_ms: u64) {
+        self.unqueued_until_ms = self.unqueued_until_ms.max(after_ms);
+        // A pass that has begun already must not count, even if a faster clock has dated it later.
+        for pass in self.pass.iter_mut().chain(&mut self.last_pass) {
+            pass.began_ms = pass.began_ms.min(after_ms);
+        }
+    }
+
     /// Whether a whole pass has sent, or named as differing, whatever was queued at this time. If not, one is now owed.
     pub(super) fn cover_by_pass(&mut self, queued_ms: u64) -> bool {
         let is_covered = (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps);
@@ -264,7 +273,7 @@ impl ReplicationProgress {
     /// Records that a pass must send the puts of this period, because their queue entries are about to be deleted.
     pub(super) fn replace_entries(&mut self, since_ms: u64, until_ms: u64) {
         let has_other_reason = ![0, self.replaced_until_ms].contains(&self.unqueued_until_ms);
-        self.unqueued_until_ms = self.unqueued_until_ms.max(until_ms);
+        self.owe_pass(until_ms);
         self.replaced_until_ms = if has_other_reason { 0 } else { self.unqueued_until_ms };
         self.replaced_since_ms = Some(self.replaced_since_ms.map_or(since_ms, |earlier| earlier.min(since_ms)));
     }
