@@ -43,7 +43,7 @@ pub struct WanLink {
     latency_ms: u64,
     /// Each fault with its chance per mille.
     chances: [(LinkFault, u64); 7],
-    /// If set, this is the only fault, and it strikes only writes.
+    /// If set, the link injects only this fault, and only into requests that write, such as POST, PUT and DELETE.
     fault_of_writes: Mutex<Option<LinkFault>>,
     is_faulty: AtomicBool,
     is_down: AtomicBool,

@@ -64,7 +64,7 @@ pub(crate) fn is_mine(backend: &Backend, work: &str) -> bool {
     up.max_by_key(|node| priority(*node, work)) == Some(view.node)
 }
 
-/// Work is assigned to the node with the highest priority among those that are up.
+/// The node's rendezvous hash for this unit of work. Of the nodes that are up, the one with the highest hash runs it.
 pub(crate) fn priority(node: NodeId, work: &str) -> [u8; 32] {
     blake3::hash(format!("{node} {work}").as_bytes()).into()
 }

@@ -27,8 +27,8 @@ use crate::jobs::{Job, await_registry, is_mine};
 
 const POLL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// The job to which this one has yielded keeps its entries for a while, and is silent meanwhile. An earlier return would
-/// make it keep them longer.
+/// A job that has yielded resumes after this long without another node's lease renewal. It must exceed the time for which
+/// that node delays the deletion of queue entries, or resuming would restart that delay.
 const OTHER_JOB_ENDED_AFTER: Duration = LEASE_SETTLES_WITHIN.saturating_add(Duration::from_secs(10));
 /// A queue is deleted this long after its rules, when the writes that began under them have been queued.
 const CLEAR_AFTER: Duration = Duration::from_secs(40);
@@ -154,7 +154,7 @@ impl Replications {
         };
         match end {
             LeaseEnd::Expired => {
-                // A request that the node had begun before it froze may have left only now.
+                // The HTTP client may have sent a stale request when the frozen process resumed.
                 run.owe_pass(self.0.agreed_ms() + ARRIVES_WITHIN.as_millis() as u64);
                 run.save().await?;
             }
@@ -166,7 +166,7 @@ impl Replications {
         Ok(())
     }
 
-    /// Resolves when no job has announced itself for [`OTHER_JOB_ENDED_AFTER`].
+    /// Polls the stored progress until no node has renewed its lease for [`OTHER_JOB_ENDED_AFTER`].
     async fn await_other_jobs(&self, plan: &ReplicationPlan) {
         let (mut known, mut announced) = (Announcements::default(), Instant::now());
         while announced.elapsed() < OTHER_JOB_ENDED_AFTER {

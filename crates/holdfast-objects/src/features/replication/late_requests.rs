@@ -10,9 +10,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 pub(super) const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
-/// A job may send for this long after it has announced itself.
+/// The duration of the lease under which a replication job sends requests to the target (see `lease.rs`).
 pub(super) const LEASE: Duration = Duration::from_secs(10);
-/// The writes under a lease have arrived this long after its announcement.
+/// The time from the start of a lease until its last request has reached the target.
 pub(super) const LEASE_SETTLES_WITHIN: Duration = LEASE.saturating_add(ARRIVES_WITHIN);
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl LateRequests {
         self.all_until = Some(now + ARRIVES_WITHIN);
     }
 
-    /// Another node has announced that it is sending.
+    /// Records that another node may hold a lease for this bucket, so its requests can overwrite ours at the target.
     pub(super) fn note_other_job(&mut self, now: Instant) {
         self.other_job_until = Some(now + LEASE_SETTLES_WITHIN);
     }

@@ -32,12 +32,12 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// While keys are being sent, the job checks this often whether a renewal is due. A failed one is retried as often.
 const RENEWAL_POLL: Duration = Duration::from_secs(1);
 
-/// Why a job must stop at once.
+/// The reason for which a replication job must stop at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LeaseEnd {
     /// The node was frozen or cut off, so what it has read may be outdated.
     Expired,
-    /// A node with a higher priority is sending.
+    /// A node with a higher priority for this bucket is replicating it, too.
     Yielded,
 }
 
@@ -93,7 +93,7 @@ impl ReplicationRun {
     }
 
     /// Must be polled before the loops of the job, in the same task, so that none of them runs once the lease has ended.
-    /// Their timers wake that task.
+    /// This future registers no waker. It relies on the timers of those loops to wake the task.
     pub(super) async fn lease_end(&self) -> LeaseEnd {
         let end = poll_fn(|_| {
             let lease = self.lease.lock();
@@ -119,7 +119,8 @@ impl ReplicationRun {
         end
     }
 
-    /// Keeps entries queued while other jobs may be sending. Returns whether one of them has a higher priority.
+    /// Delays the deletion of queue entries if `stored` has a recent announcement of another node that `known` lacks.
+    /// Returns whether such a node has a higher priority for this bucket than this node.
     pub(super) fn note_other_jobs(&self, stored: &Announcements, known: &Announcements) -> bool {
         let (backend, work) = (&self.backend, ReplicationOrders::setting_name(self.id));
         let mut newer = stored.newer_than(known).peekable();

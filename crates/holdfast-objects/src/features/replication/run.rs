@@ -57,10 +57,10 @@ pub(super) enum FailedLoop {
 /// The state of the job's lease, which `lease.rs` renews and checks.
 #[derive(Default)]
 pub(super) struct LeaseState {
-    /// When this job last announced itself.
+    /// The start of the current lease. `None`: this job has not taken one yet.
     pub(super) renewed: Option<Instant>,
     pub(super) must_yield: bool,
-    /// When the last successful read of the stored progress began.
+    /// The start of the last successful read of the progress record. Callers from before that time need no further read.
     last_read: Option<Instant>,
 }
 

@@ -102,9 +102,10 @@ pub struct ReplicationProgress {
     /// Keys for which the target serves something else, although nothing is left to send.
     pub(crate) differing: DifferingKeys,
     pub(super) surplus_dates: SurplusDates,
-    /// The nodes that have been sending recently.
+    /// The latest lease renewal of each node that has recently replicated the bucket.
     pub(super) senders: Announcements,
-    /// The job may have missed the announcements of another, or failed to store its own.
+    /// The last read of this record had a gap or failed, or its last write failed. Two nodes may then have replicated the
+    /// bucket without knowing of each other's leases.
     pub(super) is_isolated: bool,
     pub pass: Option<PassProgress>,
     pub last_pass: Option<PassProgress>,
@@ -307,7 +308,8 @@ mod tests {
 
     use super::*;
 
-    /// Both sides of a partition replicated one key, and the replica kept the value that lost at the origin.
+    /// During a network partition, a job on each side replicated its own write of one key. The replica kept the write that
+    /// arrived last, although the origin's conflict resolution chose the other.
     #[test]
     fn a_pass_is_owed_if_a_job_has_sent_while_it_was_cut_off_from_another() {
         for (own, other, is_owed) in [(false, false, false), (true, false, true), (false, true, true)] {

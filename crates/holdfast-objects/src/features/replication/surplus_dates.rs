@@ -5,7 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Bounds the size of the stored progress. Further periods are joined with their nearest neighbour.
+/// The most periods that the stored progress holds. Above this limit the two closest ones are merged, which only causes
+/// more comparisons with the replica.
 const PERIODS_MAX: usize = 8;
 /// A date from a wrong clock can be years ahead, and the writes of all those years must not be compared. Later writes of
 /// that key take the same date (rule V3), so the end of the period still covers them.
@@ -16,7 +17,8 @@ const PERIOD_MS_MAX: u64 = 240_000;
 pub(super) struct SurplusDates(Vec<(u64, u64)>);
 
 impl SurplusDates {
-    /// Notes a version of this date. No future write has a date before `earliest_ms`.
+    /// Adds the period in which a removed version dated `date_ms` can outrank a new write. `earliest_ms` is the lowest
+    /// date that a future write can get, given the clock skew.
     pub(super) fn insert(&mut self, date_ms: u64, earliest_ms: u64) {
         if date_ms >= earliest_ms {
             let from_ms = earliest_ms.max(date_ms.saturating_sub(PERIOD_MS_MAX));
@@ -44,7 +46,7 @@ impl SurplusDates {
             .any(|(from_ms, until_ms)| (*from_ms..=*until_ms).contains(&date_ms))
     }
 
-    /// All writes before this date have been sent.
+    /// Drops the periods that end before `date_ms`. All writes up to that date must have been replicated.
     pub(super) fn forget_before(&mut self, date_ms: u64) {
         self.0.retain(|(_, until_ms)| *until_ms >= date_ms);
     }

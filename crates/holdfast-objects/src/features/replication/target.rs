@@ -45,7 +45,7 @@ pub(crate) enum SendError {
     /// No retry of this key will succeed until somebody acts.
     #[error("{0}")]
     Refused(String),
-    /// Like `Refused`, for one version. The target has taken this amount of the key's other versions.
+    /// The target has refused one version of the key. The amount counts the versions and deletions that it accepted.
     #[error("{0}")]
     PartlyRefused(String, Amount),
     /// The key is too large for a batch, or must be read again.
