@@ -31,7 +31,8 @@ const PARSERS: Libraries = Libraries::Only(&["proc-macro2", "serde_json", "syn",
 
 /// Bottom to top.
 const CRATES: &[Crate] = &[
-    Crate::new("holdfast-core", &[], NO_RUNTIME),
+    Crate::new("holdfast-types", &[], Libraries::Only(&[])),
+    Crate::new("holdfast-core", &["types"], NO_RUNTIME),
     Crate::new("holdfast-digest", &[], ANY),
     Crate::new("holdfast-text", &[], Libraries::Only(&[])),
     Crate::new("holdfast-erasure", &["core"], NO_RUNTIME),
@@ -47,7 +48,7 @@ const CRATES: &[Crate] = &[
     Crate::new(
         "holdfast-cli",
         &[
-            "core",
+            "types",
             "text",
             "s3",
             "remote",

@@ -14,6 +14,8 @@ use crate::types::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET};
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 
+pub use holdfast_types::code::CodeMisfit;
+
 /// What the rules for codes need to know from the registry and from gossip.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct CodeFacts {
@@ -26,41 +28,6 @@ pub struct CodeFacts {
     /// Members that may hold the only copies of a write that fell back, in any partition, or hints as no old home.
     pub stray_holders: BTreeSet<NodeId>,
     pub planted: Option<Planted>,
-}
-
-/// Why a code does not fit a bucket (rule E1).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CodeMisfit {
-    /// m is below W - 1, so a write would survive fewer lost disks than this W promises.
-    TooLittleParity { w: u8 },
-    /// m is above N - 1, so the records would be lost before the bodies.
-    TooMuchParity { n: u8 },
-    /// The bucket has object lock, and m is 1 (rule V8).
-    Locked,
-}
-
-impl CodeMisfit {
-    /// Why a bucket with these N and W cannot have the code, if it cannot.
-    #[must_use]
-    pub fn of(code: Code, (n, w): (u8, u8), is_locked: bool) -> Option<Self> {
-        if code.m() >= n {
-            Some(Self::TooMuchParity { n })
-        } else if code.m() + 1 < w {
-            Some(Self::TooLittleParity { w })
-        } else {
-            (is_locked && code.m() == 1).then_some(Self::Locked)
-        }
-    }
-}
-
-impl core::fmt::Display for CodeMisfit {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Locked => write!(f, "Object lock needs at least 2 parity fragments"),
-            Self::TooLittleParity { w } => write!(f, "W={w} needs at least {} parity fragments", w - 1),
-            Self::TooMuchParity { n } => write!(f, "N={n} allows at most {} parity fragments", n - 1),
-        }
-    }
 }
 
 fn check_fit(bucket: Scope, code: Code, quorums: (u8, u8), is_locked: bool) -> Result<(), LayoutRefusal> {

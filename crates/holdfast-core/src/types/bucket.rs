@@ -7,6 +7,8 @@ use crate::types::ids::{BucketId, Tick};
 use crate::types::import::{ImportState, LINE};
 use crate::types::lock::DefaultRetention;
 
+pub use holdfast_types::limits::is_valid_key_id;
+
 /// What coordinators need to know of a bucket. Travels with every request (rule B4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BucketSettings {
@@ -228,17 +230,6 @@ pub fn is_key_id(id: &str) -> bool {
         && id
             .strip_prefix(KEY_ID_PREFIX)
             .is_some_and(|rest| rest.bytes().all(|byte| KEY_ID_ALPHABET.contains(&byte)))
-}
-
-/// Whether an access key may have this id. A request with any other id is refused without a read.
-///
-/// Signatures, tickets and principals use `/`, `:` and `~` as separators, and policies take `*`, `?` and `$` for patterns.
-#[must_use]
-pub fn is_valid_key_id(id: &str) -> bool {
-    (3..=128).contains(&id.len())
-        && id
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.@+".contains(&byte))
 }
 
 /// Whether programs below format level 5 accept this id, too.

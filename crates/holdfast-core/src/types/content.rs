@@ -7,9 +7,8 @@ use bytes::Bytes;
 use crate::types::ids::{Dot, PartId};
 use crate::types::lock::{LOCK_HEADER, Lock};
 
-/// Bodies up to this length lie in a row beside the record. Longer ones are cut into chunks (rule
-/// D9).
-pub const INLINE_BYTES_MAX: usize = 32 * 1024;
+pub use holdfast_types::amended_header::AmendedHeader;
+pub use holdfast_types::limits::INLINE_BYTES_MAX;
 
 /// Length of every chunk of a part but the last.
 pub const CHUNK_BYTES: u32 = 4 * 1024 * 1024;
@@ -42,31 +41,6 @@ pub struct Revision {
     pub headers: u8,
     /// A conditional write has matched this version as the current one, so its dot must never change (rule V7).
     pub is_found: bool,
-}
-
-/// A stored header that can change after the put. Its number is its bit in [`Revision::headers`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AmendedHeader {
-    Tags = 1,
-    Acl = 2,
-    Lock = 4,
-}
-
-impl AmendedHeader {
-    pub const ALL: [Self; 3] = [Self::Tags, Self::Acl, Self::Lock];
-
-    const fn import_bit(self) -> u8 {
-        (self as u8) << 3
-    }
-
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Tags => "holdfast-tags",
-            Self::Acl => "holdfast-acl",
-            Self::Lock => LOCK_HEADER,
-        }
-    }
 }
 
 /// Holds the date of a lifecycle job's marker or of an imported version, in Unix milliseconds. Their ticks only order

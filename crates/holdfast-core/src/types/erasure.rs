@@ -6,100 +6,14 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use core::fmt;
 use core::ops::Range;
 
 use crate::types::ids::{ChunkId, Partition};
 
+pub use holdfast_types::code::{Code, Fragment};
+
 /// Each block of a chunk has a checksum, so that reading a small range is cheap (rule D9).
 pub const BLOCK_BYTES: u32 = 64 << 10;
-
-/// A Reed-Solomon code with k data and m parity fragments, of which any k give the chunk back.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Code {
-    k: u8,
-    m: u8,
-}
-
-impl Code {
-    pub const K_MIN: u8 = 2;
-    pub const K_MAX: u8 = 12;
-    pub const M_MAX: u8 = 4;
-
-    /// `None`: k is not between 2 and 12, or m not between 1 and 4 (rule E1).
-    #[must_use]
-    pub const fn new(k: u8, m: u8) -> Option<Self> {
-        if k >= Self::K_MIN && k <= Self::K_MAX && m >= 1 && m <= Self::M_MAX {
-            Some(Self { k, m })
-        } else {
-            None
-        }
-    }
-
-    /// The number of data fragments.
-    #[must_use]
-    pub const fn k(self) -> u8 {
-        self.k
-    }
-
-    /// The number of parity fragments.
-    #[must_use]
-    pub const fn m(self) -> u8 {
-        self.m
-    }
-
-    /// The number of all fragments.
-    #[must_use]
-    pub const fn width(self) -> u8 {
-        self.k + self.m
-    }
-
-    /// `None`: the code has fewer fragments.
-    #[must_use]
-    pub const fn fragment(self, index: u8) -> Option<Fragment> {
-        if index < self.width() {
-            Some(Fragment { code: self, index })
-        } else {
-            None
-        }
-    }
-
-    /// All fragments, the data first.
-    pub fn fragments(self) -> impl Iterator<Item = Fragment> + Clone {
-        (0..self.width()).map(move |index| Fragment { code: self, index })
-    }
-}
-
-impl fmt::Display for Code {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}+{}", self.k, self.m)
-    }
-}
-
-/// Names one fragment of a stripe.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Fragment {
-    code: Code,
-    index: u8,
-}
-
-impl Fragment {
-    #[must_use]
-    pub const fn code(self) -> Code {
-        self.code
-    }
-
-    /// Counted from 0. The data fragments come first.
-    #[must_use]
-    pub const fn index(self) -> u8 {
-        self.index
-    }
-
-    #[must_use]
-    pub const fn is_parity(self) -> bool {
-        self.index >= self.code.k
-    }
-}
 
 /// What a disk can hold of a chunk. Pieces sort as their bytes do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -114,7 +28,7 @@ impl Piece {
     pub const fn to_bytes(self) -> [u8; 3] {
         match self {
             Self::Copy => [0; 3],
-            Self::Fragment(Fragment { code, index }) => [code.k, code.m, index],
+            Self::Fragment(fragment) => [fragment.code().k(), fragment.code().m(), fragment.index()],
         }
     }
 
@@ -144,12 +58,12 @@ impl Piece {
     pub fn run(self, chunk_length: u32, block_bytes: u32) -> Range<u32> {
         match self {
             Self::Copy => 0..chunk_length,
-            Self::Fragment(Fragment { code, index }) => Stripe {
-                code,
+            Self::Fragment(fragment) => Stripe {
+                code: fragment.code(),
                 chunk_length,
                 block_bytes,
             }
-            .run(index),
+            .run(fragment.index()),
         }
     }
 
@@ -175,8 +89,8 @@ impl Stripe {
     /// possible, the longer ones first. Parity is as long as the first run, and gets its range.
     #[must_use]
     pub fn run(self, index: u8) -> Range<u32> {
-        let (k, blocks) = (u32::from(self.code.k), self.chunk_length.div_ceil(self.block_bytes));
-        let index = if index < self.code.k { u32::from(index) } else { 0 };
+        let (k, blocks) = (u32::from(self.code.k()), self.chunk_length.div_ceil(self.block_bytes));
+        let index = if index < self.code.k() { u32::from(index) } else { 0 };
         let start = |index: u32| {
             let block = index * (blocks / k) + index.min(blocks % k);
             block.saturating_mul(self.block_bytes).min(self.chunk_length)
@@ -194,7 +108,7 @@ impl Stripe {
     /// The data fragments that hold a range of the chunk, each with its part of that range as offsets in
     /// the fragment.
     pub fn cut(self, range: Range<u32>) -> impl Iterator<Item = (u8, Range<u32>)> {
-        (0..self.code.k).filter_map(move |index| {
+        (0..self.code.k()).filter_map(move |index| {
             let run = self.run(index);
             let (from, to) = (range.start.max(run.start), range.end.min(run.end));
             (from < to).then(|| (index, from - run.start..to - run.start))

@@ -6,34 +6,14 @@
 use alloc::string::String;
 use core::fmt;
 
-pub use crate::types::request_id::RequestId;
+use holdfast_types::id;
 
-macro_rules! id {
-    ($(#[$doc:meta])* $name:ident($inner:ty), $format:literal) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-        pub struct $name(pub $inner);
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, $format, self.0)
-            }
-        }
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, concat!(stringify!($name), "(", $format, ")"), self.0)
-            }
-        }
-    };
-}
+pub use crate::types::request_id::RequestId;
+pub use holdfast_types::dot::{ActorId, Dot, Life, Tick};
 
 id!(
     /// A member's identity: it stands in the node's certificate and survives a wiped disk.
     NodeId(u64), "{:016x}"
-);
-
-id!(
-    /// One life of a node's disk: new whenever the data directory is new, restored or found damaged (rule S1).
-    ActorId(u64), "{:016x}"
 );
 
 id!(
@@ -64,12 +44,6 @@ id!(
 id!(
     /// One of the Q equal arcs of the ring: the top bits of a position.
     Partition(u16), "{}"
-);
-
-id!(
-    /// A hybrid logical clock value: 48 bits of Unix milliseconds, 16 of counter (rule D1). It orders the writes of a
-    /// key, and breaks ties for `newest`.
-    Tick(u64), "{:016x}"
 );
 
 /// One version of a key (rule V1).
@@ -141,53 +115,6 @@ impl fmt::Display for VersionId {
 
 /// The system bucket: the registry of buckets and access keys (rule B3). Known without asking anyone.
 pub const SYSTEM_BUCKET: BucketId = BucketId(0);
-
-impl Tick {
-    #[must_use]
-    pub const fn from_millis(unix_ms: u64) -> Self {
-        Self(unix_ms << 16)
-    }
-
-    #[must_use]
-    pub const fn millis(self) -> u64 {
-        self.0 >> 16
-    }
-
-    /// The next tick. Saturates, since a counter that wrapped would issue ticks twice.
-    #[must_use]
-    pub const fn next(self) -> Self {
-        Self(self.0.saturating_add(1))
-    }
-}
-
-/// A life of one copy of one key. Its name is the time when it began, as a tick that no other life
-/// of its node has (rule D2).
-pub type Life = Tick;
-
-/// The name of one write of one key, for ever (rule D1).
-///
-/// Ordered by (tick, actor, life): `newest` chooses between siblings in this order.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Dot {
-    /// The disk that issued it.
-    pub actor: ActorId,
-    /// The life of that disk's copy of the key.
-    pub life: Life,
-    /// Above every tick that its coordinator had seen for the key.
-    pub tick: Tick,
-}
-
-impl Ord for Dot {
-    fn cmp(&self, other: &Self) -> core::cmp::Ordering {
-        (self.tick, self.actor, self.life).cmp(&(other.tick, other.actor, other.life))
-    }
-}
-
-impl PartialOrd for Dot {
-    fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
 
 /// One chunk of a body. Chunks are immutable and never shared, and each has a position of its own
 /// (rule D9).

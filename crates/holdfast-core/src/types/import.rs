@@ -5,14 +5,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::types::content::StoredBody;
-use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick, VersionId};
+use crate::types::ids::{ActorId, Dot, RequestId, Tick, VersionId};
 
-/// Imports take ticks below this one, which a clock showed in 1987. In a bucket with a source, clients' writes take
-/// ticks from here on (rule M1).
-pub const LINE: Tick = Tick(1 << 55);
-
-/// The life of every imported dot. A low tick alone would also match the writes of a node whose clock shows 1970.
-const IMPORTED_LIFE: Life = Tick(LINE.0 - 1);
+use holdfast_types::dot::IMPORTED_LIFE;
+pub use holdfast_types::dot::LINE;
 
 /// Each millisecond of Last-Modified at the source maps to this many ticks, so versions with equal dates can be ordered.
 const TICKS_PER_MS: u64 = 4_096;
@@ -123,13 +119,6 @@ pub(crate) const fn is_hidden_tick(tick: Tick) -> bool {
 /// The first tick for hidden siblings that is not below this one.
 pub(crate) const fn hidden_tick_from(tick: Tick) -> Tick {
     Tick(tick.0 / TICKS_PER_MS * TICKS_PER_MS + (TICKS_PER_MS - 1))
-}
-
-impl Dot {
-    #[must_use]
-    pub const fn is_imported(self) -> bool {
-        self.life.0 == IMPORTED_LIFE.0
-    }
 }
 
 impl VersionId {

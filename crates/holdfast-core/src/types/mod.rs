@@ -4,7 +4,7 @@
 //!
 //! Objects: `ids`, `request_id`, `dot_text`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
-//! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`. Reports to operators:
+//! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`, `damage`. Reports to operators:
 //! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
@@ -16,8 +16,8 @@ pub mod coding;
 pub mod condition;
 pub mod content;
 pub mod context;
+pub mod damage;
 pub mod disk_class;
-pub mod dot_text;
 pub mod erasure;
 pub mod event;
 pub mod fingerprint;
@@ -25,7 +25,6 @@ pub mod garbage;
 pub mod ids;
 pub mod import;
 pub mod invariant;
-pub mod lock;
 pub mod member;
 pub mod old_copy;
 pub mod paxos;
@@ -43,3 +42,5 @@ pub(crate) mod shared_map;
 pub mod storage;
 pub mod time;
 pub mod version;
+
+pub use holdfast_types::{dot_text, lock};

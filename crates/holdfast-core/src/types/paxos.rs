@@ -7,11 +7,9 @@ use alloc::vec::Vec;
 
 use crate::types::condition::Unmet;
 use crate::types::context::Context;
-use crate::types::ids::{ActorId, Dot, RequestId, Tick, VersionId};
+use crate::types::ids::{Dot, RequestId, Tick, VersionId};
 
-/// The actor of every sibling that a round makes. With the actor of a home, that home's next plain
-/// put would cover a sibling that is chosen and not yet committed (rule C2).
-pub const ROUND_ACTOR: ActorId = ActorId(u64::MAX);
+pub use holdfast_types::dot::ROUND_ACTOR;
 
 /// The dot of a sibling that a round makes. Rounds forget nothing, so they have one life.
 #[must_use]

@@ -307,6 +307,12 @@ pub trait Storage {
         false
     }
 
+    /// Whether a read has met damage that writing the rows again cannot remove, such as a damaged block of a table.
+    /// Scans of that range keep failing until the rows are set aside (rule R3).
+    fn has_lasting_damage(&self) -> bool {
+        false
+    }
+
     /// Writes a copy of a chunk in the background. `Input::ChunkWritten` with this token follows once it is
     /// durable. Writing a copy that exists intact succeeds and changes nothing.
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes);

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::versions::DefaultRetentionJson;
-use holdfast_core::types::erasure::Code;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::encoding::json::check_names;
@@ -15,6 +14,7 @@ use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::policy::public_access::SWITCHES;
 use holdfast_terminal::input::arguments::{size, user_name};
 use holdfast_terminal::input::duration::{self, DAY_S};
+use holdfast_types::code::Code;
 use jiff::Timestamp;
 use reqwest::Url;
 use serde_json::{Value, json};

@@ -9,13 +9,11 @@ use crate::replica::chunks::Chunks;
 use crate::replica::chunks::make_queue::MakeQueue;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
+use crate::types::damage::REFILLING_KEY;
 use crate::types::erasure::{Piece, PieceId, PieceStats};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
-
-/// A row of [`Space::Meta`] that exists from the loss of a disk until it has all its pieces again.
-pub(crate) const REFILLING_KEY: &[u8] = b"refilling-pieces";
 
 /// Damaged pieces that are remembered, and as many that could not be made. The next read or comparison finds
 /// the others again.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::types::versions::VersioningState;
-use holdfast_core::layout::CodeMisfit;
 use holdfast_s3::configuration::BucketProperty;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
+use holdfast_types::code::CodeMisfit;
 use serde_json::Value;
 
 use super::EntryCheck;

@@ -9,7 +9,6 @@ mod identities;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::types::bucket::is_valid_key_id;
 use holdfast_remote::{WebhookError, WebhookSender};
 use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
 use holdfast_s3::admin::chosen_keys::{check_chosen_key, check_key_of};
@@ -17,6 +16,7 @@ use holdfast_s3::configuration::cors::default_origins;
 use holdfast_s3::policy::built_in::BUILT_IN;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_terminal::input::duration::DAY_S;
+use holdfast_types::limits::is_valid_key_id;
 use jiff::Timestamp;
 use serde_json::Value;
 

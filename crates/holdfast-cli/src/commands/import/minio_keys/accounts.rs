@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::access::NewKey;
 use holdfast_client::types::identity::{NewGroup, NewUser, UserDetails};
-use holdfast_core::types::bucket::is_valid_key_id;
 use holdfast_s3::admin::chosen_keys::check_chosen_key;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::limits::{ATTACHED_POLICIES_MAX, USER_GROUPS_MAX};
@@ -18,6 +17,7 @@ use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::dialect::{
     AdminRights, boundary_without, narrow_policy, translate_for_key, translate_for_name,
 };
+use holdfast_types::limits::is_valid_key_id;
 use jiff::Timestamp;
 
 use super::catalog::{Attachments, Catalog, PolicyWrite, are_same, state};

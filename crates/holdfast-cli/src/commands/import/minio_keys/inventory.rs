@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::identity::{DeletedNames, GroupJson, PolicyJson, UserDetails};
-use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_terminal::failure::Failure;
+use holdfast_types::levels::IDENTITY_LEVEL;
 
 #[derive(Default)]
 pub(super) struct IdentityInventory {

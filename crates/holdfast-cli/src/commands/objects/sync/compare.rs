@@ -15,9 +15,9 @@ use holdfast_client::checksum::{CRC_HEADER, crc_base64, crc_of_range, has_etag};
 use holdfast_client::s3::{Method, S3Client, S3Request, is_bad_request};
 use holdfast_client::transfer::mtime;
 use holdfast_client::{ErrorKind, HfUri};
-use holdfast_core::types::content::INLINE_BYTES_MAX;
 use holdfast_s3::model::encryption::KMS_KEY_HEADER;
 use holdfast_terminal::failure::Failure;
+use holdfast_types::limits::INLINE_BYTES_MAX;
 
 use crate::commands::objects::ends::Stores;
 use crate::commands::objects::sync::listing::FileInfo;

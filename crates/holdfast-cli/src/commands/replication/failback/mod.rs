@@ -21,7 +21,6 @@ use std::time::Instant;
 
 use clap::Args;
 use holdfast_client::types::replication::{OrderPass, ReplicationEnd};
-use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_s3::admin::replication_status::PROMOTED;
 use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
 use holdfast_terminal::confirm::confirm;
@@ -31,6 +30,7 @@ use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::input::secret_file;
 use holdfast_terminal::progress::Spinner;
 use holdfast_terminal::wording::{amount, rough_duration};
+use holdfast_types::amended_header::AmendedHeader;
 use serde_json::json;
 use tokio::time::sleep;
 

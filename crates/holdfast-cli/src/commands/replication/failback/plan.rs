@@ -9,12 +9,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use holdfast_client::types::replication::{ReplicationLedger, WaitingWrite};
-use holdfast_core::types::amendment::AmendedHeader;
-use holdfast_core::types::dot_text::parse_dot;
-use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::portable::PortableVersion;
+use holdfast_types::amended_header::AmendedHeader;
+use holdfast_types::dot_text::parse_dot;
+use holdfast_types::lock::{LOCK_HEADER, Lock};
 use serde::Serialize;
 
 /// What the two sites know of their common past.

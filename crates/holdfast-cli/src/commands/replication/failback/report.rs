@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use holdfast_client::shell_quote::quote;
-use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::portable::PortableVersion;
@@ -11,6 +10,7 @@ use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, short_date};
 use holdfast_terminal::wording::{amount, grouped};
+use holdfast_types::amended_header::AmendedHeader;
 use serde::Serialize;
 use serde_json::json;
 

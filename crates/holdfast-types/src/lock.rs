@@ -115,7 +115,8 @@ impl Lock {
     }
 
     /// Drops the end date of a default retention, because each attempt at a put computes a different one.
-    pub(crate) fn without_computed_date(mut self) -> Self {
+    #[must_use]
+    pub fn without_computed_date(mut self) -> Self {
         if let (Some(retention), Some(_)) = (&mut self.retention, self.by_default) {
             retention.until_ms = 0;
         }

@@ -5,8 +5,7 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use super::ids::{ActorId, Dot, Tick};
-use super::paxos::ROUND_ACTOR;
+use crate::dot::{ActorId, Dot, ROUND_ACTOR, Tick};
 
 const ROUND: &str = "round";
 

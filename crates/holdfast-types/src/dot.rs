@@ -1,0 +1,79 @@
+//! Dots, which name the writes of a key (rules D1, D2), and their parts.
+
+use crate::id;
+
+id!(
+    /// One life of a node's disk: new whenever the data directory is new, restored or found damaged (rule S1).
+    ActorId(u64), "{:016x}"
+);
+
+id!(
+    /// A hybrid logical clock value: 48 bits of Unix milliseconds, 16 of counter (rule D1). It orders the writes of a
+    /// key, and breaks ties for `newest`.
+    Tick(u64), "{:016x}"
+);
+
+/// The actor of every sibling that a round makes. With the actor of a home, that home's next plain
+/// put would cover a sibling that is chosen and not yet committed (rule C2).
+pub const ROUND_ACTOR: ActorId = ActorId(u64::MAX);
+
+/// Imports take ticks below this one, which a clock showed in 1987. In a bucket with a source, clients' writes take
+/// ticks from here on (rule M1).
+pub const LINE: Tick = Tick(1 << 55);
+
+/// The life of every imported dot. A low tick alone would also match the writes of a node whose clock shows 1970.
+pub const IMPORTED_LIFE: Life = Tick(LINE.0 - 1);
+
+impl Tick {
+    #[must_use]
+    pub const fn from_millis(unix_ms: u64) -> Self {
+        Self(unix_ms << 16)
+    }
+
+    #[must_use]
+    pub const fn millis(self) -> u64 {
+        self.0 >> 16
+    }
+
+    /// The next tick. Saturates, since a counter that wrapped would issue ticks twice.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+}
+
+/// A life of one copy of one key. Its name is the time when it began, as a tick that no other life
+/// of its node has (rule D2).
+pub type Life = Tick;
+
+/// The name of one write of one key, for ever (rule D1).
+///
+/// Ordered by (tick, actor, life): `newest` chooses between siblings in this order.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Dot {
+    /// The disk that issued it.
+    pub actor: ActorId,
+    /// The life of that disk's copy of the key.
+    pub life: Life,
+    /// Above every tick that its coordinator had seen for the key.
+    pub tick: Tick,
+}
+
+impl Ord for Dot {
+    fn cmp(&self, other: &Self) -> core::cmp::Ordering {
+        (self.tick, self.actor, self.life).cmp(&(other.tick, other.actor, other.life))
+    }
+}
+
+impl PartialOrd for Dot {
+    fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Dot {
+    #[must_use]
+    pub const fn is_imported(self) -> bool {
+        self.life.0 == IMPORTED_LIFE.0
+    }
+}
