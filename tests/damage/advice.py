@@ -40,7 +40,7 @@ MANUAL = {
     "copy the disk": r"copy (?:it|them|(?:the|each|its|that|this) (?:\w+ )?(?:disk|director))|`cp -a",
     "fsck": r"fsck|(?:check|repair) (?:its|the|their) file system",
     "restore the identity": r"restore (?:the identity|`?identity)",
-    "restore from a backup": r"restore (?:\w+ )*?from (?:a|the|your) backup",
+    "restore from a backup": r"restore (?!the identity)(?:\w+ )*?from (?:a|the|your) backup",
     "make room": r"enlarge|free (?:some )?space|make room|delete (?:unneeded|other)",
     "make it writable": r"make it writable|belongs to the user",
     "add a machine": r"add (?:a|two) (?:disk|node|machine)|let (?:a )?new machines? join|join with",
