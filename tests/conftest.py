@@ -26,6 +26,10 @@ def pytest_addoption(parser):
     group.addoption("--long", action="store_true", help="use as many keys and as much time as a test can")
     group.addoption("--pictures", metavar="DIR", help="keep pictures of what the browser saw")
     group.addoption("--note-skips", metavar="FILE", help="append a line to this file for each thing that was skipped")
+    group.addoption("--damage-cluster", metavar="NAME", action="append", help="run the damage matrix only on this cluster")
+    group.addoption("--damage-kind", metavar="NAME", action="append", help="run the damage matrix only on this kind of file")
+    group.addoption("--damage-sample", metavar="COUNT", type=int, help="draw so many cells of the damage matrix")
+    group.addoption("--damage-seed", metavar="SEED", type=int, default=0, help="draw other cells, files and places in the damage matrix")
 
 
 def pytest_configure():

@@ -14,7 +14,7 @@ import random
 import re
 import shutil
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from fixtures.pieces import PAGE_BYTES, RECORD, fragment_bytes
@@ -39,6 +39,7 @@ class Damage:
     path: Path
     # The bytes that the fault has changed, cut off or made unreadable.
     span: range
+    original: bytes = field(default=b"", repr=False)
 
     def __str__(self):
         return f"{self.kind} {self.path.relative_to(self.directory)}: {self.fault} at byte {self.span.start}"
@@ -110,6 +111,15 @@ def seal_segment(directory):
     """
     (last,) = KINDS["open-segment"](directory)
     last.with_name(f"{int(last.stem) + 1:08}.seg").touch(0o600)
+
+
+def rotate_journal(directory):
+    """Makes the next start of a killed node flush all rows and drop their journal, which would otherwise take 64 MB of writes.
+
+    This is the state after a crash just after fjall has created its next journal file.
+    """
+    (last,) = KINDS["journal"](directory)
+    last.with_name(f"{int(last.stem) + 1}.jnl").touch(0o600)
 
 
 def extents(descriptor):
@@ -198,6 +208,8 @@ def older_version(directory, path, earlier):
     """The file in an earlier copy of the directory. A file that never changes has a predecessor instead, which a lost write exposes."""
     if earlier is None:
         raise ValueError("the fault older-version needs `earlier`, an earlier copy of the directory")
+    if isinstance(earlier, list):
+        return next(filter(None, (older_version(directory, path, copy) for copy in earlier)), None)
     same = earlier / path.relative_to(directory)
     candidates = [same]
     if match := re.fullmatch(r"(v?)(\d+)", path.name):
@@ -239,8 +251,8 @@ def apply(path, fault, draw, older=None, sectors=None):
 def damage(directory, kind, fault, seed=0, earlier=None, sectors=None, name=None):
     """Does a fault to one file of a kind. The seed draws the file, unless `name` is given, and the place.
 
-    `older-version` needs `earlier`, a copy of the directory from an earlier time. `read-error` needs `sectors`, the
-    `bad_sectors.BadSectors` under whose wrapper the node runs.
+    `older-version` needs `earlier`, a copy of the directory from an earlier time, or a list of copies with the newest first.
+    `read-error` needs `sectors`, the `bad_sectors.BadSectors` under whose wrapper the node runs.
     """
     draw, paths = random.Random(f"{kind} {fault} {seed}"), [path for path in KINDS[kind](directory) if name in (None, path.name)]
     if fault == "older-version":
@@ -251,4 +263,5 @@ def damage(directory, kind, fault, seed=0, earlier=None, sectors=None, name=None
         raise NotApplicable(f"no {kind} can be {fault}")
     path = draw.choice(paths)
     older = older_version(directory, path, earlier) if fault == "older-version" else None
-    return Damage(kind, fault, directory, path, apply(path, fault, draw, older, sectors))
+    original = content(path)
+    return Damage(kind, fault, directory, path, apply(path, fault, draw, older, sectors), original)

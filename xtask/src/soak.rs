@@ -101,6 +101,12 @@ const SOAK: Sequence = Sequence {
             run: || pytest::soak(&["tests/console", "-m", WITHOUT_UPGRADES]),
         },
         Step {
+            name: "tests/damage",
+            proves: "no damaged file makes a node lie, and the advice saves what is intact",
+            is_beside: false,
+            run: || pytest::soak(&["tests/damage", "-m", WITHOUT_UPGRADES, "--dist=loadgroup"]),
+        },
+        Step {
             name: "tests/faults",
             proves: "real processes survive failing disks and each story of faults",
             is_beside: false,

@@ -1,0 +1,255 @@
+"""One cell of the matrix: a fault in one file of one disk, and what must hold afterwards in each cluster.
+
+No cluster may ever lie. Where there are peers, only damage to the identity may need an operator, because it holds a private key.
+"""
+
+import random
+import re
+import shutil
+import time
+from dataclasses import dataclass
+from datetime import datetime
+
+import advice
+import files
+import intact
+from fixtures.site import HTTP, PROGRESS_S_MAX
+from rigs import POLL_PAUSE_S, is_up
+
+SERVES, REFUSES, FAILS_READS, HEALS, LIES = "serves everything", "refuses to start", "some reads fail", "heals", "lies"
+# A start reads no body and no whole table (rule R2), so only a read or the scrub finds these faults.
+LATENT_KINDS, LATENT_FAULTS = {"table", "blob", "sealed-segment", "open-segment"}, {"flipped-bit", "zeroed-block", "read-error"}
+SCRUB_EVERY_S = 30
+# After this time a started member no longer waits for silent ones (5 s), and the first comparisons of a refill count (three message lives).
+REFILL_MAY_END_S = 10
+# How long the status may take to report what a read has found.
+STATUS_LAG_S = 10
+NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|Input/output)")
+TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
+
+
+@dataclass(frozen=True)
+class Cell:
+    cluster: str
+    kind: str
+    fault: str
+    moment: str
+    seed: int = 0
+
+    def __str__(self):
+        return f"{self.cluster}.{self.kind}.{self.fault}.{self.moment}"
+
+
+class Trial:
+    """Runs a cell on a rig. `outcome` is valid also after a failure."""
+
+    def __init__(self, rig, cell, sectors=None):
+        self.rig, self.cell, self.sectors = rig, cell, sectors
+        self.draw = random.Random(f"{cell} {cell.seed}")
+        self.seen = set()
+        self.disk = self.damage = None
+        # The subjects that the fault may have destroyed, and those of them that `holdfast salvage` has reported.
+        self.at_risk, self.reported = set(), set()
+
+    @property
+    def outcome(self):
+        return next((outcome for outcome in (LIES, REFUSES, FAILS_READS, HEALS) if outcome in self.seen), SERVES)
+
+    def run(self):
+        rig, is_long = self.rig, self.cell.kind == "sealed-journal"
+        rig.load(self.cell.moment, is_long)
+        if self.sectors:
+            rig.first.wrapper = self.sectors.wrapper
+        if self.cell.moment == "running":
+            rig.write_newest(is_long)
+        self.strike()
+        if self.cell.moment == "running":
+            self.go_on_running()
+        {"one-node": self.one_node, "three-nodes": self.three_nodes, "six-disks": self.six_disks}[rig.cluster]()
+
+    def strike(self):
+        cell, disks = self.cell, self.rig.disks()
+        for disk in self.draw.sample(disks, len(disks)):
+            self.disk = disk
+            if cell.fault == "none":
+                return
+            try:
+                self.note(files.damage(disk, cell.kind, cell.fault, f"{cell} {cell.seed}", self.rig.earlier(disk), self.sectors))
+                return
+            except files.NotApplicable:
+                continue
+        raise AssertionError(f"no disk has a file for {cell}")
+
+    def note(self, damage):
+        self.disk, self.damage, self.at_risk = damage.directory, damage, intact.at_risk(damage, self.rig.ledger)
+        print(f"{self.disk.name}: {damage}; at risk: {sorted(self.at_risk)}")
+
+    def check(self, host="a", **options):
+        """Fails at a lie, and returns the failures by subject."""
+        verdict = self.rig.ledger.check(self.rig.machines[host].cluster.s3_endpoints[0], **options)
+        if lies := {subject: lie for subject, lie in verdict.lies.items() if subject not in self.reported}:
+            self.seen.add(LIES)
+            raise AssertionError(f"after {self.damage}, {host} lies about {len(lies)} subjects: {lies}")
+        if verdict.failures:
+            print(f"through {host}, {len(verdict.failures)} subjects fail, such as {next(iter(verdict.failures.items()))}")
+        return verdict.failures
+
+    def check_until_served(self, host, **options):
+        deadline, failures = time.monotonic() + PROGRESS_S_MAX, self.check(host, **options)
+        while failures:
+            assert time.monotonic() < deadline, f"after {self.damage}, these still fail through {host}: {failures}"
+            time.sleep(1)
+            failures = self.check(host, only=failures, **options)
+
+    def go_on_running(self):
+        """Clients go on writing and reading, and then the process ends in one way or the other."""
+        rig, ledger = self.rig, self.rig.ledger
+        ledger.failed_writes, before = [], dict(ledger.objects)
+        ledger.put("small-late", "large-late", "medium-first-kept")
+        ledger.delete("chunk-first-kept")
+        if self.cell.fault == "removed" and self.cell.kind in ("journal", "open-segment"):
+            # These went to a file that no longer has a name.
+            self.at_risk |= {key for key, generations in ledger.objects.items() if generations != before.get(key)}
+        failures = self.check(retries_broken=True)
+        if failures:
+            self.seen.add(FAILS_READS)
+        if rig.cluster == "six-disks":
+            refused = [(key, str(answer)) for key, answer in ledger.failed_writes if answer.status]
+            assert not failures and not refused, f"after {self.damage}, requests fail: {failures} {refused}"
+        rig.end(self.draw.choice(["stopped", "killed"]))
+
+    def restore_identity(self):
+        """The manual advises one copy, made after the node has joined."""
+        shutil.rmtree(self.disk / "identity")
+        shutil.copytree(self.rig.home / "first" / self.disk.name / "identity", self.disk / "identity")
+
+    def follow_advice(self, readable=set):
+        by_hand = {"restore the identity": self.restore_identity}
+        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), readable, by_hand)
+
+    def has_noticed(self):
+        return any(self.disk.glob("store/old-copy-*")) or NOTICED.search(self.rig.first.log.read_text(errors="replace"))
+
+    def is_other_format(self):
+        """A flipped digit can make FORMAT that of a later release, which no program may open."""
+        path = self.disk / "store/FORMAT"
+        return self.cell.kind == "format" and path.exists() and re.fullmatch(rb"holdfast-store [4-9]\n", path.read_bytes())
+
+    def one_node(self):
+        """It never lies. After the advice all that is intact is served, and `holdfast salvage` has reported whatever is wrong."""
+        rig, ledger = self.rig, self.rig.ledger
+        rig.launch()
+        if rig.has_started():
+            if not (failures := self.check()):
+                return
+            self.seen.add(FAILS_READS)
+            deadline = time.monotonic() + STATUS_LAG_S * bool(failures.keys() - self.at_risk)
+            while not advice.current(rig.first) and time.monotonic() < deadline:
+                time.sleep(POLL_PAUSE_S)
+        else:
+            self.seen.add(REFUSES)
+            failures = ledger.subjects()
+            if self.is_other_format():
+                assert not self.follow_advice().is_healthy
+                return
+        ending = self.follow_advice()
+        assert is_up(rig.first), f"after {self.damage}, the advice leaves the node down: {ending.advice}"
+        reports = [done.stdout + done.stderr for done in ending.commands if "salvage" in done.args and done.returncode in (0, 1)]
+        self.reported = {subject for subject in self.at_risk if any(is_reported(subject, ledger, report) for report in reports)}
+        left = self.check()
+        wrong = {subject: why for subject, why in left.items() if subject not in self.at_risk or subject not in {*failures, *self.reported}}
+        assert not wrong, f"after {self.damage} and {ending.steps}, these are intact or were served before, and fail: {wrong}"
+        ledger.failed_writes = None
+        ledger.set_bucket("afterwards", True)
+
+    def three_nodes(self):
+        """While `b` is down, only the damaged node `a` has had the newest writes. All is right once `b` returns."""
+        rig = self.rig
+        rig.launch("c")
+        rig.launch("a")
+        while is_up(rig.first) and not self.is_listening("a"):
+            time.sleep(POLL_PAUSE_S)
+        began, failures = time.monotonic(), self.check_both()
+        if failures:
+            time.sleep(max(0, began + REFILL_MAY_END_S - time.monotonic()))
+            if self.check_both(only=failures):
+                self.seen.add(FAILS_READS)
+        rig.launch("b")
+        if not is_up(rig.first):
+            self.seen.add(REFUSES)
+            if self.is_other_format():
+                self.check_until_served("b")
+                return
+            assert self.cell.kind == "identity", f"after {self.damage}, a member with peers needs an operator: {advice.refusal(rig.first)}"
+            assert self.follow_advice().is_healthy
+        rig.wait_until_healthy()
+        for host in rig.hosts:
+            self.check_until_served(host)
+        if self.has_noticed():
+            self.seen.add(HEALS)
+
+    def is_listening(self, host):
+        try:
+            return sum(member["up"] for member in self.rig.machines[host].status()["members"]) > 1
+        except OSError:
+            assert time.time() < self.rig.machines[host].log.stat().st_mtime + PROGRESS_S_MAX, f"{host} neither serves nor ends"
+            return False
+
+    def check_both(self, **options):
+        return self.check("c", **options) | (self.check("a", **options) if is_up(self.rig.first) else {})
+
+    def six_disks(self):
+        """No request fails. The cluster heals by itself, and then survives the loss of two other disks."""
+        rig, machine, began = self.rig, self.rig.first, time.time()
+        is_latent = self.cell.kind in LATENT_KINDS and self.cell.fault in LATENT_FAULTS
+        flags = [f"--scrub-every-s={SCRUB_EVERY_S}"] * is_latent
+        rig.launch("a", *flags)
+        rig.wait_until_ready(machine, but=self.disk)
+        failures = self.check(retries_broken=True)
+        if failures:
+            self.seen.add(FAILS_READS)
+        assert not failures, f"after {self.damage}, requests fail: {failures}"
+        if (self.cell.kind == "identity" or self.is_other_format()) and self.is_refused():
+            self.seen.add(REFUSES)
+            if self.is_other_format():
+                return
+            assert self.follow_advice().is_healthy
+        if is_latent:
+            machine.wait_for(self.scrub_ended_s, lambda ended_s: ended_s > began)
+        self.heal_and_lose_two()
+
+    def heal_and_lose_two(self):
+        """The status of the damaged member itself counts, because gossip takes a moment to reach the others."""
+        rig, machine = self.rig, self.rig.first
+        rest = machine.wait_for_paths(rig.disks())[self.disk]["rest"]
+        machine.wait_for(lambda: machine.status(rest), is_fully_protected)
+        if self.has_noticed():
+            self.seen.add(HEALS)
+        for other in self.draw.sample([disk for disk in rig.disks() if disk != self.disk], 2):
+            rig.lose(other)
+        self.check_until_served("a")
+
+    def is_refused(self):
+        def state():
+            return self.disk in self.rig.first.members(), [disk["path"] for disk in self.rig.first.status()["idle_disks"]]
+
+        return not self.rig.first.wait_for(state, lambda found: found[0] or str(self.disk) in found[1])[0]
+
+    def scrub_ended_s(self):
+        member = self.rig.first.members().get(self.disk)
+        if not member:
+            return 0
+        with HTTP.open(f"{member['rest']}/metrics", timeout=20) as page:
+            pattern = rf'^holdfast_scrub_ended_seconds(?:{{[^}}]*"{member["name"]}"[^}}]*}})? (\S+)$'
+            return max(map(float, re.findall(pattern, page.read().decode(), re.MULTILINE)), default=0)
+
+
+def is_fully_protected(status):
+    is_whole = [(member["role"], member["up"]) for member in status["members"]] == [("serving", True)] * 6
+    return is_whole and status["diagnosis"] is None and status["tolerance"].startswith("Can lose 2 disks")
+
+
+def is_reported(subject, ledger, report):
+    """Whether a report names a subject, or a span of time in which it was written."""
+    times = [datetime.fromisoformat(f"{found}+00:00").timestamp() for found in TIME.findall(report)]
+    return subject in report or any(times and min(times) <= end and began <= max(times) + 1 for began, end in ledger.written[subject])
