@@ -1,19 +1,22 @@
 """One cell of the matrix: a fault in one file of one disk, and what must hold afterwards in each cluster.
 
-No cluster may ever lie. Where there are peers, only damage to the identity may need an operator, because it holds a private key.
+No cluster may ever lie. Where there are peers, only the cases of `may_need_operator` may need one.
 """
 
+import json
 import random
 import re
 import shutil
 import time
 from dataclasses import dataclass
 from datetime import datetime
+from pathlib import Path
 
 import advice
 import files
 import intact
 from fixtures.site import HTTP, PROGRESS_S_MAX
+from ledger import PLAIN, VERSIONED
 from rigs import POLL_PAUSE_S, is_up
 
 SERVES, REFUSES, FAILS_READS, HEALS, LIES = "serves everything", "refuses to start", "some reads fail", "heals", "lies"
@@ -25,7 +28,6 @@ REFILL_MAY_END_S = 10
 # How long the status may take to report what a read has found.
 STATUS_LAG_S = 10
 NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|Input/output)")
-TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 
 
 @dataclass(frozen=True)
@@ -130,10 +132,11 @@ class Trial:
     def has_noticed(self):
         return any(self.disk.glob("store/old-copy-*")) or NOTICED.search(self.rig.first.log.read_text(errors="replace"))
 
-    def is_other_format(self):
-        """A flipped digit can make FORMAT that of a later release, which no program may open."""
+    def may_need_operator(self):
+        """No peer has this member's private key. And a flipped digit can make FORMAT that of a later release, which must stay shut."""
         path = self.disk / "store/FORMAT"
-        return self.cell.kind == "format" and path.exists() and re.fullmatch(rb"holdfast-store [4-9]\n", path.read_bytes())
+        is_later = self.cell.kind == "format" and path.exists() and re.fullmatch(rb"holdfast-store [4-9]\n", path.read_bytes())
+        return self.cell.kind == "identity" or is_later
 
     def one_node(self):
         """It never lies. After the advice all that is intact is served, and `holdfast salvage` has reported whatever is wrong."""
@@ -149,18 +152,26 @@ class Trial:
         else:
             self.seen.add(REFUSES)
             failures = ledger.subjects()
-            if self.is_other_format():
-                assert not self.follow_advice().is_healthy
-                return
         ending = self.follow_advice()
         assert is_up(rig.first), f"after {self.damage}, the advice leaves the node down: {ending.advice}"
-        reports = [done.stdout + done.stderr for done in ending.commands if "salvage" in done.args and done.returncode in (0, 1)]
+        reports = salvage_reports(ending)
+        if any(report["objects_without_bucket"] for report in reports):
+            self.create_lost_buckets()
         self.reported = {subject for subject in self.at_risk if any(is_reported(subject, ledger, report) for report in reports)}
         left = self.check()
         wrong = {subject: why for subject, why in left.items() if subject not in self.at_risk or subject not in {*failures, *self.reported}}
         assert not wrong, f"after {self.damage} and {ending.steps}, these are intact or were served before, and fail: {wrong}"
         ledger.failed_writes = None
         ledger.set_bucket("afterwards", True)
+
+    def create_lost_buckets(self):
+        """The report advises this for the objects whose bucket has lost its entry. They are intact, so they must be served afterwards."""
+        ledger = self.rig.ledger
+        lost = self.at_risk & ledger.check(self.rig.first.cluster.s3_endpoints[0], only={"the buckets"}).lies.keys()
+        if PLAIN in lost:
+            ledger.set_bucket(PLAIN, True)
+        if VERSIONED in lost:
+            ledger.create_versioned_bucket()
 
     def three_nodes(self):
         """While `b` is down, only the damaged node `a` has had the newest writes. All is right once `b` returns."""
@@ -177,10 +188,7 @@ class Trial:
         rig.launch("b")
         if not is_up(rig.first):
             self.seen.add(REFUSES)
-            if self.is_other_format():
-                self.check_until_served("b")
-                return
-            assert self.cell.kind == "identity", f"after {self.damage}, a member with peers needs an operator: {advice.refusal(rig.first)}"
+            assert self.may_need_operator(), f"after {self.damage}, a member with peers needs an operator: {advice.refusal(rig.first)}"
             assert self.follow_advice().is_healthy
         rig.wait_until_healthy()
         for host in rig.hosts:
@@ -209,10 +217,8 @@ class Trial:
         if failures:
             self.seen.add(FAILS_READS)
         assert not failures, f"after {self.damage}, requests fail: {failures}"
-        if (self.cell.kind == "identity" or self.is_other_format()) and self.is_refused():
+        if self.may_need_operator() and self.is_refused():
             self.seen.add(REFUSES)
-            if self.is_other_format():
-                return
             assert self.follow_advice().is_healthy
         if is_latent:
             machine.wait_for(self.scrub_ended_s, lambda ended_s: ended_s > began)
@@ -249,7 +255,19 @@ def is_fully_protected(status):
     return is_whole and status["diagnosis"] is None and status["tolerance"].startswith("Can lose 2 disks")
 
 
+def salvage_reports(ending):
+    """The reports that `holdfast salvage` has named. Its text shows only the first names."""
+    outputs = "".join(done.stdout for done in ending.commands if "salvage" in done.args)
+    return [json.loads(Path(file).read_text()) for file in re.findall(r"^Report: +(\S+) has all names", outputs, re.MULTILINE)]
+
+
 def is_reported(subject, ledger, report):
-    """Whether a report names a subject, or a span of time in which it was written."""
-    times = [datetime.fromisoformat(f"{found}+00:00").timestamp() for found in TIME.findall(report)]
-    return subject in report or any(times and min(times) <= end and began <= max(times) + 1 for began, end in ledger.written[subject])
+    """Whether a report names a subject or a span of time in which it was written, or warns that it may have returned (rule R4)."""
+    if any(subject in name for name in report["unreadable"] + report["outdated"] + report["lost_settings"]):
+        return True
+    for period in report["lost_periods"]:
+        start, end = (period[name] and datetime.fromisoformat(period[name]).timestamp() for name in ("from", "to"))
+        # Dates have whole seconds.
+        if any((start or 0) <= ended and began <= (end or began) + 1 for began, ended in ledger.written[subject]):
+            return True
+    return report["may_be_outdated"] and ledger.is_deleted(subject)

@@ -79,6 +79,11 @@ def keyspaces(directory):
     return [keyspace for keyspace in found if tables_and_blobs(keyspace)[0]] or found
 
 
+def holds_objects(path):
+    """Whether a file belongs to the keyspace `rows` or `bodies`. The others hold indexes, counts and votes."""
+    return bool(re.search(r"/store/rows/keyspaces/[23]/", str(path)))
+
+
 def named(*names):
     return lambda directory: [directory / name for name in names if (directory / name).exists()]
 
@@ -261,7 +266,8 @@ def damage(directory, kind, fault, seed=0, earlier=None, sectors=None, name=None
         paths = [path for path in paths if len(data := content(path)) > 1 and any(data)]
     if not paths:
         raise NotApplicable(f"no {kind} can be {fault}")
-    path = draw.choice(paths)
+    # Half of the draws go to the two keyspaces whose loss a client sees at once.
+    path = draw.choice(draw.choice([paths, list(filter(holds_objects, paths)) or paths]))
     older = older_version(directory, path, earlier) if fault == "older-version" else None
     original = content(path)
     return Damage(kind, fault, directory, path, apply(path, fault, draw, older, sectors), original)

@@ -9,11 +9,9 @@ import re
 from itertools import pairwise
 
 import files
-from ledger import MARK_LENGTH
+from ledger import FILLER, MARK_LENGTH
 
 UNIT_STARTS = {"table": b"LSM\x03", "blob": b"BLOB|LSM\x03|META"}
-# fjall's numbers of the keyspaces `rows` and `bodies`. The others hold indexes, counts and votes, which name subjects but hold no data.
-DATA_KEYSPACES = {"2", "3"}
 
 
 def units(damage):
@@ -22,7 +20,7 @@ def units(damage):
         return [range(header.start, body.stop) for _, header, body in files.segment_records(data)]
     if damage.path.suffix == ".jnl":
         bounds = [0, *(found.end() for found in re.finditer(re.escape(files.BATCH_TRAILER), data))]
-    elif damage.kind in UNIT_STARTS and damage.path.parent.parent.name in DATA_KEYSPACES:
+    elif damage.kind in UNIT_STARTS and files.holds_objects(damage.path):
         bounds = [*(found.start() for found in re.finditer(UNIT_STARTS[damage.kind], data)), len(data)]
     else:
         bounds = []
@@ -32,11 +30,11 @@ def units(damage):
 def at_risk(damage, ledger):
     """Call this before anything else changes the file."""
     left = files.content(damage.path) if damage.path.exists() else b""
-    hit = b""
+    hit = bytearray()
     for unit in units(damage):
         is_unreadable = damage.fault == "read-error" and unit.start < damage.span.stop and damage.span.start < unit.stop
         if is_unreadable or left[unit.start : unit.stop] != damage.original[unit.start : unit.stop]:
-            hit += damage.original[unit.start : unit.stop]
-    found = {subject for subject in ledger.subjects() if subject[-MARK_LENGTH:].encode() in hit}
-    # Only a bucket's row says which objects are its own.
-    return found.union(*map(ledger.inside, found))
+            data = damage.original[unit.start : unit.stop]
+            # Searching 64 MB of filler for each subject would take seconds.
+            hit += data.replace(FILLER, b"")
+    return {subject for subject in ledger.subjects() if subject[-MARK_LENGTH:].encode() in hit}

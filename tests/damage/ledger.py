@@ -19,7 +19,8 @@ from plain_s3 import ask
 MARK_LENGTH = 12
 # A small body lies in a table, a medium one in a blob file, and the others in segments. With 4+2 only a large one is coded.
 SIZES = {"small": 200, "medium": 20 << 10, "chunk": 40 << 10, "large": 300 << 10}
-INLINE_BYTES_MAX = 32 << 10
+# Bodies of up to 32 KiB pass through the journal.
+FILLER = random.Random(0).randbytes(31 << 10)
 SECRET = "a-secret-of-forty-characters-0123456789a"
 # Requests that wait for an absent member wait side by side.
 READERS = 12
@@ -139,22 +140,25 @@ class Ledger:
 
     def create_buckets(self):
         self.set_bucket(PLAIN, True)
+        self.create_versioned_bucket()
+
+    def create_versioned_bucket(self):
         self.set_bucket(VERSIONED, True)
         enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
         self.write(VERSIONED, "PUT", f"/{VERSIONED}?versioning", enabled)
 
     def write_filler(self, count):
-        """Overwrites one key with the largest bodies that pass through the journal, and deletes it."""
-        key, body = marked("filler"), random.Random(0).randbytes(INLINE_BYTES_MAX - 1024)
+        """Fills the journal by overwriting one key, and deletes the key."""
+        key = marked("filler")
         with ThreadPoolExecutor(4) as pool:
-            list(pool.map(lambda _: self.write(key, "PUT", f"/{PLAIN}/{key}", body), range(count)))
+            list(pool.map(lambda _: self.write(key, "PUT", f"/{PLAIN}/{key}", FILLER), range(count)))
         self.delete("filler")
 
     def subjects(self):
         return {*self.objects, *self.versions, *self.buckets, *self.access_keys}
 
-    def inside(self, bucket):
-        return set({PLAIN: self.objects, VERSIONED: self.versions}.get(bucket, ()))
+    def is_deleted(self, subject):
+        return self.objects.get(subject) == {None} or False in (self.buckets.get(subject), self.access_keys.get(subject))
 
     def check(self, endpoint, retries_broken=False, only=None):
         """Asks about every subject, or `only` some. `retries_broken` is for a fault that may end a worker with its connections."""
