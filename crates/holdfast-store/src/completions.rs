@@ -133,11 +133,23 @@ impl StoreFailure {
     pub const fn advice(&self) -> &'static str {
         if self.comes_again {
             "if the disk is full, free some space and restart the node; otherwise a file of its store is damaged: check the \
-             disk, rename `store` to `store.damaged`, and start once with --disk-lost=fill"
+             disk, and run `holdfast salvage` on the data directory"
         } else {
             "check the disk and the kernel log, then restart the node"
         }
     }
+}
+
+/// For an engine of which only rows are used.
+pub(crate) struct NoCompletions;
+
+impl Completions for NoCompletions {
+    fn synced(&self, _: WriteSeq) {}
+    fn chunk_written(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
+    fn chunks_removed(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
+    fn chunk_read(&self, _: ChunkToken, _: Result<Option<Bytes>, ReadError>) {}
+    fn piece_read(&self, _: ChunkToken, _: Result<Option<Box<PieceSlice>>, ReadError>) {}
+    fn failed(&self, _: StoreFailure) {}
 }
 
 #[cfg(test)]

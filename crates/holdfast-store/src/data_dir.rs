@@ -9,6 +9,7 @@
 //! segments/   chunks
 //! rows.next/  replaces `rows` at the next open (module `old_copy`)
 //! old-copy-N/ the rows that were replaced
+//! mending/    new rows while `holdfast salvage` writes them (module `salvage`)
 //! ```
 //!
 //! `FORMAT` is written to a temporary file, synced and renamed. Then one sync of the directory
@@ -30,7 +31,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, WhichSync};
-use crate::open_error::OpenError;
+use crate::open_error::{OpenError, read_twice};
 use crate::rows_link::LINK_FILE;
 
 /// The number in the file `FORMAT`. A store keeps the oldest format that its contents allow, so that an operator
@@ -46,7 +47,15 @@ pub enum StoreFormat {
 }
 
 impl StoreFormat {
-    const NEWEST: Self = Self::Fragments;
+    pub(crate) const NEWEST: Self = Self::Fragments;
+
+    const fn of_number(number: u32) -> Self {
+        match number {
+            1 => Self::First,
+            2 => Self::Versions,
+            _ => Self::Fragments,
+        }
+    }
 }
 
 pub(crate) const NEXT_ROWS: &str = "rows.next";
@@ -86,24 +95,14 @@ impl DataDir {
             .and_then(|is_complete| if is_complete { Ok(()) } else { disk.sync_ancestors(root) })
             .map_err(|error| OpenError::from_io(root, error))?;
         let lock = lock(root)?;
-        let number = read_format(root)?;
-        let is_split = number > Some(SPLIT_FORMAT_OFFSET);
-        let format = number.map(|number| number - format_offset(is_split));
-        if let Some(found) = format
-            && found > StoreFormat::NEWEST as u32
-        {
-            return Err(OpenError::NewerFormat {
-                path: root.to_path_buf(),
-                found,
-                supported: StoreFormat::NEWEST as u32,
-            });
-        }
+        let found = read_known_format(root)?;
+        let (format, is_split) = found.unwrap_or((StoreFormat::First, false));
         Ok(Self {
             rows_home: root.to_path_buf(),
             is_split,
             root: root.to_path_buf(),
-            is_new: format.is_none(),
-            format: format.unwrap_or(StoreFormat::First as u32),
+            is_new: found.is_none(),
+            format: format as u32,
             lock: Arc::new(lock),
         })
     }
@@ -206,11 +205,7 @@ pub(crate) struct FormatFile {
 
 impl FormatFile {
     pub(crate) fn get(&self) -> StoreFormat {
-        match self.number.load(Ordering::Acquire) {
-            1 => StoreFormat::First,
-            2 => StoreFormat::Versions,
-            _ => StoreFormat::Fragments,
-        }
+        StoreFormat::of_number(self.number.load(Ordering::Acquire))
     }
 
     /// Gives the store this format durably, unless it has it or a later one.
@@ -314,14 +309,42 @@ fn lock(root: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// The format in `FORMAT`. `None`: the file is missing.
+/// The format of a store, and whether its rows lie on a metadata device. `None`: `FORMAT` is missing.
+pub(crate) fn read_known_format(root: &Path) -> Result<Option<(StoreFormat, bool)>, OpenError> {
+    let Some(number) = read_format(root)? else {
+        return Ok(None);
+    };
+    let is_split = number > SPLIT_FORMAT_OFFSET;
+    let (found, supported) = (number - format_offset(is_split), StoreFormat::NEWEST as u32);
+    if found > supported {
+        let path = root.to_path_buf();
+        return Err(OpenError::NewerFormat { path, found, supported });
+    }
+    Ok(Some((StoreFormat::of_number(found), is_split)))
+}
+
+/// Creates `FORMAT` and `segments` again if a store with data has lost them, and returns their paths. Neither holds
+/// rows. The newest format is never wrong: it only keeps earlier releases from starting.
+pub(crate) fn restore_frame(disk: &Disk, root: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut restored = Vec::new();
+    if matches!(read_format(root), Ok(None) | Err(OpenError::Damaged { .. })) {
+        write_format(disk, root, StoreFormat::NEWEST, root.join(LINK_FILE).exists())?;
+        restored.push(root.join("FORMAT"));
+    }
+    if !root.join("segments").try_exists()? {
+        disk.create_dir(&root.join("segments"))?;
+        restored.push(root.join("segments"));
+    }
+    disk.sync_dir(WhichSync::Root, root).map(|()| restored)
+}
+
+/// The number in `FORMAT`. `None`: the file is missing.
 fn read_format(root: &Path) -> Result<Option<u32>, OpenError> {
     let path = root.join("FORMAT");
-    let bytes = match fs::read(&path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(OpenError::from_io(&path, error)),
-    };
+    if !read_twice(&path, || path.try_exists())? {
+        return Ok(None);
+    }
+    let bytes = read_twice(&path, || fs::read(&path))?;
     let number = std::str::from_utf8(&bytes)
         .ok()
         .and_then(|text| text.strip_prefix(FORMAT_PREFIX))

@@ -35,7 +35,8 @@ pub enum WhichSync {
     DeadRecords,
     /// The directory of the segments, before the first chunk in a new segment is reported.
     SegmentDirectory,
-    /// The format file, before it is renamed. Also the files that tie rows to a metadata device, or move there.
+    /// The format file, before it is renamed. Also the files that tie rows to a metadata device, or move there,
+    /// and the mark of the journal at a start and a stop.
     FormatData,
     /// The data directory with the format file and the subdirectories, before it is used.
     Root,

@@ -10,7 +10,7 @@
 //! loses no acknowledged write.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
@@ -27,20 +27,22 @@ use holdfast_core::types::storage::{
 use holdfast_core::wire::load::Load;
 
 use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemovalTarget, RemoveJob, SegmentFiles, WriteJob};
-use crate::chunks::{Drops, Scrubber, finish_drops, list_chunks, recover};
+use crate::chunks::{Scrubber, list_chunks};
 use crate::completions::{ChunkSlice, Completions, StoreFailure};
 use crate::data_dir::StoreFormat;
 use crate::disk::Disk;
 use crate::disk_queue::Lane;
 use crate::gauge::DiskGauge;
-use crate::journal::Journal;
 use crate::loaded::LoadedRows;
 use crate::loss::LossMarker;
+use crate::marked_journal::{MarkedJournal, sync_mark};
 use crate::metadata::{Generation, place_rows};
 use crate::nowait::if_cached;
 use crate::old_copy::set_rows_aside;
 use crate::open_error::OpenError;
-use crate::opening::{free_space, full_device, guard_metadata, open_watched, require_empty};
+use crate::opening::{
+    free_space, full_device, guard_metadata, open_despite_damage, open_watched, recover_chunks, require_empty,
+};
 use crate::options::Options;
 use crate::piece::NewBody;
 use crate::read_pool::{ReadPool, unless_panicked};
@@ -67,6 +69,7 @@ struct Shared {
     scrubber: Arc<Scrubber>,
     scrubs: ReadPool,
     disk: Disk,
+    rows_directory: PathBuf,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
     /// Only with a metadata device.
@@ -101,17 +104,20 @@ pub struct Statistics {
 }
 
 impl Engine {
-    /// Opens the data directory, creates it if it is missing, and recovers from a crash.
+    /// Opens the data directory, creates it if it is missing, and recovers from a crash. With
+    /// [`Options::has_peers`] it also recovers from damage.
     pub fn open(directory: &Path, options: Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {
-        Self::assemble(directory, &options, completions)
-            .map_err(|error| error.or_disk_full(|| full_device(directory)).of_store(directory))
+        let opened = open_despite_damage(directory, &options, || {
+            Self::assemble(directory, &options, Arc::clone(&completions))
+        });
+        opened.map_err(|error| error.or_disk_full(|| full_device(directory)).of_store(directory))
     }
 
     fn assemble(directory: &Path, options: &Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {
         let (disk, mut data_dir, watchdog) = open_watched(directory, options, Arc::clone(&completions))?;
         let ballast = options.ballast.then(|| open_ballast(directory));
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
-        let loss = Arc::new(loss);
+        let (has_failed_before, loss) = (loss.is_set(), Arc::new(loss));
         let generation = place_rows(&disk, &mut data_dir, options, &loss)?;
         let metadata_ballast = guard_metadata(&disk, &data_dir, options)?;
         set_rows_aside(&disk, &data_dir, options, &loss)?;
@@ -123,12 +129,9 @@ impl Engine {
         }
         data_dir.finish(&disk)?;
         let of_rows = |error| OpenError::from_io(&data_dir.rows(), error);
-        let drops = finish_drops(&disk, &files, &rows).map_err(|failure| of_rows(failure.into_io()))?;
-        let tail = recover(&disk, &files, &rows, options.segment_bytes_max, drops)?;
-        let mut journal = Journal::open(&disk, &data_dir.rows()).map_err(of_rows)?;
-        if drops != Drops::None {
-            journal.sync().map_err(of_rows)?;
-        }
+        let tail = recover_chunks(&disk, &files, &rows, options, has_failed_before)?;
+        // This syncs the journal, after which the offsets of dropped pieces may be reused.
+        let journal = MarkedJournal::open(&disk, &data_dir.rows(), &rows).map_err(of_rows)?;
 
         let space = free_space(&data_dir, options, Arc::clone(&rows), metadata_ballast);
         let space = Arc::new(space.with_ballast(ballast));
@@ -166,6 +169,7 @@ impl Engine {
             scrubber,
             scrubs: ReadPool::new("store-scrub", options),
             disk,
+            rows_directory: data_dir.rows(),
             completions,
             loss,
             generation,
@@ -256,6 +260,15 @@ impl Engine {
                 on_loaded(turn.map(|_turn| Self { threads, shared }.load(&load)));
             }
         });
+    }
+
+    pub(crate) fn rows(&self) -> &RowStore {
+        &self.shared.rows
+    }
+
+    /// Blocks until all rows are durable. Returns false if the store has stopped instead.
+    pub(crate) fn sync_and_wait(&self) -> bool {
+        self.shared.syncer.sync_and_wait()
     }
 
     pub(crate) fn count_blocking_read(&self) {
@@ -354,8 +367,10 @@ impl Engine {
     }
 
     /// Call this after the last sync of a run: the next open then notices an earlier copy of the data disk or of the
-    /// metadata device (rule K7). It waits for both.
+    /// metadata device (rule K7), and any damage to the journal (rule R1). It waits for both.
     pub fn mark_end(&self) {
+        // The kernel writes the mark soon in any case, so a failure only leaves it as after a killed process.
+        let _ = sync_mark(&self.shared.disk, &self.shared.rows_directory);
         if let Some(generation) = &self.shared.generation {
             generation.raise_or_warn();
         }
@@ -449,6 +464,10 @@ impl Storage for Engine {
         self.shared.space.refuses_deletions()
     }
 
+    fn has_lasting_damage(&self) -> bool {
+        self.shared.rows.has_damaged_table()
+    }
+
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
         let body = NewBody::Copy(body);
         self.shared.appender.push(WriteJob { token, header, body });
@@ -526,7 +545,7 @@ struct Threads {
 }
 
 impl Threads {
-    fn start(&mut self, journal: Journal, tail: crate::chunks::Tail, on_idle: fn()) -> std::io::Result<()> {
+    fn start(&mut self, journal: MarkedJournal, tail: crate::chunks::Tail, on_idle: fn()) -> std::io::Result<()> {
         let (syncer, rows) = (Arc::clone(&self.shared.syncer), Arc::clone(&self.shared.rows));
         self.spawn("store-sync", move || syncer.run(journal, &rows))?;
         let shared = Arc::clone(&self.shared);

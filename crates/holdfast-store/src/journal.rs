@@ -15,9 +15,12 @@
 //! **Weak**: if only the sync of the directory fails, fjall has already moved on. The new file's
 //! name is then durable only because Linux file systems store it together with the file.
 
+pub(crate) mod batch;
 mod check;
+mod mark;
 
-pub(crate) use check::repair;
+pub(crate) use check::{OUT_OF_ORDER, SEQNO_MAX, repair};
+pub(crate) use mark::{JOURNALS_MAX, JournalEnd, MARK_FILE, SyncMark, SyncedJournal, SyncedKeyspace};
 
 use std::fs::{self, File};
 use std::io;
@@ -40,8 +43,7 @@ impl Journal {
     /// Opens the last journal file in fjall's directory.
     pub(crate) fn open(disk: &Disk, directory: &Path) -> io::Result<Self> {
         let number = numbers(directory)?
-            .into_iter()
-            .max()
+            .pop()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the journal is missing"))?;
         let path = file_path(directory, number);
         Ok(Self {
@@ -53,22 +55,38 @@ impl Journal {
         })
     }
 
-    /// Makes every batch durable that was written before the call. Returns whether the journal has
-    /// moved on to another file.
-    pub(crate) fn sync(&mut self) -> io::Result<bool> {
-        let mut went_on = false;
-        while self.move_on()? {
-            went_on = true;
-        }
-        self.disk.sync_data(WhichSync::Journal, &self.path, &self.file)?;
-        Ok(went_on)
+    pub(crate) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Makes every batch durable that was written before the call.
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
+        self.catch_up()?;
+        self.sync_file()
+    }
+
+    /// Continues with the last file that has data. Returns whether that is another one.
+    pub(crate) fn catch_up(&mut self) -> io::Result<bool> {
+        let before = self.number;
+        while self.move_on()? {}
+        Ok(self.number != before)
+    }
+
+    /// Makes every batch durable that was written before the last [`Self::catch_up`].
+    pub(crate) fn sync_file(&self) -> io::Result<()> {
+        self.disk.sync_data(WhichSync::Journal, &self.path, &self.file)
+    }
+
+    /// The sequence number of the first batch in the present file. `None`: it has none yet.
+    pub(crate) fn first_seqno(&self) -> io::Result<Option<u64>> {
+        first_seqno(&self.file)
     }
 
     /// Continues with the next file, if that has data.
     fn move_on(&mut self) -> io::Result<bool> {
         let path = file_path(&self.directory, self.number + 1);
         match File::open(&path) {
-            Ok(file) if is_begun(&file)? => {
+            Ok(file) if first_seqno(&file)?.is_some() => {
                 self.number += 1;
                 self.path = path;
                 self.file = file;
@@ -86,24 +104,40 @@ impl Journal {
         if self.file.metadata()?.nlink() > 0 {
             return Ok(false);
         }
-        match numbers(&self.directory)?.into_iter().min() {
-            Some(oldest) if oldest > self.number + 1 => {
-                self.number = oldest - 1;
-                Ok(true)
-            }
-            _ => Ok(false),
-        }
+        let later = numbers(&self.directory)?.into_iter().find(|later| *later > self.number);
+        // fjall would go on writing to a file without a name, and the next start would lack those batches.
+        let later = later.ok_or_else(|| io::Error::other("its file was removed or replaced"))?;
+        let skips = later > self.number + 1;
+        self.number = later - 1;
+        Ok(skips)
     }
 }
 
-/// Whether a journal file has data. It is created full of zeros, and a batch begins with another
-/// byte.
-fn is_begun(file: &File) -> io::Result<bool> {
-    let mut first = [0_u8];
-    Ok(file.read_at(&mut first, 0)? == 1 && first[0] != 0)
+/// The sequence number of the first batch in a journal file. A file is created full of zeros, which begin no batch.
+pub(crate) fn first_seqno(file: &File) -> io::Result<Option<u64>> {
+    let mut start = [0; batch::START_BYTES];
+    let length = file.read_at(&mut start, 0)?;
+    Ok(batch::seqno_of(&start[..length]))
 }
 
-/// Numbers of the journal files in fjall's directory.
+/// The end of the last byte of a journal file that is not zero. A batch ends with such a byte.
+pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
+    static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
+    let (mut end, mut buffer) = (file.metadata()?.len(), vec![0; ZEROS.len()]);
+    while end > 0 {
+        let begin = end.saturating_sub(ZEROS.len() as u64);
+        let step = &mut buffer[..(end - begin) as usize];
+        file.read_exact_at(step, begin)?;
+        // Slices are compared by `memcmp`, which is much faster than a search.
+        if !ZEROS.starts_with(step) {
+            return Ok(begin + step.iter().rposition(|byte| *byte != 0).map_or(0, |at| at as u64 + 1));
+        }
+        end = begin;
+    }
+    Ok(0)
+}
+
+/// Numbers of the journal files in fjall's directory, ascending.
 pub(crate) fn numbers(directory: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -111,6 +145,7 @@ pub(crate) fn numbers(directory: &Path) -> io::Result<Vec<u64>> {
         let number = name.to_str().and_then(|name| name.strip_suffix(".jnl"));
         numbers.extend(number.and_then(|number| number.parse::<u64>().ok()));
     }
+    numbers.sort_unstable();
     Ok(numbers)
 }
 
@@ -130,21 +165,27 @@ mod tests {
         fs::create_dir_all(&directory).expect("a directory");
         let write = |number, bytes: &[u8]| fs::write(file_path(&directory, number), bytes).expect("written");
         let remove = |number| fs::remove_file(file_path(&directory, number)).expect("removed");
-        write(1, b"\x01");
+        let begun = batch::encode(1, &[]);
+        write(1, &begun);
         let mut journal = Journal::open(&Options::default().disk(), &directory).expect("found");
         write(2, &[0; 100]);
-        assert!(!journal.sync().expect("synced"));
+        assert!(!journal.catch_up().expect("found"));
         assert_eq!(journal.number, 1, "nothing was written to the next");
-        write(2, b"\x01");
-        write(3, b"\x01");
-        assert!(journal.sync().expect("synced"));
+        write(2, &begun);
+        write(3, &begun);
+        assert!(journal.catch_up().expect("found"));
         assert_eq!(journal.number, 3);
         // File 4 was filled, flushed and removed since the last sync, like those before it.
-        write(5, b"\x01");
+        write(5, &begun);
         write(6, b"");
         (1..=3).for_each(remove);
         journal.sync().expect("synced");
         assert_eq!(journal.number, 5);
+        (5..=6).for_each(remove);
+        assert!(
+            journal.sync().is_err(),
+            "nothing more is acknowledged from a removed file"
+        );
         fs::remove_dir_all(&directory).expect("removed");
     }
 }

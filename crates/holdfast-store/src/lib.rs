@@ -16,6 +16,7 @@ pub mod buffers;
 mod completions;
 mod disk;
 mod disk_queue;
+mod fields;
 mod nowait;
 mod open_error;
 mod options;
@@ -29,6 +30,7 @@ mod watchdog;
 // Layer: the data directory.
 mod ballast;
 mod data_dir;
+mod fjall_files;
 mod journal;
 mod loss;
 mod rows_link;
@@ -37,6 +39,7 @@ mod space;
 // Layer: rows, and their group commit.
 mod gauge;
 mod loaded;
+mod marked_journal;
 mod reclaim;
 mod row;
 mod rows;
@@ -47,12 +50,14 @@ mod write_queue;
 mod chunks;
 mod metadata;
 mod old_copy;
+mod old_store;
 mod opening;
 
 // Layer: the stores.
 mod buffered;
 mod engine;
 pub mod memory;
+pub mod salvage;
 
 pub use buffered::BufferedStore;
 pub use buffers::ALIGNMENT_BYTES;
@@ -63,7 +68,7 @@ pub use engine::{Engine, Statistics};
 pub use gauge::DiskGauge;
 pub use loaded::LoadedRows;
 pub use memory::MemoryStore;
-pub use old_copy::{condemn_rows, old_copies};
+pub use old_copy::{condemn_rows, has_damaged_rows, old_copies};
 pub use open_error::{MetadataFault, OpenError};
 pub use options::{MetadataOptions, MetadataPlace, MetadataRepair, Options};
 pub use rows_link::rows_home;

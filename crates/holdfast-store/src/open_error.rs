@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
+
 use crate::completions::StoreFailure;
 
 /// Why opening failed. Nothing that was stored has changed.
@@ -139,8 +141,8 @@ impl OpenError {
         match error {
             fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
                 // The directory exists, so a missing file in it is damage, not a wrong path.
-                if error.kind() == io::ErrorKind::NotFound {
-                    return Self::damaged(path, format!("a file of the row store is missing ({error})"));
+                if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) {
+                    return Self::damaged(path, format!("a file of the row store is missing or short ({error})"));
                 }
                 Self::from_io(path, error)
             }
@@ -150,6 +152,25 @@ impl OpenError {
             other => Self::damaged(path, format!("the row store cannot be read ({other})")),
         }
     }
+}
+
+/// Runs a read of a file that the store needs. A file that is missing or too short is damaged, and so is one that the
+/// disk fails to read twice in a row.
+pub(crate) fn read_twice<T>(path: &Path, read: impl Fn() -> io::Result<T>) -> Result<T, OpenError> {
+    let is_unreadable = |error: &io::Error| {
+        // ext4 and XFS report failed checksums of their own with the last two.
+        matches!(
+            Errno::from_io_error(error),
+            Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN)
+        )
+    };
+    let result = read().or_else(|error| if is_unreadable(&error) { read() } else { Err(error) });
+    result.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => OpenError::damaged(path, "it is missing"),
+        io::ErrorKind::UnexpectedEof => OpenError::damaged(path, "it is too short"),
+        _ if is_unreadable(&error) => OpenError::damaged(path, format!("it cannot be read ({error})")),
+        _ => OpenError::from_io(path, error),
+    })
 }
 
 impl OpenError {
@@ -162,16 +183,21 @@ impl OpenError {
             }
             Self::NotADirectory { .. } => "choose a data directory that exists or can be created".to_owned(),
             Self::Locked { .. } => "stop that process first, or give this one a data directory of its own".to_owned(),
-            Self::NewerFormat { .. } => "run that version or a later one".to_owned(),
-            // The node's identity is beside its store, and must stay.
+            Self::NewerFormat { path, .. } => format!(
+                "run that version or a later one. If no later version has ever run here, {} is damaged: remove it",
+                path.join("FORMAT").display()
+            ),
             Self::Damaged { store, .. } => format!(
-                "keep {}, check the disk, rename {} to store.damaged and start once with --disk-lost=fill",
-                store.with_file_name("identity").display(),
-                store.display()
+                "check the disk, and run `holdfast salvage {}`, which saves what is intact",
+                store.parent().unwrap_or(store).display()
             ),
             Self::Metadata { fault, .. } => fault.advice().to_owned(),
             Self::DiskFull { .. } => "free some space on it".to_owned(),
-            Self::Io { .. } => "check the disk and its mount (`dmesg`), then restart the node".to_owned(),
+            Self::Io { .. } => {
+                "check the disk and its mount (`dmesg`), then restart the node. If the disk is failing, \
+                                copy the data directory to another one; `holdfast salvage` can skip what is unreadable"
+                    .to_owned()
+            }
         }
     }
 }
@@ -180,7 +206,6 @@ impl OpenError {
 mod tests {
     use super::*;
 
-    /// Removing the whole data directory would lose the node's identity.
     #[test]
     fn advice_names_real_places() {
         let damaged = OpenError::damaged(Path::new("/srv/store/rows"), "a file is missing");
@@ -188,7 +213,7 @@ mod tests {
         assert_eq!(damaged.to_string(), "/srv/store/rows is damaged: a file is missing");
         assert_eq!(
             damaged.advice(),
-            "keep /srv/identity, check the disk, rename /srv/store to store.damaged and start once with --disk-lost=fill"
+            "check the disk, and run `holdfast salvage /srv`, which saves what is intact"
         );
     }
 }

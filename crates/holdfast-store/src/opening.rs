@@ -3,11 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_core::types::damage::SCRUB_DUE_KEY;
+use tracing::{error, warn};
+
 use crate::ballast::Ballast;
-use crate::chunks::SegmentFiles;
-use crate::completions::Completions;
-use crate::data_dir::DataDir;
+use crate::chunks::{SegmentFiles, Stock, Tail, finish_drops, meta_row, recover};
+use crate::completions::{Completions, StoreFailure};
+use crate::data_dir::{DataDir, restore_frame};
 use crate::disk::Disk;
+use crate::old_copy::condemn_rows;
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::probe;
@@ -15,6 +19,46 @@ use crate::rows::RowStore;
 use crate::rows_link::rows_home;
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::watchdog::{Watchdog, WatchdogOwner};
+
+/// Opens a store. If it is damaged and has peers, gives up what cannot be trusted, and opens it again (rule R3).
+pub(crate) fn open_despite_damage<T>(
+    directory: &Path,
+    options: &Options,
+    open: impl Fn() -> Result<T, OpenError>,
+) -> Result<T, OpenError> {
+    let mut opened = open();
+    let is_healable = |opened: &Result<T, _>| options.has_peers && matches!(opened, Err(OpenError::Damaged { .. }));
+    if is_healable(&opened) && restore_frame(&options.disk(), directory).is_ok_and(|restored| !restored.is_empty()) {
+        warn!(path = %directory.display(), "the file FORMAT or the directory of segments was lost, and is created again");
+        opened = open();
+    }
+    if is_healable(&opened) && condemn_rows(directory).is_ok() {
+        error!(
+            cause = opened.err().map(|error| error.to_string()),
+            "the store is damaged; this member keeps its large objects, moves its records to `store/old-copy-N`, and \
+             refills them from the other members. Check the disk, and erase nothing until `holdfast cluster status` is green"
+        );
+        opened = open();
+    }
+    opened
+}
+
+/// Makes the index and the segments agree, and returns where appending continues.
+pub(crate) fn recover_chunks(
+    disk: &Disk,
+    files: &SegmentFiles,
+    rows: &RowStore,
+    options: &Options,
+    has_failed_before: bool,
+) -> Result<Tail, OpenError> {
+    let failed = |failure: StoreFailure| OpenError::from_io(files.directory(), failure.into_io());
+    if has_failed_before {
+        rows.commit([meta_row(SCRUB_DUE_KEY)]).map_err(failed)?;
+    }
+    let drops = finish_drops(disk, files, rows).map_err(failed)?;
+    let stock = Stock::take(files, rows, options.has_peers)?;
+    recover(disk, files, rows, &stock, options.segment_bytes_max, drops)
+}
 
 /// Locks the data directory, with the watchdog running. Recovery may rightly take longer than one operation may, so
 /// it is not watched as a whole: the probe runs beside it.

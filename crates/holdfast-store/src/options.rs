@@ -86,6 +86,9 @@ pub struct Options {
     /// Takes every unclean end for a power cut (rule K3), because a disk that was mounted again has lost its
     /// unsynced writes although the kernel is the same.
     pub distrusts_page_cache: bool,
+    /// Other members hold what this store holds. An open that finds damage then gives up what it cannot trust, for
+    /// them to refill (rule R3). Without peers it refuses, or serves what it can (rule R4).
+    pub has_peers: bool,
     pub metadata: MetadataOptions,
     /// Omits one sync, to show that the power-cut test notices it.
     #[cfg(feature = "planted")]
@@ -113,6 +116,7 @@ impl Default for Options {
             unsafe_no_sync: false,
             operation_time_max: None,
             distrusts_page_cache: false,
+            has_peers: false,
             metadata: MetadataOptions::default(),
             #[cfg(feature = "planted")]
             skip_sync: None,

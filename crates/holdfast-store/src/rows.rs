@@ -17,14 +17,15 @@ mod dead_bytes;
 mod flush;
 mod hot;
 mod idle;
+mod keyspace_id;
 mod keyspaces;
 mod merge;
 mod merge_backlog;
-mod missing;
 mod relocation;
 
 use std::collections::HashSet;
 use std::fs::File;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,20 +34,21 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fjall::{AbstractTree, Database, Keyspace, PersistMode, Readable, Slice};
 use holdfast_core::types::storage::{ReadError, Space, Visit};
+use parking_lot::Mutex;
 use tracing::{error, warn};
 
 use crate::completions::StoreFailure;
 use crate::disk::Disk;
-use crate::journal;
+use crate::fjall_files;
 use crate::loss::LossMarker;
 use crate::nowait::{has_missed, is_cached_only};
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::row;
-use crate::space::DiskBytes;
 use crate::watchdog::{Watchdog, WatchedCall};
 pub(crate) use dead_bytes::KeyspaceUsage;
 use hot::HotRows;
+pub(crate) use keyspace_id::KeyspaceId;
 pub(crate) use merge::{FullMerge, MergeError};
 
 /// A write that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
@@ -55,81 +57,17 @@ const STALL: Duration = Duration::from_millis(50);
 /// Rows that a scan skips before it seeks. Opening an iterator costs as much as some dozen steps.
 const STEPS_BEFORE_SEEK: usize = 8;
 
-/// A keyspace of the core or of this crate.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum KeyspaceId {
-    Space(Space),
-    /// The chunk index.
-    Chunks,
-    /// One row without meaning: see [`RowStore::release_idle`].
-    Marks,
-}
-
-impl KeyspaceId {
-    const COUNT: usize = Space::ALL.len() + 2;
-
-    /// The number in row checksums, which is part of the disk format. Ours count down from 255, so
-    /// that the core's can grow.
-    fn number(self) -> u8 {
-        match self {
-            Self::Space(space) => space as u8,
-            Self::Chunks => 255,
-            Self::Marks => 254,
-        }
-    }
-
-    fn index(self) -> usize {
-        match self {
-            Self::Space(space) => space as usize,
-            Self::Chunks => Space::ALL.len(),
-            Self::Marks => Space::ALL.len() + 1,
-        }
-    }
-
-    /// The keyspace's name, which is part of the disk format.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Space(Space::Meta) => "meta",
-            Self::Space(Space::Rows) => "rows",
-            Self::Space(Space::Bodies) => "bodies",
-            Self::Space(Space::Uploads) => "uploads",
-            Self::Space(Space::Parts) => "parts",
-            Self::Space(Space::Counts) => "counts",
-            Self::Space(Space::Hints) => "hints",
-            Self::Space(Space::HintBodies) => "hint-bodies",
-            Self::Space(Space::ChunkHints) => "chunk-hints",
-            Self::Space(Space::Dead) => "dead",
-            Self::Space(Space::Registers) => "registers",
-            Self::Space(Space::Proposals) => "proposals",
-            Self::Space(Space::Receipts) => "receipts",
-            Self::Space(Space::Versions) => "versions",
-            Self::Space(Space::HintVersions) => "hint-versions",
-            Self::Space(Space::Strays) => "strays",
-            Self::Chunks => "chunks",
-            Self::Marks => "marks",
-        }
-    }
-
-    fn all_sized(options: &Options, directory: &Path) -> [u64; Self::COUNT] {
-        // A memtable becomes a file, and even a small, full disk must have room to rewrite that file.
-        let bytes_max = DiskBytes::of(directory).map_or(u64::MAX, |disk| (disk.reserve() / 4).max(1 << 20));
-        let mut sizes = [0; Self::COUNT];
-        for id in Self::all() {
-            sizes[id.index()] = keyspaces::memtable_bytes_max(id, options).min(bytes_max);
-        }
-        sizes
-    }
-
-    fn all() -> impl Iterator<Item = Self> {
-        Space::ALL
-            .into_iter()
-            .map(Self::Space)
-            .chain([Self::Chunks, Self::Marks])
-    }
-}
-
 /// A row to set, or with `None` to remove.
 pub(crate) type Change = (KeyspaceId, Vec<u8>, Option<Bytes>);
+
+/// What the mark of the journal notes of a keyspace.
+pub(crate) struct KeyspaceState {
+    /// fjall's number for the keyspace.
+    pub id: u64,
+    pub version: u64,
+    /// The id of the active memtable, unless that is empty. Its rows are in no table of that version.
+    pub memtable: Option<u64>,
+}
 
 pub(crate) struct RowStore {
     database: Database,
@@ -146,6 +84,9 @@ pub(crate) struct RowStore {
     /// The cache may hold blocks, because something was read since it was emptied.
     cached: AtomicBool,
     stalls: AtomicU64,
+    /// A sequence number that only the last batch of the journal reaches. Locked while a batch is written.
+    last_seqno: Mutex<Option<u64>>,
+    has_damaged_table: AtomicBool,
     watchdog: Watchdog,
     /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
     directory_lock: Option<Arc<File>>,
@@ -168,12 +109,17 @@ impl RowStore {
         if !has_database && !is_new {
             return Err(OpenError::damaged(directory, "the row store's version file is missing"));
         }
-        if has_database {
-            missing::refuse(directory, is_new)?;
-            journal::repair(disk, directory, loss)?;
-        }
-        let (database, keyspaces) =
-            keyspaces::open(directory, options).map_err(|error| OpenError::from_fjall(directory, error))?;
+        let open = || {
+            let last_seqno = (has_database.then(|| fjall_files::check(disk, directory, is_new, loss))).transpose()?;
+            let opened = keyspaces::open(directory, options);
+            Ok((
+                last_seqno.flatten(),
+                opened.map_err(|error| OpenError::from_fjall(directory, error))?,
+            ))
+        };
+        // fjall asserts some of what it reads from the parts of a table that have no checksum.
+        let (last_seqno, (database, keyspaces)) = catch_unwind(AssertUnwindSafe(open))
+            .unwrap_or_else(|_| Err(OpenError::damaged(directory, "the row store panicked over its files")))?;
         Ok(Self {
             database,
             // The estimate is an upper bound, because it also counts removed rows.
@@ -191,6 +137,8 @@ impl RowStore {
             journals_seen: AtomicUsize::new(0),
             cached: AtomicBool::new(true),
             stalls: AtomicU64::new(0),
+            last_seqno: Mutex::new(last_seqno),
+            has_damaged_table: AtomicBool::new(false),
             watchdog: disk.watchdog.clone(),
             directory_lock: None,
         })
@@ -251,7 +199,16 @@ impl RowStore {
         {
             self.watchdog.count_failed_read((id, key), error);
         }
+        // A body is only ever read by its key, so writing it again hides the damage from all later reads.
+        if sorted == ReadError::Corrupt && !matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies)) {
+            self.has_damaged_table.store(true, Ordering::Relaxed);
+        }
         sorted
+    }
+
+    /// Whether a read has met a damaged block, which no write removes.
+    pub(crate) fn has_damaged_table(&self) -> bool {
+        self.has_damaged_table.load(Ordering::Relaxed)
     }
 
     /// Visits the rows with `from <= key < to` in order, as they were when the scan began.
@@ -374,7 +331,11 @@ impl RowStore {
             hot_changes.extend(hot_key.map(|key| (key, value)));
         }
         let begun = Instant::now();
-        let result = self.watchdog.watch("writing the journal", || batch.commit());
+        let result = self.watchdog.watch("writing the journal", || {
+            let mut last_seqno = self.last_seqno.lock();
+            let seqno = (!batch.is_empty()).then(|| self.database.seqno());
+            batch.commit().inspect(|()| *last_seqno = seqno.or(*last_seqno))
+        });
         for (key, value) in hot_changes {
             self.hot.changed(key, value.as_ref().filter(|_| result.is_ok()));
         }
@@ -385,6 +346,25 @@ impl RowStore {
             }
         }
         result.map_err(|error| fatal("writing the journal", &error))
+    }
+
+    /// A sequence number that only the last batch of the journal reaches. Waits for a batch that is being written.
+    pub(crate) fn last_seqno(&self) -> Option<u64> {
+        *self.last_seqno.lock()
+    }
+
+    pub(crate) fn keyspace_states(&self) -> Vec<KeyspaceState> {
+        let state = |keyspace: &Keyspace| {
+            // The version is read first, so that no flush of this memtable can precede it.
+            let version = keyspace.tree.current_version().id();
+            let memtable = keyspace.tree.active_memtable();
+            KeyspaceState {
+                id: keyspace.id(),
+                version,
+                memtable: (!memtable.is_empty()).then(|| memtable.id()),
+            }
+        };
+        self.existing().map(state).collect()
     }
 
     /// Counts and logs a stall, if writes have waited long since `begun`.

@@ -19,8 +19,8 @@ use tracing::error;
 
 use crate::completions::{Completions, StoreFailure};
 use crate::data_dir::{FormatFile, StoreFormat};
-use crate::journal::Journal;
 use crate::loss::LossMarker;
+use crate::marked_journal::MarkedJournal;
 use crate::options::{Options, RowTest};
 use crate::reclaim::Reclaimer;
 use crate::rows::{KeyspaceId, RowStore};
@@ -71,9 +71,9 @@ enum Task {
 /// Makes everything durable that was written. Linux reports an error once, to those who had the
 /// file open. If fjall's own sync of a new file failed before we opened that file, only fjall
 /// knows, so it is asked.
-fn sync(journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
+fn sync(journal: &mut MarkedJournal, rows: &RowStore) -> Result<(), StoreFailure> {
     let went_on = journal
-        .sync()
+        .sync(rows)
         .map_err(|error| StoreFailure::of_io("syncing the journal", &error))?;
     if went_on { rows.check_health() } else { Ok(()) }
 }
@@ -238,7 +238,7 @@ impl Syncer {
         self.wake_up(&mut state);
     }
 
-    pub(crate) fn run(&self, mut journal: Journal, rows: &RowStore) {
+    pub(crate) fn run(&self, mut journal: MarkedJournal, rows: &RowStore) {
         loop {
             match self.next_task() {
                 Task::Sync => {
@@ -272,7 +272,7 @@ impl Syncer {
         }
     }
 
-    fn sync_all(&self, journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
+    fn sync_all(&self, journal: &mut MarkedJournal, rows: &RowStore) -> Result<(), StoreFailure> {
         rows.wait_for_room()?;
         // Waking this thread preempts the writer that woke it, which often has more writes ready. Under
         // load it may add them first: that saves a seventh of a put's CPU. An idle core yields to nobody.

@@ -13,6 +13,7 @@ use crate::local_node::authority::{self, AuthorityArgs};
 use crate::local_node::env::{self, EnvArgs};
 use crate::local_node::health::{self, HealthArgs};
 use crate::minio::MinioArgs;
+use crate::salvage::{self, SalvageArgs};
 use crate::{dev, gateway, launcher, minio};
 
 #[derive(Args, Debug)]
@@ -48,6 +49,7 @@ pub enum ServerCommand {
     Health(HealthArgs),
     Env(EnvArgs),
     Authority(AuthorityArgs),
+    Salvage(Box<SalvageArgs>),
 }
 
 impl ServerCommand {
@@ -66,6 +68,7 @@ impl ServerCommand {
             Self::Health(args) => client_runtime()?.block_on(health::run(args, json)),
             Self::Env(args) => client_runtime()?.block_on(env::run(args, json)),
             Self::Authority(args) => authority::run(args, json),
+            Self::Salvage(args) => salvage::run(&args, json),
         }
     }
 }

@@ -28,8 +28,9 @@ mod launcher;
 // Layer: MinIO's command line and variables, translated into the settings.
 mod minio;
 
-// Layer: the commands that read the settings of a node.
+// Layer: the commands that read the settings or the files of a node.
 mod local_node;
+mod salvage;
 
 // Layer: the server's part of the command line.
 mod commands;

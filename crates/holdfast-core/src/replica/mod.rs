@@ -16,6 +16,8 @@
 //! | `acceptor` | votes in rounds |
 //! | `hints` | copies for homes that are down |
 //!
+//! `reconcile.rs` mends the rows of a stopped node after a salvage.
+//!
 //! [`Replica`] is their state between two inputs. During an input, higher layers reach a part by its
 //! accessor, as in `step.hints().read(&place)`. `serve` answers other nodes with the help of all parts.
 //! `step.rs` has the time and the outbox, `loads.rs` reads rows before a step needs them, and
@@ -33,6 +35,7 @@ pub(crate) mod layouts;
 mod loads;
 pub(crate) mod old_records;
 pub(crate) mod parts;
+pub(crate) mod reconcile;
 pub(crate) mod rows;
 pub(crate) mod scan_skipping_corruption;
 pub(crate) mod serve;

@@ -15,6 +15,7 @@
 mod cluster_spec;
 mod coding;
 mod config;
+mod damage;
 mod datagram;
 mod direct_transfers;
 mod driver;
@@ -36,6 +37,7 @@ pub use cluster_spec::{ClusterSpec, MemberAddresses};
 pub use config::{
     BODY_BYTES_MAX, GcSettings, JoinSecretFile, LostDiskPolicy, RepairIntervals, RuntimeConfig, StopReason,
 };
+pub use damage::has_peers;
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
 pub use keys::RotationError;
 pub use members::levels::OlderMember;
@@ -183,6 +185,7 @@ impl RunningNode {
         let keys = keys::NodeKeys::load(config.data.clone(), &config.identity)?;
         let on_stop = Arc::from(std::mem::replace(&mut config.on_stop, Box::new(drop)));
         let completions = Arc::new(driver::StoreEvents::new(Arc::clone(&on_stop)));
+        config.store.has_peers = damage::has_other_homes(&config.data, me, &cluster.layout)?;
         let (mut engine, had) = open_store(
             &config.data,
             config.store.clone(),

@@ -72,8 +72,7 @@ impl StartError {
                  refilled from the other nodes"
             }
             Self::NodeState => {
-                "check the disk, then rename `store` in the data directory to `store.damaged` and start this node once \
-                 with --disk-lost=fill: it is refilled from the other nodes"
+                "check the disk, and run `holdfast salvage` on the data directory, which saves what is intact"
             }
             Self::Sync(failure) => failure.advice(),
             Self::Removed => {

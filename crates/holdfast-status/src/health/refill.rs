@@ -19,7 +19,7 @@ impl ClusterHealth<'_> {
                 format!(": {}", progress_text(progress.percent, progress.left_s))
             });
             let cause = match (self.is_rolled_back(member), self.has_disks()) {
-                (true, _) => "was an old copy",
+                (true, _) => "was an old copy or damaged",
                 (false, true) => "was emptied",
                 (false, false) => "lost its disk",
             };

@@ -219,6 +219,10 @@ impl Storage for BufferedStore {
         self.engine.refuses_deletions()
     }
 
+    fn has_lasting_damage(&self) -> bool {
+        self.engine.has_lasting_damage()
+    }
+
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
         self.engine.write_chunk(token, header, body);
     }

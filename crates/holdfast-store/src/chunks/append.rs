@@ -27,7 +27,7 @@ use super::write::{WriteJob, WriteStep};
 use super::{ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::completions::{Completions, StoreFailure};
 use crate::data_dir::StoreFormat;
-use crate::disk::{Disk, WhichSync};
+use crate::disk::Disk;
 use crate::disk_queue::{DiskTurn, Lane};
 use crate::piece::VerifiedPiece;
 use crate::read_pool::{ReadPool, unless_panicked};
@@ -497,18 +497,17 @@ impl ChunkAppender {
     /// Syncs the group, adds it to the index, and reports it.
     fn finish(&self, tail: &mut Tail, group: &mut Group) -> Result<(), StoreFailure> {
         let group = std::mem::take(group);
-        if group.written.is_empty() {
+        let Some(last) = group.written.last() else {
             return Ok(());
-        }
+        };
         if let Some(open) = &tail.open {
-            let path = self.files.path(open.identity.number);
-            self.disk
-                .sync_data(WhichSync::SegmentData, &path, &open.file)
-                .map_err(|error| StoreFailure::of_io("syncing a segment", &error))?;
+            let synced = open.sync(&self.disk, &self.files);
+            synced.map_err(|error| StoreFailure::of_io("syncing a segment", &error))?;
         }
         drop(group.turns);
         self.rows.wait_for_merge()?;
-        self.rows.commit(group.written.iter().map(entry))?;
+        let extent = index::extent(last.segment, last.body_end());
+        self.rows.commit(group.written.iter().map(entry).chain([extent]))?;
         self.rows.rotate_full();
         self.syncer.wrote_unsynced();
         for (token, location) in group.tokens.into_iter().zip(group.written) {

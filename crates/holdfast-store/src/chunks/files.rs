@@ -35,6 +35,8 @@ pub(crate) struct SegmentFiles {
     /// The records that the scrub has just named in doubtful segments. It reads the bad sectors of many days within
     /// minutes, so these failures must not count as those of a dying disk (rule K3). Each segment has counted once.
     pub(super) suspects: Mutex<Vec<(SegmentNumber, u64)>>,
+    /// The segments that the start has found missing or too short, and whose entries stay. A scrub names those first.
+    pub(super) short: Mutex<Vec<u32>>,
     pub(super) watchdog: Watchdog,
 }
 
@@ -46,20 +48,21 @@ impl SegmentFiles {
             being_removed: ChunksBeingRemoved::default(),
             sums: SegmentSums::default(),
             suspects: Mutex::default(),
+            short: Mutex::default(),
             watchdog,
         }
     }
 
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 
-    pub(super) fn path(&self, number: SegmentNumber) -> PathBuf {
+    pub(crate) fn path(&self, number: SegmentNumber) -> PathBuf {
         self.directory.join(format!("{:08}.seg", number.0))
     }
 
     /// The numbers of the segment files, ascending. Files with other names are ignored.
-    pub(super) fn list(&self) -> io::Result<Vec<SegmentNumber>> {
+    pub(crate) fn list(&self) -> io::Result<Vec<SegmentNumber>> {
         let mut numbers = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let name = entry?.file_name();

@@ -9,11 +9,11 @@ use holdfast_core::types::erasure::{ChecksumsDigest, Piece, PieceId};
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
 use holdfast_core::types::storage::{ChunkHeader, ReadError, StoredChunk, StoredPiece, Visit};
 
-use super::record::Fields;
 use super::{ChunkLocation, SegmentNumber, block_count};
 use crate::data_dir::StoreFormat;
+use crate::fields::Fields;
 use crate::piece::{piece_id, push_piece};
-use crate::rows::{KeyspaceId, RowStore};
+use crate::rows::{Change, KeyspaceId, RowStore};
 
 /// A row that says that a segment is full and all its entries were written before.
 const KIND_SEAL: u8 = 0;
@@ -21,6 +21,8 @@ const KIND_SEAL: u8 = 0;
 const KIND_ENTRY: u8 = 1;
 /// The former entry of a dropped piece, until its record is a hole.
 const KIND_MARKER: u8 = 2;
+/// A row that says how long the file of a segment must be (rule R2).
+const KIND_EXTENT: u8 = 3;
 
 const ID_MIN: ChunkId = ChunkId {
     part: PartId(0),
@@ -36,7 +38,7 @@ fn chunk_key(partition: Partition, id: ChunkId) -> Vec<u8> {
     key
 }
 
-pub(super) fn entry_key(id: PieceId) -> Vec<u8> {
+pub(crate) fn entry_key(id: PieceId) -> Vec<u8> {
     let mut key = chunk_key(id.partition, id.chunk);
     if id.piece != Piece::Copy {
         key.extend_from_slice(&id.piece.to_bytes());
@@ -52,7 +54,7 @@ fn end_of_chunk(partition: Partition, id: ChunkId) -> Vec<u8> {
 }
 
 /// The range `from <= key < to` of a partition's entries with chunk ids above `after`.
-pub(super) fn entry_range(partition: Partition, after: Option<ChunkId>) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn entry_range(partition: Partition, after: Option<ChunkId>) -> (Vec<u8>, Vec<u8>) {
     let from = match after {
         None => chunk_key(partition, ID_MIN),
         Some(id) => end_of_chunk(partition, id),
@@ -128,7 +130,7 @@ pub(super) fn pieces_of(rows: &RowStore, partition: Partition, id: ChunkId) -> R
     Ok(keys.iter().filter_map(|key| decode_key(key)).collect())
 }
 
-pub(super) fn seal_key(segment: SegmentNumber) -> Vec<u8> {
+pub(crate) fn seal_key(segment: SegmentNumber) -> Vec<u8> {
     let mut key = Vec::with_capacity(5);
     key.push(KIND_SEAL);
     key.extend_from_slice(&segment.0.to_be_bytes());
@@ -140,11 +142,27 @@ pub(crate) fn seal_range() -> (Vec<u8>, Vec<u8>) {
     (vec![KIND_SEAL], vec![KIND_SEAL + 1])
 }
 
-pub(super) fn sealed_segment(key: &[u8]) -> Option<SegmentNumber> {
+pub(crate) fn sealed_segment(key: &[u8]) -> Option<SegmentNumber> {
     match key {
         [KIND_SEAL, number @ ..] => Some(SegmentNumber(u32::from_be_bytes(number.try_into().ok()?))),
         _ => None,
     }
+}
+
+/// The change that notes where the last record of a segment ends.
+pub(super) fn extent(segment: SegmentNumber, end: u64) -> Change {
+    let key = [&[KIND_EXTENT][..], &segment.0.to_be_bytes()].concat();
+    (KeyspaceId::Chunks, key, Some(end.to_le_bytes().to_vec().into()))
+}
+
+/// The range `from <= key < to` of all extents.
+pub(crate) fn extent_range() -> (Vec<u8>, Vec<u8>) {
+    (vec![KIND_EXTENT], vec![KIND_EXTENT + 1])
+}
+
+pub(super) fn decode_extent(key: &[u8], value: &[u8]) -> Option<(SegmentNumber, u64)> {
+    let number = u32::from_be_bytes(key.strip_prefix(&[KIND_EXTENT])?.try_into().ok()?);
+    Some((SegmentNumber(number), Fields(value).u64()?))
 }
 
 pub(super) fn marker_key(id: PieceId) -> Vec<u8> {
@@ -197,7 +215,7 @@ fn decode_key(key: &[u8]) -> Option<PieceId> {
 }
 
 /// `None`: the entry is damaged.
-pub(super) fn decode_entry(key: &[u8], value: &[u8]) -> Option<ChunkLocation> {
+pub(crate) fn decode_entry(key: &[u8], value: &[u8]) -> Option<ChunkLocation> {
     let PieceId {
         partition,
         chunk,

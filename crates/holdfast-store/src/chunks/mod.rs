@@ -7,8 +7,8 @@
 //! 2. One fdatasync covers all records since the last one. *Crash: the record is complete. The next
 //!    start finds it in the segment and adds the missing index entry. The chunk was never reported,
 //!    so it may become garbage like any other (rule D10).*
-//! 3. The index entries of these records go to the row store in one batch, **not** synced. *Crash:
-//!    as above.*
+//! 3. The index entries of these records go to the row store in one batch with the segment's *extent*,
+//!    **not** synced. *Crash: as above.*
 //! 4. The chunks are reported as written.
 //! 5. A full segment gets a *seal*, a row that is written after all its entries. Recovery scans
 //!    only segments without a seal. A crash leaves a prefix of the journal, so if the seal is
@@ -28,7 +28,7 @@ mod changes;
 mod direct;
 mod drop;
 mod files;
-mod index;
+pub(crate) mod index;
 mod open_segment;
 mod order;
 mod read;
@@ -37,13 +37,15 @@ mod recover;
 mod remove;
 mod scrub;
 mod segment_sums;
+mod stock;
+mod unindexed;
 mod write;
 
 pub use admission::RANGE_BYTES;
 pub(crate) use append::ChunkAppender;
-pub(crate) use drop::{Drops, finish_drops};
+pub(crate) use drop::finish_drops;
 pub(crate) use files::SegmentFiles;
-pub(crate) use index::{list_chunks, seal_range};
+pub(crate) use index::list_chunks;
 pub(crate) use open_segment::Tail;
 pub use read::CachedRead;
 pub(crate) use read::ChunkReader;
@@ -51,6 +53,8 @@ pub use record::{body_offset, piece_body_offset};
 pub(crate) use recover::recover;
 pub(crate) use remove::{RemovalTarget, RemoveJob};
 pub(crate) use scrub::Scrubber;
+pub(crate) use stock::{Stock, meta_row};
+pub(crate) use unindexed::{read_whole, records_in};
 pub(crate) use write::WriteJob;
 
 use holdfast_core::types::erasure::{BLOCK_BYTES, ChecksumsDigest, Piece, PieceId};
@@ -101,9 +105,13 @@ impl ChunkLocation {
         self.offset + u64::from(self.header_bytes)
     }
 
+    pub(crate) fn body_end(&self) -> u64 {
+        self.body_offset() + u64::from(self.body_bytes())
+    }
+
     /// Offset of the next record.
     pub(crate) fn end(&self) -> u64 {
-        (self.body_offset() + u64::from(self.body_bytes())).next_multiple_of(ALIGNMENT)
+        self.body_end().next_multiple_of(ALIGNMENT)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
 use holdfast_core::types::erasure::PieceBody;
@@ -25,6 +25,15 @@ pub(super) struct OpenSegment {
 }
 
 impl OpenSegment {
+    /// Makes the records durable. Fails if the file has lost its name, because they would vanish with this process.
+    pub(super) fn sync(&self, disk: &Disk, files: &SegmentFiles) -> io::Result<()> {
+        disk.sync_data(WhichSync::SegmentData, &files.path(self.identity.number), &self.file)?;
+        if self.file.metadata()?.nlink() == 0 {
+            return Err(io::Error::other("its file was removed or replaced"));
+        }
+        Ok(())
+    }
+
     pub(super) fn write(
         &mut self,
         buffer: &mut AlignedBuffer,

@@ -13,6 +13,7 @@ use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition}
 use holdfast_core::types::storage::ChunkHeader;
 
 use super::{ALIGNMENT, BODY_BYTES_MAX, ChunkLocation, OWNER_KEY_BYTES_MAX, SegmentNumber, block_count};
+use crate::fields::Fields;
 use crate::piece::block_checksum;
 
 const SEGMENT_MAGIC: &[u8; 4] = b"HFSG";
@@ -272,41 +273,6 @@ fn read_up_to(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
     }
     bytes.truncate(filled);
     Ok(bytes)
-}
-
-/// Reads little-endian numbers from the front of a slice.
-pub(super) struct Fields<'a>(pub &'a [u8]);
-
-impl<'a> Fields<'a> {
-    pub fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk::<N>()?;
-        self.0 = rest;
-        Some(*taken)
-    }
-
-    pub fn slice(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    pub fn u16(&mut self) -> Option<u16> {
-        self.take().map(u16::from_le_bytes)
-    }
-
-    pub fn u32(&mut self) -> Option<u32> {
-        self.take().map(u32::from_le_bytes)
-    }
-
-    pub fn u64(&mut self) -> Option<u64> {
-        self.take().map(u64::from_le_bytes)
-    }
-
-    pub fn u64s(&mut self, count: usize) -> Option<Vec<u64>> {
-        let bytes = self.slice(count.checked_mul(8)?)?;
-        let (words, _) = bytes.as_chunks::<8>();
-        Some(words.iter().map(|word| u64::from_le_bytes(*word)).collect())
-    }
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 //! A start syncs each of them, drops it from the page cache, and looks for a record at every
 //! aligned offset. A record counts if its header is intact and either the index has it, which
 //! proves that it was synced, or its whole body matches its checksums. Records that the index lacks
-//! are added. Everything after the last record that counts is cut off, so that later records leave
-//! no gap. If two records have the same piece, the later one wins: it replaced a damaged one.
+//! are added. Everything after the last record that counts and after the segment's extent is cut off, so that
+//! later records leave no gap. If two records have the same piece, the later one wins: it replaced a damaged one.
 //!
 //! A removal destroys the record's header before the index entry, so no scan restores a removed
 //! chunk.
@@ -14,7 +14,6 @@
 use std::fs::{self, File};
 use std::io;
 
-use holdfast_core::types::storage::ReadError;
 use tracing::{info, warn};
 
 use super::append::{entry, seal};
@@ -23,10 +22,11 @@ use super::open_segment::{Tail, reopen};
 use super::record::{
     SEGMENT_HEADER_BYTES, SegmentIdentity, identity_of_first_record, read_record, read_record_of, segment_identity,
 };
-use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
+use super::stock::commit;
+use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, Stock, index, read};
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
-use crate::rows::{Change, KeyspaceId, RowStore};
+use crate::rows::{KeyspaceId, RowStore};
 use crate::watchdog::is_disk_fault;
 
 /// Unreadable pages that the scan of a full segment skips, so that a bad sector does not prevent the rebuild of an
@@ -38,80 +38,73 @@ pub(crate) fn recover(
     disk: &Disk,
     files: &SegmentFiles,
     rows: &RowStore,
+    stock: &Stock,
     segment_bytes_max: u64,
     drops: Drops,
 ) -> Result<Tail, OpenError> {
-    let numbers = files
-        .list()
-        .map_err(|error| OpenError::from_io(files.directory(), error))?;
-    let sealed = sealed(rows).map_err(|error| {
-        OpenError::damaged(
-            files.directory(),
-            format!("the seals of its segments cannot be read ({error:?})"),
-        )
-    })?;
-    let last = numbers.last().max(sealed.last()).map_or(0, |number| number.0);
-    let mut open = None;
-    for number in numbers {
-        if sealed.binary_search(&number).is_ok() {
-            continue;
-        }
-        let Some((identity, end)) = recover_segment(disk, files, rows, number, number.0 < last)? else {
-            continue;
-        };
-        let may_grow = number.0 == last && end < segment_bytes_max && drops != Drops::Unfinished;
+    let (last, mut open) = (stock.last_number(), None);
+    for (&number, &length) in stock.files.iter().filter(|(number, _)| !stock.sealed.contains(number)) {
+        let mut is_full = number.0 < last || stock.short.contains(&number);
+        let recovered = recover_segment(disk, files, rows, number, &mut is_full)?;
+        let Some((identity, end)) = recovered else { continue };
+        let extent = stock.extents.get(&number).copied();
+        // The file may lack the padding of its last record.
+        let needed = extent.unwrap_or(0).max(end.min(length));
+        let mut changes = Vec::from_iter((extent != Some(needed)).then(|| index::extent(number, needed)));
+        // The index may name records whose headers are damaged, and their bodies can still be read.
+        let end = end.max(needed.next_multiple_of(ALIGNMENT));
+        let may_grow = !is_full && end < segment_bytes_max && drops != Drops::Unfinished;
         if let (true, Some(identity)) = (may_grow, identity) {
             let reopened =
                 reopen(files, identity, end).map_err(|error| OpenError::from_io(&files.path(number), error))?;
             open = Some(reopened);
         } else {
-            commit(files, rows, vec![seal(number)])?;
+            changes.push(seal(number));
         }
+        commit(files, rows, changes)?;
     }
     Ok(Tail::new(open, SegmentNumber(last + 1)))
 }
 
 /// Scans a segment. `None`: it had no record and was removed. The identity is `None` if the
-/// segment's header is damaged.
+/// segment's header is damaged. A segment with unreadable pages counts as full, so that nothing in it is cut off.
 fn recover_segment(
     disk: &Disk,
     files: &SegmentFiles,
     rows: &RowStore,
     number: SegmentNumber,
-    is_full: bool,
+    is_full: &mut bool,
 ) -> Result<Option<(Option<SegmentIdentity>, u64)>, OpenError> {
     let path = files.path(number);
-    let scanned = (|| {
-        let file = files.get(number)?;
-        let length = file.metadata()?.len();
-        if length <= SEGMENT_HEADER_BYTES {
-            // The segment was created, but no record was written.
-            fs::remove_file(&path)?;
-            return Ok(None);
-        }
-        // Complete records may be in the page cache only, after a killed process or a write that
-        // the disk refused.
-        disk.drop_page_cache(WhichSync::RecoveredSegment, &path, &file)?;
+    let failed = |error| OpenError::from_io(&path, error);
+    let file = files.get(number).map_err(failed)?;
+    let length = file.metadata().map_err(failed)?.len();
+    if length <= SEGMENT_HEADER_BYTES {
+        // The segment was created, but no record was written.
+        return fs::remove_file(&path).map(|()| None).map_err(failed);
+    }
+    // Complete records may be in the page cache only, after a killed process or a write that
+    // the disk refused.
+    (disk.drop_page_cache(WhichSync::RecoveredSegment, &path, &file)).map_err(failed)?;
+    let scan = |is_full| {
         let identity = match segment_identity(&file) {
             Ok(None) | Err(_) if is_full => identity_of_first_record(&file, number)?,
             read => read?.filter(|identity| identity.number == number),
         };
-        match identity {
-            None => {
-                warn!(
-                    segment = number.0,
-                    "the header of a segment is damaged, so its records cannot be added to the index"
-                );
-                Ok(Some((None, length, Vec::new())))
-            }
-            Some(identity) => {
-                let (end, missing) = scan(&file, length, identity, files, rows, is_full)?;
-                Ok(Some((Some(identity), end, missing)))
-            }
-        }
-    })();
-    let Some((identity, end, missing)) = scanned.map_err(|error| OpenError::from_io(&path, error))? else {
-        return Ok(None);
+        let scan = |identity| scan(&file, length, identity, files, rows, is_full).map(|found| (identity, found));
+        identity.map(scan).transpose()
+    };
+    let mut scanned = scan(*is_full);
+    if !*is_full && scanned.as_ref().map_or_else(is_disk_fault, Option::is_none) {
+        *is_full = true;
+        scanned = scan(true);
+    }
+    let Some((identity, (end, missing))) = scanned.map_err(failed)? else {
+        warn!(
+            segment = number.0,
+            "the header of a segment is damaged, so its records cannot be added to the index"
+        );
+        return Ok(Some((None, length)));
     };
     if !missing.is_empty() {
         info!(
@@ -121,7 +114,7 @@ fn recover_segment(
         );
         commit(files, rows, missing.iter().map(entry).collect())?;
     }
-    Ok(Some((identity, end)))
+    Ok(Some((Some(identity), end)))
 }
 
 /// Finds the end of the last record that counts, and the records that the index lacks.
@@ -186,23 +179,4 @@ fn is_replaced(file: &File, record: &ChunkLocation, known: &ChunkLocation) -> io
         return Ok(known.segment > record.segment);
     }
     Ok(known.offset > record.offset && read_record_of(file, known)?.is_some())
-}
-
-/// The sealed segments, ascending.
-fn sealed(rows: &RowStore) -> Result<Vec<SegmentNumber>, ReadError> {
-    let mut numbers = Vec::new();
-    let (from, to) = index::seal_range();
-    rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, _| {
-        numbers.extend(index::sealed_segment(key));
-        holdfast_core::types::storage::Visit::Next
-    })?;
-    Ok(numbers)
-}
-
-fn commit(files: &SegmentFiles, rows: &RowStore, changes: Vec<Change>) -> Result<(), OpenError> {
-    // A rebuilt index can be larger than memory.
-    rows.rotate_full();
-    rows.wait_for_room()
-        .and_then(|()| rows.commit(changes))
-        .map_err(|failure| OpenError::from_io(files.directory(), failure.into_io()))
 }

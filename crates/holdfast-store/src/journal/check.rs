@@ -1,92 +1,101 @@
-//! Repairs or refuses fjall's journal before fjall opens it.
+//! Repairs or refuses fjall's journal before fjall opens it (rule R1).
 //!
 //! After a power cut, the journal holds whatever pages the kernel had written since the last sync,
 //! in any order: a batch may have its end but not its middle. fjall refuses a journal with a wrong
 //! checksum. At other damage it silently cuts off the rest, even in the middle of the journal. So
 //! this module looks first:
 //!
-//! - In the last file with data, it cuts off the first incomplete batch and everything after it.
-//!   None of that had been reported as durable. A tail that is longer than one sync can leave is
-//!   damage of another kind, and refused.
+//! - Whatever is wrong or missing below the [`SyncMark`] is damage.
+//! - Above it, in the last file with data, the first incomplete batch is cut off with everything after it.
 //! - Earlier files were synced completely before the next one got data, so an incomplete batch in
 //!   them is damage.
+//! - Without a mark, an incomplete batch is cut off only if no whole one follows it.
 //!
 //! Only the contents of the disk count. After a failed sync, the kernel still has more than the
 //! disk in its memory. A journal read from there would have a gap after the next power cut, with
 //! acknowledged batches behind it. So the file is dropped from the page cache first. If something
 //! is missing then, other nodes may already have it, and [`LossMarker`] says so.
-//!
-//! The layout is that of fjall 3: start (tag 1, count `u32`, number `u64`), items (tag 2, kind,
-//! compression, keyspace `u64`, key length `u16`, value length `u32`, stored length `u32`, key,
-//! value), end (tag 3, xxh3 of the items, `FJL` 3).
-//!
-//! **Weak**: damage in the last [`TORN_BYTES_MAX`] of the journal looks like a torn tail. This node
-//! then forgets acknowledged writes, which its replicas still have. To tell the two apart, the
-//! journal would have to say how far it was synced.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read};
 use std::path::Path;
 
 use tracing::warn;
-use xxhash_rust::xxh3::Xxh3;
 
-use super::{file_path, numbers};
+use super::batch::{self, Parsed};
+use super::{SyncMark, file_path, numbers, used_bytes};
 use crate::disk::{Disk, WhichSync};
 use crate::loss::LossMarker;
-use crate::open_error::OpenError;
+use crate::open_error::{OpenError, read_twice};
 
-/// Most bytes that can be written during one sync: 8,192 requests with bodies of 32 KiB.
-const TORN_BYTES_MAX: u64 = 256 << 20;
+/// A journal is read in steps of this size, because the members of a machine all start at once.
+const STEP_BYTES: usize = 1 << 20;
+/// lsm-tree panics at sequence numbers with the highest bit, and no store writes half as many batches.
+pub(crate) const SEQNO_MAX: u64 = 1 << 62;
 
-const TAG_START: u8 = 1;
-const TAG_ITEM: u8 = 2;
-const TAG_END: u8 = 3;
-const TRAILER: &[u8; 4] = b"FJL\x03";
-/// Without the tag and the key.
-const ITEM_HEADER_BYTES: u64 = 20;
-
-/// Cuts a torn tail off the journal in fjall's directory, and refuses other damage.
-pub(crate) fn repair(disk: &Disk, directory: &Path, loss: &LossMarker) -> Result<(), OpenError> {
-    let mut numbers = numbers(directory).map_err(|error| OpenError::from_io(directory, error))?;
-    numbers.sort_unstable();
-    let mut torn = None;
+/// Cuts a torn tail off the journal in fjall's directory, and refuses other damage. Returns the sequence number of
+/// the last batch.
+pub(crate) fn repair(
+    disk: &Disk,
+    directory: &Path,
+    mark: Option<&SyncMark>,
+    loss: &LossMarker,
+) -> Result<Option<u64>, OpenError> {
+    let numbers = numbers(directory).map_err(|error| OpenError::from_io(directory, error))?;
+    let (mut torn, mut last_seqno, mut next_seqno) = (Vec::new(), None, SEQNO_MAX);
     // Backwards to the last file with data. If fjall could not sync a new file, that one is empty,
     // and the file before it continued to grow.
-    let mut may_be_torn = true;
+    let mut is_last = true;
     for number in numbers.into_iter().rev() {
         let path = file_path(directory, number);
-        let found = look_at_disk(disk, &path, may_be_torn, loss).map_err(|error| OpenError::from_io(&path, error))?;
-        if found.torn_bytes() > 0 {
-            if !may_be_torn || found.torn_bytes() > TORN_BYTES_MAX {
-                let what = format!(
-                    "the batch at byte {} of this journal file is incomplete",
-                    found.whole_bytes
-                );
-                return Err(OpenError::damaged(&path, what));
-            }
-            torn = Some((path, found));
+        let found = look_at_disk(disk, &path, is_last, loss)?;
+        let is_torn = found.used_bytes > found.whole_bytes;
+        let lacks_batches = match mark {
+            Some(mark) if mark.is_short(number, found.whole_bytes, found.last_seqno) => true,
+            Some(mark) => is_torn && !is_last && !mark.is_sealed(number),
+            None => is_torn && (!is_last || read_twice(&path, || has_batch_behind(&path, found))?),
+        };
+        if lacks_batches {
+            let what = format!("its synced writes are unreadable from byte {} on", found.whole_bytes);
+            return Err(OpenError::damaged(&path, what));
         }
-        may_be_torn &= found.used_bytes == 0;
+        let first = mark.zip(found.first_seqno);
+        if !found.is_ordered
+            || found.last_seqno >= Some(next_seqno)
+            || first.is_some_and(|(mark, seqno)| mark.contradicts_first(number, seqno))
+        {
+            return Err(OpenError::damaged(&path, OUT_OF_ORDER));
+        }
+        if is_torn {
+            torn.push((path, found));
+        }
+        (last_seqno, next_seqno) = (last_seqno.or(found.last_seqno), found.first_seqno.unwrap_or(next_seqno));
+        is_last &= found.used_bytes == 0;
     }
-    let Some((path, found)) = torn else { return Ok(()) };
-    warn!(path = %path.display(), torn_bytes = found.torn_bytes(), "the journal ended in an incomplete batch, which was cut off");
-    // Before the cut: afterwards nothing would show the loss if this start ended early.
-    loss.set();
-    cut(disk, &path, found.whole_bytes).map_err(|error| OpenError::from_io(&path, error))
+    for (path, found) in torn {
+        let torn_bytes = found.used_bytes - found.whole_bytes;
+        warn!(path = %path.display(), torn_bytes, "the journal ended in an incomplete batch, which was cut off");
+        // Before the cut: afterwards nothing would show the loss if this start ended early.
+        loss.set();
+        cut(disk, &path, found.whole_bytes).map_err(|error| OpenError::from_io(&path, error))?;
+    }
+    Ok(last_seqno)
 }
 
+/// fjall orders the changes of a row by sequence number, so a damaged one would bring back an older value.
+pub(crate) const OUT_OF_ORDER: &str = "the sequence number of a batch is out of order";
+
 /// Reads a journal file from the disk. If the kernel had more of it in memory, sets the marker.
-fn look_at_disk(disk: &Disk, path: &Path, may_be_torn: bool, loss: &LossMarker) -> io::Result<JournalContents> {
-    let remembered_bytes = if may_be_torn {
-        JournalReader::open(path)?.whole_bytes()?
-    } else {
-        0
-    };
-    disk.drop_page_cache(WhichSync::Journal, path, &File::open(path)?)
+fn look_at_disk(disk: &Disk, path: &Path, is_last: bool, loss: &LossMarker) -> Result<JournalContents, OpenError> {
+    let read = || read_twice(path, || read_contents(path));
+    let remembered_bytes = if is_last { read()?.whole_bytes } else { 0 };
+    let file = File::open(path).map_err(|error| OpenError::from_io(path, error))?;
+    if let Err(error) = disk.drop_page_cache(WhichSync::Journal, path, &file) {
         // Linux reports a failed write only once, so the next start would not learn of it.
-        .inspect_err(|_| loss.set())?;
-    let found = read_contents(path)?;
+        loss.set();
+        return Err(OpenError::from_io(path, error));
+    }
+    let found = read()?;
     if found.whole_bytes < remembered_bytes {
         warn!(path = %path.display(), "the disk lacks writes that the kernel had accepted");
         loss.set();
@@ -101,121 +110,54 @@ fn cut(disk: &Disk, path: &Path, whole_bytes: u64) -> io::Result<()> {
     disk.sync_data(WhichSync::Journal, path, &file)
 }
 
+/// What a journal file holds up to its first incomplete batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct JournalContents {
-    /// The end of the last complete batch before the first incomplete one.
+    /// The end of the last whole batch.
     whole_bytes: u64,
-    /// The last byte that is not zero. fjall creates its files with their full length.
+    /// The end of the last byte that is not zero. fjall creates its files with their full length.
     used_bytes: u64,
-}
-
-impl JournalContents {
-    fn torn_bytes(self) -> u64 {
-        self.used_bytes.saturating_sub(self.whole_bytes)
-    }
+    first_seqno: Option<u64>,
+    last_seqno: Option<u64>,
+    is_ordered: bool,
 }
 
 fn read_contents(path: &Path) -> io::Result<JournalContents> {
-    let mut reader = JournalReader::open(path)?;
-    let whole_bytes = reader.whole_bytes()?;
-    let used_bytes = last_nonzero(&mut reader.source, whole_bytes, reader.length)?;
-    Ok(JournalContents {
-        whole_bytes,
-        used_bytes,
-    })
-}
-
-struct JournalReader {
-    source: BufReader<File>,
-    at: u64,
-    length: u64,
-    buffer: Vec<u8>,
-}
-
-impl JournalReader {
-    fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
-        Ok(Self {
-            length: file.metadata()?.len(),
-            source: BufReader::with_capacity(256 << 10, file),
-            at: 0,
-            buffer: Vec::new(),
-        })
-    }
-
-    /// Reads up to the first incomplete batch, and returns where that begins.
-    fn whole_bytes(&mut self) -> io::Result<u64> {
-        let mut whole_bytes = self.at;
-        while self.batch()? {
-            whole_bytes = self.at;
-        }
-        Ok(whole_bytes)
-    }
-
-    /// Reads a batch. Returns false if it is incomplete, or there is none.
-    fn batch(&mut self) -> io::Result<bool> {
-        let mut hasher = Xxh3::default();
-        if !self.read(13)? || self.buffer[0] != TAG_START {
-            return Ok(false);
-        }
-        let count = [self.buffer[1], self.buffer[2], self.buffer[3], self.buffer[4]];
-        for _ in 0..u32::from_le_bytes(count) {
-            if !self.item(&mut hasher)? {
-                return Ok(false);
+    let file = File::open(path)?;
+    let mut found = JournalContents {
+        whole_bytes: 0,
+        used_bytes: used_bytes(&file)?,
+        first_seqno: None,
+        last_seqno: None,
+        is_ordered: true,
+    };
+    let (mut source, mut buffer, mut at) = (file.take(found.used_bytes), Vec::new(), 0);
+    loop {
+        match batch::parse(&buffer[at..], |_| {}) {
+            Parsed::Whole { seqno, length } => {
+                found.is_ordered &= found.last_seqno < Some(seqno);
+                (found.first_seqno, found.last_seqno) = (found.first_seqno.or(Some(seqno)), Some(seqno));
+                found.whole_bytes += length as u64;
+                at += length;
             }
+            Parsed::Truncated => {
+                buffer.drain(..std::mem::take(&mut at));
+                // The buffer doubles, so that a large batch is parsed only a few times.
+                let wanted = buffer.len().max(STEP_BYTES) as u64;
+                if source.by_ref().take(wanted).read_to_end(&mut buffer)? == 0 {
+                    return Ok(found);
+                }
+            }
+            Parsed::Mismatch { .. } | Parsed::Broken => return Ok(found),
         }
-        if !self.read(13)? || self.buffer[0] != TAG_END {
-            return Ok(false);
-        }
-        let (check, trailer) = self.buffer[1..].split_at(8);
-        Ok(check == hasher.digest().to_le_bytes() && trailer == TRAILER)
-    }
-
-    fn item(&mut self, hasher: &mut Xxh3) -> io::Result<bool> {
-        // This store never clears a keyspace, so a batch has only items.
-        if !self.read(1 + ITEM_HEADER_BYTES)? || self.buffer[0] != TAG_ITEM {
-            return Ok(false);
-        }
-        hasher.update(&self.buffer);
-        let key_bytes = u16::from_le_bytes([self.buffer[11], self.buffer[12]]);
-        let stored = [self.buffer[17], self.buffer[18], self.buffer[19], self.buffer[20]];
-        let body_bytes = u64::from(key_bytes) + u64::from(u32::from_le_bytes(stored));
-        if !self.read(body_bytes)? {
-            return Ok(false);
-        }
-        hasher.update(&self.buffer);
-        Ok(true)
-    }
-
-    /// Reads `count` bytes into the buffer. Returns false if the file has fewer, so that a damaged
-    /// length allocates little.
-    fn read(&mut self, count: u64) -> io::Result<bool> {
-        if count > self.length.saturating_sub(self.at) {
-            return Ok(false);
-        }
-        self.buffer.clear();
-        let read = self.source.by_ref().take(count).read_to_end(&mut self.buffer)?;
-        self.at += read as u64;
-        Ok(read as u64 == count)
     }
 }
 
-/// The end of the last byte after `from` that is not zero, or `from`.
-fn last_nonzero(source: &mut BufReader<File>, from: u64, length: u64) -> io::Result<u64> {
-    const PIECE_BYTES: u64 = 1 << 20;
-    let mut end = length;
-    let mut piece = Vec::new();
-    while end > from {
-        let begin = end.saturating_sub(PIECE_BYTES).max(from);
-        source.seek(SeekFrom::Start(begin))?;
-        piece.clear();
-        source.by_ref().take(end - begin).read_to_end(&mut piece)?;
-        if let Some(place) = piece.iter().rposition(|byte| *byte != 0) {
-            return Ok(begin + place as u64 + 1);
-        }
-        end = begin;
-    }
-    Ok(from)
+fn has_batch_behind(path: &Path, found: JournalContents) -> io::Result<bool> {
+    let bytes = fs::read(path)?;
+    let tail = bytes.get(found.whole_bytes as usize..found.used_bytes as usize);
+    let tail = tail.unwrap_or_default();
+    Ok((0..tail.len()).any(|at| batch::whole_length(&tail[at..]).is_some()))
 }
 
 #[cfg(test)]
@@ -224,10 +166,17 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
+    use crate::journal::JournalEnd;
+    use crate::journal::batch::encode as batch;
+    use crate::journal::mark::SyncedJournal;
     use crate::options::Options;
 
     /// Repairs the journal, and returns whether the marker was set.
     fn repaired(directory: &Path) -> Result<bool, OpenError> {
+        repaired_by(directory, Some(&SyncMark::default()))
+    }
+
+    fn repaired_by(directory: &Path, mark: Option<&SyncMark>) -> Result<bool, OpenError> {
         let disk = Options {
             // This test is not about power cuts, and it uses hundreds of files.
             unsafe_no_sync: true,
@@ -235,32 +184,8 @@ mod tests {
         }
         .disk();
         let loss = LossMarker::open(&disk, directory).expect("readable");
-        repair(&disk, directory, &loss)?;
+        repair(&disk, directory, mark, &loss)?;
         Ok(loss.is_set())
-    }
-
-    fn batch(number: u64, items: &[(&[u8], &[u8])]) -> Vec<u8> {
-        let mut bytes = vec![TAG_START];
-        bytes.extend_from_slice(&u32::try_from(items.len()).expect("few").to_le_bytes());
-        bytes.extend_from_slice(&number.to_le_bytes());
-        let mut body = Vec::new();
-        for (key, value) in items {
-            body.extend_from_slice(&[TAG_ITEM, 0, 0]);
-            body.extend_from_slice(&7_u64.to_le_bytes());
-            body.extend_from_slice(&u16::try_from(key.len()).expect("short").to_le_bytes());
-            let length = u32::try_from(value.len()).expect("short").to_le_bytes();
-            body.extend_from_slice(&length);
-            body.extend_from_slice(&length);
-            body.extend_from_slice(key);
-            body.extend_from_slice(value);
-        }
-        let mut hasher = Xxh3::default();
-        hasher.update(&body);
-        bytes.extend_from_slice(&body);
-        bytes.push(TAG_END);
-        bytes.extend_from_slice(&hasher.digest().to_le_bytes());
-        bytes.extend_from_slice(TRAILER);
-        bytes
     }
 
     fn directory(name: &str) -> PathBuf {
@@ -334,6 +259,48 @@ mod tests {
         fs::write(file_path(&directory, 2), [0_u8; 5000]).expect("written");
         assert!(repaired(&directory).expect("repaired"));
         assert!(fs::read(file_path(&directory, 1)).expect("read") == whole);
+        fs::remove_dir_all(&directory).expect("removed");
+    }
+
+    /// One flipped bit used to cut off all later batches, as if a crash had torn them.
+    #[test]
+    fn nothing_below_the_mark_is_taken_for_a_torn_tail() {
+        let directory = directory("marked");
+        let path = file_path(&directory, 0);
+        let synced = [3, 4, 5].map(|seqno| batch(seqno, &[(b"key", b"value")])).concat();
+        let journal = SyncedJournal {
+            first_seqno: Some(3),
+            end: JournalEnd::Growing(Some(5)),
+        };
+        let mark = SyncMark {
+            journals: [(0, journal)].into(),
+            ..SyncMark::default()
+        };
+        let unsynced = batch(6, &[(b"key", b"later")]);
+        for at in 0..synced.len() {
+            let mut flipped = [synced.as_slice(), &unsynced].concat();
+            flipped[at] ^= 4;
+            for damaged in [flipped.as_slice(), &synced[..at]] {
+                fs::write(&path, damaged).expect("written");
+                let refused = repaired_by(&directory, Some(&mark));
+                assert!(matches!(refused, Err(OpenError::Damaged { .. })), "at {at}");
+                assert!(fs::read(&path).expect("read") == damaged, "the file is unchanged");
+            }
+        }
+        fs::write(&path, [synced.as_slice(), &unsynced[..30]].concat()).expect("written");
+        assert!(repaired_by(&directory, Some(&mark)).expect("a torn tail"));
+        fs::remove_dir_all(&directory).expect("removed");
+    }
+
+    #[test]
+    fn without_a_mark_whole_batches_are_never_cut_off() {
+        let directory = directory("unmarked");
+        let path = file_path(&directory, 0);
+        let [first, second, third] = [1, 2, 3].map(|seqno| batch(seqno, &[(b"key", b"value")]));
+        fs::write(&path, [first.as_slice(), &second[..30], &third].concat()).expect("written");
+        assert!(matches!(repaired_by(&directory, None), Err(OpenError::Damaged { .. })));
+        fs::write(&path, [first.as_slice(), &second[..30]].concat()).expect("written");
+        assert!(repaired_by(&directory, None).expect("a torn tail"));
         fs::remove_dir_all(&directory).expect("removed");
     }
 }

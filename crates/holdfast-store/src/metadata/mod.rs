@@ -27,13 +27,16 @@ use crate::data_dir::{DataDir, NEXT_ROWS, remove_empty_journal};
 use crate::disk::{Disk, WhichSync};
 use crate::journal::Journal;
 use crate::loss::LossMarker;
-use crate::old_copy::{END, ROWS_PER_BATCH, ensure_dir, set_rows_aside};
+use crate::old_copy::{ROWS_PER_BATCH, ensure_dir, set_rows_aside};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataPlace, MetadataRepair, Options};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::{LINK_FILE, RowsLink};
 pub(crate) use generation::Generation;
 use generation::MetadataDir;
+
+/// Sorts above every key of the index.
+const END: &[u8] = &[u8::MAX; 32];
 
 /// Brings the rows to where the options want them, and points `data_dir` there. `None`: they lie beside the segments.
 pub(crate) fn place_rows(

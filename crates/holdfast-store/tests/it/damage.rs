@@ -12,7 +12,7 @@ use holdfast_store::Options;
 
 use crate::subject::{OnDisk, Subject, chunk};
 
-fn files(directory: &Path) -> Vec<PathBuf> {
+pub fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).expect("readable").flatten() {
         let path = entry.path();
@@ -127,7 +127,7 @@ fn a_merge_that_meets_damage_ends_the_store_and_says_what_to_do() {
         assert!(begun.elapsed() < Duration::from_secs(60), "never merged, or never told");
     };
     assert!(
-        failure.comes_again && failure.advice().contains("--disk-lost=fill"),
+        failure.comes_again && failure.advice().contains("holdfast salvage"),
         "{failure}"
     );
 }
@@ -343,6 +343,13 @@ fn a_body_that_imitates_a_record_is_not_taken_for_one() {
     assert_eq!(other.read_chunk(&carrier, 0, 10), Ok(None));
 }
 
+/// Returns a call that puts the journal's present mark back, as if no later sync had ended.
+pub fn mark_of(subject: &OnDisk) -> impl Fn() + use<> {
+    let path = subject.directory.join("rows/SYNCED");
+    let mark = fs::read(&path).expect("readable");
+    move || fs::write(&path, &mark).expect("written")
+}
+
 /// Removes every row of the chunk index, seals included, as a power cut can do with unsynced rows.
 pub fn forget_entries(subject: &OnDisk) {
     let database = fjall::Database::builder(subject.directory.join("rows"))
@@ -362,6 +369,8 @@ pub fn forget_entries(subject: &OnDisk) {
 fn a_journal_torn_in_the_middle_of_a_batch_opens_with_all_that_was_before() {
     let mut subject = OnDisk::new("journal");
     subject.put(Space::Rows, "before", "1");
+    subject.sync();
+    let restore_mark = mark_of(&subject);
     let body = "torn".repeat(5000);
     subject.put(Space::Bodies, "torn", &body);
     subject.put(Space::Rows, "after", "1");
@@ -371,6 +380,7 @@ fn a_journal_torn_in_the_middle_of_a_batch_opens_with_all_that_was_before() {
     let place = find(&bytes, &body.as_bytes()[..1000]).expect("found");
     bytes[place + 5000..place + 9096].fill(0);
     fs::write(&journal, bytes).expect("written");
+    restore_mark();
     // fjall alone would refuse to open this.
     subject.open();
     assert_eq!(subject.get(Space::Rows, "before").as_deref(), Some("1"));

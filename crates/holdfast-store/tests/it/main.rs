@@ -3,6 +3,7 @@
 //! - `suite`: the promises of the `Storage` trait, for the engine and the in-memory store
 //! - `model`: random histories of both stores against a model
 //! - `damage`: flipped bytes and torn tails
+//! - `damaged_files`: each file removed, shortened or changed, with and without peers, and the mend
 //! - `fragments`: their space, format, damage and recovery
 //! - `kill`: `kill -9` at random moments
 //! - `power_cut`: recovery from what completed syncs covered, and proof that each sync is needed
@@ -17,6 +18,7 @@
 
 mod cached_reads;
 mod damage;
+mod damaged_files;
 mod fragments;
 mod idle;
 mod kill;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::storage::Space;
 use holdfast_store::{Observer, Options, SharedObserver};
 
-use crate::damage::{find, forget_entries};
+use crate::damage::{find, forget_entries, mark_of};
 use crate::no_sync::Syncs;
 use crate::subject::{OnDisk, Subject, chunk};
 
@@ -58,8 +58,11 @@ fn a_journal_is_read_from_the_disk_and_what_it_lacks_is_told() {
     for missing_before_key in [0, BEFORE_KEY_BYTES] {
         let mut store = OnDisk::new("refused-journal");
         store.put(Space::Rows, "stored", "1");
+        store.sync();
+        let restore_mark = mark_of(&store);
         store.put(Space::Rows, "refused", "1");
         store.close();
+        restore_mark();
         let journal = store.directory.join("rows/0.jnl");
         let key = find(&fs::read(&journal).expect("readable"), b"refused").expect("found");
         store.options.observer = Refused::observer(&journal, key - missing_before_key..key + 100);

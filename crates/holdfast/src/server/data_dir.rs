@@ -18,6 +18,8 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use holdfast_node::identity::NodeIdentity;
+use holdfast_node::runtime::has_peers;
 use holdfast_terminal::failure::Failure;
 
 use crate::server::master_key::WRAPPED_KEYS_FILE;
@@ -141,6 +143,21 @@ impl DataDir {
             Failure::io("the store is an old copy, and cannot be marked as one", &error)
                 .with_advice("check the disk, then start this node")
         })
+    }
+
+    /// Does that if a table has stopped the node, and peers can refill it (rule R3). Returns whether it has. The store
+    /// cannot tell why a merge has failed, so this reads all tables.
+    pub fn condemn_damaged_rows(&self, identity: &NodeIdentity) -> bool {
+        let is_condemned = has_peers(&self.path, identity).is_ok_and(|has_peers| has_peers)
+            && holdfast_store::has_damaged_rows(&self.path.join("store"))
+            && self.condemn_rows().is_ok();
+        if is_condemned {
+            tracing::error!(
+                "a table of the store is damaged; this member restarts, keeps its large objects, moves its records to \
+                 `store/old-copy-N`, and refills them from the other members. Check the disk"
+            );
+        }
+        is_condemned
     }
 
     /// Removes a file, if it exists.

@@ -170,6 +170,7 @@ pub async fn run_node(
         }
     };
     let (end_sender, mut end) = watch::channel(None);
+    let own_identity = identity.clone();
     let node_config = runtime_config(setup, identity, end_sender);
     let started = match worker.map(|worker| worker.gossip.try_clone()) {
         Some(gossip) => {
@@ -188,11 +189,13 @@ pub async fn run_node(
         Err(error @ StartError::Store(OpenError::Metadata { .. })) => {
             return Ok(NodeOutcome::Refused(error.into_failure()));
         }
+        Err(StartError::NodeState) if data_dir.condemn_damaged_rows(&own_identity) => return Ok(NodeOutcome::Restart),
         started => started.map_err(AdvisedError::into_failure)?,
     };
     if let Some(worker) = worker {
         worker.report(NodeProgress::Running(node.clone()));
     }
+    let failures = end.clone();
     let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));
     let served = tokio::select! {
         () = node.wait_until_confirmed() => serve(setup, &node, signals, end).await,
@@ -206,6 +209,10 @@ pub async fn run_node(
         Ok(NodeEnd::OldCopy | NodeEnd::ClockWasAhead | NodeEnd::DiskFull(_)) | Err(_) => EndCause::Failure,
     };
     let stopped = node.stop_because(cause).await;
+    let is_merge_stuck = matches!(&*failures.borrow(), Some(StopReason::StoreFailed(failure)) if failure.comes_again);
+    if served.is_err() && is_merge_stuck && data_dir.condemn_damaged_rows(&own_identity) {
+        return Ok(NodeOutcome::Restart);
+    }
     let reason = served?;
     let stopped = stopped.map_err(|error| {
         Failure::new(

@@ -4,6 +4,8 @@
 
 mod registry_rows;
 
+pub(in crate::replica) use registry_rows::read_entry;
+
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -122,7 +122,7 @@ impl RegistryCache {
 
 /// Decodes a row of the system bucket. `None`: it cannot be read. `Some(None)`: the entry was
 /// deleted.
-fn read_entry(key: &[u8], row: &[u8], storage: &dyn Storage) -> Option<Option<(EntryRow, Dot)>> {
+pub(in crate::replica) fn read_entry(key: &[u8], row: &[u8], storage: &dyn Storage) -> Option<Option<(EntryRow, Dot)>> {
     let (place, _) = Place::parse(key)?;
     let (_, record) = decode_row(row).ok()?;
     let Some(newest) = record.visible() else {

@@ -12,7 +12,7 @@ use crate::types::ids::{ActorId, Tick};
 use crate::types::storage::{Batch, ReadError, Space, Storage};
 
 /// Key of the identity row in [`Space::Meta`].
-const IDENTITY_KEY: &[u8] = b"identity";
+pub(in crate::replica) const IDENTITY_KEY: &[u8] = b"identity";
 
 /// Key of the tick bound in [`Space::Meta`]. It is apart from the identity because it is written
 /// while the node runs.

@@ -3,7 +3,8 @@
 //! 1. A pass over the index adds up the entries of each segment (`segment_sums.rs`).
 //! 2. Each segment that has entries is read from front to back (`scan.rs`). A record with a damaged body is
 //!    named at once. A segment whose records have another sum than its entries is *doubtful*.
-//! 3. If any segment is doubtful, another pass over the index names all its pieces.
+//! 3. If any segment is doubtful, another pass over the index names all its pieces. Segments that the start has found
+//!    too short have that pass before step 2.
 //!
 //! **Invariant**: a scrub only names suspects. The core reads each of them as any other piece, and that read
 //! decides. So a race with a write or a removal costs reads, and never reports damage.
@@ -86,6 +87,12 @@ impl Scrubber {
         if !is_over {
             return Some(stage);
         }
+        if matches!(stage, Stage::Summing(_)) && *position == ScrubPosition::default() {
+            position.doubtful.clone_from(&self.files.short.lock());
+            if !position.doubtful.is_empty() {
+                return Some(Stage::Naming(IndexPass::new(partition_count)));
+            }
+        }
         match self.files.sums.first_from(SegmentNumber(position.segment)) {
             Some(number) if position.doubtful.len() < DOUBTFUL_COUNT_MAX => {
                 Some(Stage::Reading(SegmentScan::new(number, self.files.sums.of(number))))
@@ -111,7 +118,7 @@ impl Scrubber {
                 }
             }
         }
-        if !scan.matches_index(&self.files) {
+        if !scan.matches_index(&self.files) && !self.files.short.lock().contains(&segment) {
             info!(
                 segment,
                 "a segment has changed or is damaged, so the scrub will read its chunks one by one"

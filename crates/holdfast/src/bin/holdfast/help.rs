@@ -11,7 +11,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Objects", "ls cp mv rm cat stat sync find du share"),
     ("Versions and locks", "history undelete rewind lock"),
     ("Buckets", "mb rb bucket webhook apply export"),
-    ("Watch and repair", "cluster recover repair top locate health"),
+    ("Watch and repair", "cluster recover repair salvage top locate health"),
     ("Backups and other stores", "backup restore replication import remote"),
     (
         "Access and secrets",

@@ -70,7 +70,7 @@ fn records_of(
 }
 
 /// The changes that make the index of a key fit its records, as they will be after `change`.
-pub(super) fn corrections(
+pub(in crate::replica) fn corrections(
     storage: &dyn Storage,
     held: Held,
     place: &Place,

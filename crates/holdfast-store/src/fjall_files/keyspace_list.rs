@@ -1,4 +1,4 @@
-//! Looks for missing files of the row store before fjall opens it.
+//! Looks for missing keyspaces before fjall opens the database.
 //!
 //! fjall takes a keyspace without the file `current` for one whose creation was interrupted, and
 //! removes it, as it does with a keyspace that is not on its list. The list is keyspace 0. If that
@@ -12,33 +12,24 @@
 //! **Weak**: where fjall keeps its list may change. `tests/it/open.rs` fails then.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::Path;
 
 use lsm_tree::{AbstractTree, Config, Guard, SeqNo, SequenceNumberCounter};
 
-use crate::journal;
+use super::manifest::{CURRENT_FILE, numbered_files};
 use crate::open_error::OpenError;
 
-/// The file that fjall creates last in a keyspace.
-const FINISHED: &str = "current";
-
 /// Refuses a directory in which fjall would remove rows, or create anew what is lost.
-pub(super) fn refuse(directory: &Path, is_new: bool) -> Result<(), OpenError> {
+pub(super) fn check(directory: &Path, is_new: bool) -> Result<(), OpenError> {
     let keyspaces = directory.join("keyspaces");
     let list = keyspaces.join("0");
-    let has_list = exists(&list.join(FINISHED))?;
+    let has_list = exists(&list.join(CURRENT_FILE))?;
     // An interrupted creation may have no list, but then it has no other keyspace either.
     if !has_list && (!is_new || holds_any(&keyspaces)?) {
         return Err(OpenError::damaged(&list, "the list of keyspaces is missing"));
     }
     if is_new {
         return Ok(());
-    }
-    let journals = journal::numbers(directory).map_err(|error| OpenError::from_io(directory, error))?;
-    if journals.is_empty() {
-        return Err(OpenError::damaged(directory, "the journal is missing"));
     }
     refuse_unfinished(&keyspaces, &list)
 }
@@ -53,7 +44,7 @@ fn refuse_unfinished(keyspaces: &Path, list: &Path) -> Result<(), OpenError> {
     // one unfinished.
     let mut finished: BTreeMap<&str, bool> = BTreeMap::new();
     for (number, name) in &listed {
-        let is_finished = exists(&keyspaces.join(number.to_string()).join(FINISHED))?;
+        let is_finished = exists(&keyspaces.join(number.to_string()).join(CURRENT_FILE))?;
         *finished.entry(name.as_str()).or_default() |= is_finished;
     }
     match finished.iter().find(|(_, is_finished)| !**is_finished) {
@@ -71,11 +62,8 @@ fn exists(path: &Path) -> Result<bool, OpenError> {
 
 /// Whether there is anything except the list.
 fn holds_any(keyspaces: &Path) -> Result<bool, OpenError> {
-    let mut entries = match fs::read_dir(keyspaces) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        entries => entries.map_err(|error| OpenError::from_io(keyspaces, error))?,
-    };
-    Ok(entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "0")))
+    let found = numbered_files(keyspaces, "").map_err(|error| OpenError::from_io(keyspaces, error))?;
+    Ok(found.iter().any(|(number, _)| *number != 0))
 }
 
 /// The numbers and names on fjall's list.

@@ -1,0 +1,165 @@
+//! Makes the rows that a salvage has saved consistent, and finds the keys that it has left wrong (rule R4).
+//!
+//! A record, its body, its count and its index rows are written together, but lie in different files. So damage to one
+//! file leaves them in disagreement. Derived rows are computed again, and a record and a body that do not match name
+//! their key. A write of which all rows are lost leaves no trace here.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+use crate::registry::Registry;
+use crate::replica::buckets::read_entry;
+use crate::replica::disk::identity::IDENTITY_KEY;
+use crate::replica::rows::counts::count_key;
+use crate::replica::rows::held::Held;
+use crate::replica::rows::versions::rebuild::corrections;
+use crate::replica::scan_skipping_corruption::END;
+use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET};
+use crate::types::old_copy::ROLLED_BACK_KEY;
+use crate::types::place::{BUCKET_PREFIX_BYTES, Place, after_key};
+use crate::types::record::Record;
+use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
+use crate::wire::format::record::decode_row;
+use crate::wire::format::rows::encode_counts;
+use crate::wire::request::ObjectCount;
+
+/// Rows that are in memory at once. A body has up to 32 KiB.
+const PAGE_ROWS: usize = 256;
+
+#[derive(Default)]
+pub struct Reconciled {
+    pub registry: Registry,
+    /// The objects and versions that each bucket has kept.
+    pub counts: BTreeMap<BucketId, ObjectCount>,
+    /// Keys whose record names a body that is gone. They fail to read, or they were deleted. In the system bucket
+    /// their records are removed, because an unreadable entry would keep the whole registry in doubt.
+    pub without_body: BTreeSet<ObjectKey>,
+    /// Keys whose last record is gone. They are missing, or have an earlier value.
+    pub without_record: BTreeSet<ObjectKey>,
+}
+
+/// When a row of [`Space::Rows`] was last written, in Unix milliseconds. After a start, ticks are some seconds ahead.
+#[must_use]
+pub fn written_ms(row: &[u8]) -> Option<u64> {
+    decode_row(row).ok().map(|(_, record)| record.tick_max().millis())
+}
+
+/// Reconciles rows that have all passed their checksums. No node may be running on them.
+pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
+    let mut found = Reconciled::default();
+    let mut counts: BTreeMap<(Partition, BucketId), ObjectCount> = BTreeMap::new();
+    let mut last_indexed = None;
+    let mut correct_index = |storage: &dyn Storage, place: &Place| {
+        let is_repeated = last_indexed.replace(place.of_key()) == Some(place.of_key());
+        let corrected = (!is_repeated).then(|| corrections(storage, Held::AsHome, place, None));
+        corrected.transpose().map(Option::unwrap_or_default)
+    };
+    rewrite(storage, Space::Rows, &mut |storage, key, row| {
+        let (Some((place, _)), Ok((_, record))) = (Place::parse(key), decode_row(row)) else {
+            return Ok(Batch::default());
+        };
+        if !has_bodies(storage, &place, &record)? {
+            found.without_body.insert(place.object_key());
+            if place.bucket == SYSTEM_BUCKET {
+                return Ok(removal(Space::Rows, key));
+            }
+        } else if place.bucket == SYSTEM_BUCKET
+            && let Some(Some((entry, _))) = read_entry(key, row, storage)
+        {
+            entry.apply_to(&mut found.registry);
+        }
+        let size = record.visible().map(|sibling| sibling.content.size);
+        counts.entry((place.partition, place.bucket)).or_default().add(size);
+        if place.version.is_null() {
+            return Ok(Batch::default());
+        }
+        correct_index(storage, &place)
+    })?;
+    rewrite(storage, Space::Versions, &mut |storage, key, _| {
+        Place::parse_tagged(key).map_or(Ok(Batch::default()), |(place, _)| correct_index(storage, &place))
+    })?;
+    rewrite(storage, Space::Bodies, &mut |storage, key, _| {
+        let Some((place, _)) = Place::parse(key) else {
+            return Ok(Batch::default());
+        };
+        let row = storage.get(Space::Rows, &place.row_key())?;
+        let record = (row.and_then(|row| decode_row(row).ok())).map_or_else(Record::default, |(_, record)| record);
+        if record
+            .siblings()
+            .iter()
+            .any(|sibling| place.body_key(sibling.dot) == key)
+        {
+            return Ok(Batch::default());
+        }
+        // A body key ends with the tick of its write. An earlier body is only left over from an overwrite.
+        let tick = key.last_chunk().map_or(u64::MAX, |tick| u64::from_be_bytes(*tick));
+        if tick > record.tick_max().0 {
+            found.without_record.insert(place.object_key());
+        }
+        Ok(removal(Space::Bodies, key))
+    })?;
+    // Longer keys count siblings, which the scrub corrects.
+    rewrite(storage, Space::Counts, &mut |_, key, _| {
+        let is_of_bucket = key.len() == BUCKET_PREFIX_BYTES;
+        Ok(if is_of_bucket {
+            removal(Space::Counts, key)
+        } else {
+            Batch::default()
+        })
+    })?;
+    let mut batch = Batch::default();
+    for ((partition, bucket), count) in counts {
+        batch.put(Space::Counts, count_key(partition, bucket), encode_counts(count));
+        *found.counts.entry(bucket).or_default() += count;
+    }
+    // The disk has forgotten writes of its actor, so it goes on under a new one (rule D2).
+    for key in [IDENTITY_KEY, ROLLED_BACK_KEY] {
+        batch.remove(Space::Meta, key.to_vec());
+    }
+    storage.write(batch);
+    Ok(found)
+}
+
+fn has_bodies(storage: &dyn Storage, place: &Place, record: &Record) -> Result<bool, ReadError> {
+    for sibling in (record.siblings().iter()).filter(|sibling| sibling.content.body_length().is_some()) {
+        if storage.get(Space::Bodies, &place.body_key(sibling.dot))?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn removal(space: Space, key: &[u8]) -> Batch {
+    let mut batch = Batch::default();
+    batch.remove(space, key.to_vec());
+    batch
+}
+
+/// Returns the changes that a row calls for, given its key and value.
+type RowJudge<'a> = dyn FnMut(&dyn Storage, &[u8], &[u8]) -> Result<Batch, ReadError> + 'a;
+
+/// Visits every row of a keyspace, and writes the changes that the visitor returns.
+fn rewrite(storage: &mut dyn Storage, space: Space, judge: &mut RowJudge<'_>) -> Result<(), ReadError> {
+    let mut from = Vec::new();
+    loop {
+        let mut page = Vec::new();
+        storage.scan(space, &from, &END, &mut |key, value| {
+            page.push((key.to_vec(), Bytes::copy_from_slice(value)));
+            if page.len() < PAGE_ROWS {
+                Visit::Next
+            } else {
+                Visit::Stop
+            }
+        })?;
+        let Some((last, _)) = page.last() else { return Ok(()) };
+        from = after_key(last);
+        let mut batch = Batch::default();
+        for (key, value) in &page {
+            batch.changes.append(&mut judge(storage, key, value)?.changes);
+        }
+        if !batch.changes.is_empty() {
+            storage.write(batch);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Compares the segment files with what the index needs of them, at every start (rule R2).
+//!
+//! The index has one *extent* for each segment, which is written together with the entries. So the comparison grows with
+//! the number of files. Only if a file is shorter than its extent are all entries read, to find the pieces that are lost.
+//! The same pass computes the extents of a store that has none yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use bytes::Bytes;
+use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
+use holdfast_core::types::ids::Partition;
+use holdfast_core::types::place::after_key;
+use holdfast_core::types::storage::{ReadError, Space, Visit};
+use tracing::error;
+
+use super::{SegmentFiles, SegmentNumber, index};
+use crate::open_error::{OpenError, read_twice};
+use crate::rows::{Change, KeyspaceId, RowStore};
+
+/// Entries that are read before the lost ones among them are removed, which bounds the memory.
+const ENTRIES_AT_ONCE: usize = 16_384;
+
+/// The segments as a start has found them.
+pub(crate) struct Stock {
+    /// The length of each file.
+    pub(super) files: BTreeMap<SegmentNumber, u64>,
+    pub(super) sealed: BTreeSet<SegmentNumber>,
+    /// Where the last record of each segment ends. It also keeps the number of a missing segment in use.
+    pub(super) extents: BTreeMap<SegmentNumber, u64>,
+    /// The segments that have lost pieces.
+    pub(super) short: BTreeSet<SegmentNumber>,
+}
+
+impl Stock {
+    /// With peers, the entries of lost pieces are removed, so that comparisons bring them back (rules R3, E8). Without
+    /// peers they stay, so that reads fail as damaged, and work again if the operator finds the file.
+    pub(crate) fn take(files: &SegmentFiles, rows: &RowStore, has_peers: bool) -> Result<Self, OpenError> {
+        let mut stock = Self::read(files, rows)?;
+        let length = |number| stock.files.get(number).copied().unwrap_or(0);
+        let is_short = stock.extents.iter().any(|(number, end)| *end > length(number));
+        let is_unmeasured = stock.sealed.iter().any(|number| !stock.extents.contains_key(number));
+        if is_short || is_unmeasured || stock.extents.is_empty() {
+            let is_complete = stock.read_entries(files, rows, has_peers)?;
+            if is_short && has_peers && !is_complete {
+                let what = "a segment is missing or short, and the index of pieces cannot be read";
+                return Err(OpenError::damaged(files.directory(), what));
+            }
+        }
+        if !has_peers {
+            *files.short.lock() = stock.short.iter().map(|number| number.0).collect();
+        }
+        Ok(stock)
+    }
+
+    fn read(files: &SegmentFiles, rows: &RowStore) -> Result<Self, OpenError> {
+        let mut lengths = BTreeMap::new();
+        for number in read_twice(files.directory(), || files.list())? {
+            let path = files.path(number);
+            let length = fs::metadata(&path).map_err(|error| OpenError::from_io(&path, error))?;
+            lengths.insert(number, length.len());
+        }
+        let (mut sealed, mut extents) = (BTreeSet::new(), BTreeMap::new());
+        for (from, to) in [index::seal_range(), index::extent_range()] {
+            let scanned = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
+                sealed.extend(index::sealed_segment(key));
+                extents.extend(index::decode_extent(key, value));
+                Visit::Next
+            });
+            scanned.map_err(|error| {
+                let what = format!("the seals of its segments cannot be read ({error:?})");
+                OpenError::damaged(files.directory(), what)
+            })?;
+        }
+        Ok(Self {
+            files: lengths,
+            sealed,
+            extents,
+            short: BTreeSet::new(),
+        })
+    }
+
+    /// Finds the lost pieces, and computes the extents. Returns false if damage has hidden some entries.
+    fn read_entries(&mut self, files: &SegmentFiles, rows: &RowStore, has_peers: bool) -> Result<bool, OpenError> {
+        let known = self.sealed.iter().chain(self.extents.keys());
+        let mut extents: BTreeMap<SegmentNumber, u64> = known.map(|number| (*number, 0)).collect();
+        let mut lost_counts: BTreeMap<SegmentNumber, u64> = BTreeMap::new();
+        let (mut next, mut scanned) = (Some(index::entry_range(Partition(0), None).0), Ok::<_, ReadError>(()));
+        let to = index::entry_range(Partition(u16::MAX), None).1;
+        while let Some(from) = next.take() {
+            let (mut count, mut removals) = (0, Vec::new());
+            scanned = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
+                if let Some(location) = index::decode_entry(key, value) {
+                    let is_lost = location.body_end() > self.files.get(&location.segment).copied().unwrap_or(0);
+                    let extent = extents.entry(location.segment).or_default();
+                    if is_lost {
+                        *lost_counts.entry(location.segment).or_default() += 1;
+                    }
+                    if is_lost && has_peers {
+                        removals.push((KeyspaceId::Chunks, key.to_vec(), None));
+                    } else {
+                        *extent = location.body_end().max(*extent);
+                    }
+                }
+                count += 1;
+                next = (count == ENTRIES_AT_ONCE).then(|| after_key(key));
+                if next.is_some() { Visit::Stop } else { Visit::Next }
+            });
+            if !removals.is_empty() {
+                // Without its seal, a file that the operator puts back is scanned by the next start.
+                let seals = lost_counts.keys().filter(|number| self.sealed.remove(number));
+                removals.extend(seals.map(|number| (KeyspaceId::Chunks, index::seal_key(*number), None)));
+                removals.push(meta_row(REFILLING_KEY));
+                commit(files, rows, removals)?;
+            }
+        }
+        for (number, pieces) in &lost_counts {
+            let path = files.path(*number);
+            error!(
+                path = %path.display(), pieces, is_refilled = has_peers,
+                "a segment file is missing or too short, so pieces of large objects are lost on this disk"
+            );
+        }
+        self.short = lost_counts.into_keys().collect();
+        let mut changes = Vec::new();
+        if scanned.is_ok() {
+            let changed = (extents.iter()).filter(|(number, end)| self.extents.get(number) != Some(end));
+            changes.extend(changed.map(|(number, end)| index::extent(*number, *end)));
+            self.extents = extents;
+        }
+        if scanned.is_err() || !self.short.is_empty() {
+            changes.push(meta_row(SCRUB_DUE_KEY));
+        }
+        commit(files, rows, changes).map(|()| scanned.is_ok())
+    }
+
+    /// The highest number that was ever given to a segment.
+    pub(super) fn last_number(&self) -> u32 {
+        let lasts = [self.files.keys().last(), self.sealed.last(), self.extents.keys().last()];
+        lasts.into_iter().flatten().max().map_or(0, |number| number.0)
+    }
+}
+
+/// An empty row by which the store reports to the core.
+pub(crate) fn meta_row(key: &[u8]) -> Change {
+    (KeyspaceId::Space(Space::Meta), key.to_vec(), Some(Bytes::new()))
+}
+
+pub(super) fn commit(files: &SegmentFiles, rows: &RowStore, changes: Vec<Change>) -> Result<(), OpenError> {
+    // A rebuilt index can be larger than memory.
+    rows.rotate_full();
+    rows.wait_for_room()
+        .and_then(|()| rows.commit(changes))
+        .map_err(|failure| OpenError::from_io(files.directory(), failure.into_io()))
+}

@@ -1,0 +1,71 @@
+//! What is wrong with a file of an old store, and what that costs.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::open_error::OpenError;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Damage {
+    pub path: PathBuf,
+    pub what: String,
+    pub loss: Loss,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Loss {
+    /// All rows were recovered.
+    None,
+    /// Rows of any age may be lost.
+    Rows,
+    /// The writes of one stretch of the journal may be lost. These are the values of the nearest rows of `Space::Rows`
+    /// around that stretch, from which the core can tell its time.
+    Writes {
+        before: Option<Bytes>,
+        after: Option<Bytes>,
+    },
+}
+
+impl Damage {
+    pub(crate) fn new(path: &Path, what: impl Into<String>, loss: Loss) -> Self {
+        let (path, what) = (path.to_owned(), what.into());
+        Self { path, what, loss }
+    }
+
+    pub(crate) fn of_error(path: &Path, error: OpenError, loss: Loss) -> Self {
+        match error {
+            OpenError::Damaged { path, what, .. } => Self { path, what, loss },
+            other => Self::new(path, other.to_string(), loss),
+        }
+    }
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.path.display(), self.what)
+    }
+}
+
+/// The damage that reads have met so far. Each finding is kept once, however often it is met.
+#[derive(Default)]
+pub(super) struct Findings(Mutex<BTreeMap<(PathBuf, String), Loss>>);
+
+impl Findings {
+    pub(super) fn add(&self, Damage { path, what, loss }: Damage) {
+        self.0.lock().insert((path, what), loss);
+    }
+
+    pub(super) fn note(&self, path: &Path, what: impl Into<String>, loss: Loss) {
+        self.add(Damage::new(path, what, loss));
+    }
+
+    pub(super) fn list(&self) -> Vec<Damage> {
+        let found = self.0.lock();
+        let damage = |((path, what), loss): (&(PathBuf, String), &Loss)| Damage::new(path, what, loss.clone());
+        found.iter().map(damage).collect()
+    }
+}

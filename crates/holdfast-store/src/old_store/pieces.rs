@@ -1,0 +1,124 @@
+//! The pieces of an old store. Its index finds them quickly, and the segments make up for what the index has lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use holdfast_core::types::erasure::{Piece, PieceBody, PieceId};
+use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::storage::{ChunkHeader, ReadError};
+
+use super::OldStore;
+use crate::chunks::{ChunkLocation, SegmentNumber, index, read_whole, records_in};
+use crate::piece::piece_id;
+use crate::rows::KeyspaceId;
+
+/// A piece that an old store has had. Only a read shows whether it is still intact.
+#[derive(Clone, Debug)]
+pub struct OldPiece(ChunkLocation);
+
+impl OldPiece {
+    #[must_use]
+    pub const fn header(&self) -> &ChunkHeader {
+        &self.0.header
+    }
+
+    #[must_use]
+    pub const fn piece(&self) -> Piece {
+        self.0.piece
+    }
+
+    #[must_use]
+    pub const fn id(&self) -> PieceId {
+        self.0.id()
+    }
+
+    #[must_use]
+    pub fn body_bytes(&self) -> u32 {
+        self.0.body_bytes()
+    }
+}
+
+impl OldStore {
+    /// All pieces: first those of the index, in the order of their ids, and then those that only a segment has.
+    pub fn pieces(&self) -> impl Iterator<Item = OldPiece> {
+        let indexed = self.entries(&index::entry_range(Partition(0), None).0);
+        let unindexed = std::iter::once(()).flat_map(|()| self.unindexed().values().cloned());
+        indexed.chain(unindexed).map(OldPiece)
+    }
+
+    #[must_use]
+    pub fn pieces_of(&self, partition: Partition, chunk: ChunkId) -> Vec<OldPiece> {
+        let first = piece_id(partition, chunk, Piece::Copy);
+        let is_of_chunk = |found: &ChunkLocation| (found.header.partition, found.header.id) == (partition, chunk);
+        let indexed = self.entries(&index::entry_key(first)).take_while(is_of_chunk);
+        let unindexed = self.unindexed().range(first..).map(|(_, record)| record.clone());
+        indexed.chain(unindexed.take_while(is_of_chunk)).map(OldPiece).collect()
+    }
+
+    /// Reads and verifies a whole piece.
+    pub fn read_piece(&self, piece: &OldPiece) -> Result<PieceBody, ReadError> {
+        read_whole(&self.files, &piece.0)
+    }
+
+    /// The pieces of the index whose segment is missing or ends before them, each with the path of that file.
+    pub(crate) fn cut_off_pieces(&self) -> impl Iterator<Item = (std::path::PathBuf, OldPiece)> {
+        let mut lengths = BTreeMap::new();
+        let entries = self.entries(&index::entry_range(Partition(0), None).0);
+        entries.filter_map(move |entry| {
+            let path = self.files.path(entry.segment);
+            let length = (lengths.entry(entry.segment)).or_insert_with(|| path.metadata().map_or(0, |it| it.len()));
+            (entry.body_end() > *length).then_some((path, OldPiece(entry)))
+        })
+    }
+
+    /// The rows for a new index over the same segments. The next start computes the extents, and scans the segments
+    /// whose seals are left out.
+    pub(crate) fn index_rows(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let seals = (self.trusted_seals().into_iter()).map(|number| (index::seal_key(number).into(), Bytes::new()));
+        let extents = index::extent_range().0;
+        let entries = self.rows_in(KeyspaceId::Chunks, &index::seal_range().1);
+        seals.chain(entries.take_while(move |(key, _)| *key < extents))
+    }
+
+    fn entries<'a>(&'a self, from: &[u8]) -> impl Iterator<Item = ChunkLocation> + use<'a> {
+        let end = index::entry_range(Partition(u16::MAX), None).1;
+        let rows = (self.rows_in(KeyspaceId::Chunks, from)).take_while(move |(key, _)| *key < end);
+        rows.filter_map(|(key, value)| index::decode_entry(&key, &value))
+    }
+
+    /// The segments of which the index surely has all entries.
+    fn trusted_seals(&self) -> BTreeSet<SegmentNumber> {
+        let Some(keyspace) = self.keyspace(KeyspaceId::Chunks) else {
+            return BTreeSet::new();
+        };
+        if !keyspace.has_only_intact_rows(KeyspaceId::Chunks, &self.context) {
+            return BTreeSet::new();
+        }
+        let seals = self.rows_in(KeyspaceId::Chunks, &[]);
+        let mut seals: BTreeSet<_> = seals.map_while(|(key, _)| index::sealed_segment(&key)).collect();
+        // Segments are filled in turn, so the entries in a gap of the journal belong to the next one that is sealed.
+        let mut gaps_seen = 0;
+        for (number, row) in (keyspace.journal.iter()).map_while(|(key, row)| Some((index::sealed_segment(key)?, row)))
+        {
+            if row.gaps_before > gaps_seen {
+                gaps_seen = row.gaps_before;
+                seals.remove(&number);
+            }
+        }
+        seals
+    }
+
+    fn unindexed(&self) -> &BTreeMap<PieceId, ChunkLocation> {
+        self.unindexed.get_or_init(|| {
+            let (sealed, segments) = (self.trusted_seals(), self.files.list().unwrap_or_default());
+            let unsealed = segments.into_iter().filter(|number| !sealed.contains(number));
+            let is_unindexed = |record: &ChunkLocation| {
+                let key = index::entry_key(record.id());
+                let entry = self.get_in(KeyspaceId::Chunks, &key);
+                entry.and_then(|entry| index::decode_entry(&key, &entry)).as_ref() != Some(record)
+            };
+            let records = unsealed.flat_map(|number| records_in(&self.files, number));
+            (records.filter(is_unindexed).map(|record| (record.id(), record))).collect()
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! Mends the store of a stopped node, in place or into a new directory (rule R4).
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use holdfast_core::node::{Reconciled, reconcile};
+use holdfast_store::salvage::{MendOptions, MendProgress, mend};
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::progress::Spinner;
+use holdfast_terminal::wording::grouped;
+
+use super::mend_report::MendReport;
+use crate::server::data_dir::{self, DataDir};
+
+/// The progress line is rewritten after this many rows.
+const ROWS_PER_UPDATE: u64 = 1_000;
+
+pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool) -> Result<(), Failure> {
+    if data_dir::is_in_use(data) {
+        let what = format!("a server is running on {}", data.display());
+        return Err(Failure::new(what, "stop it, and run this command again"));
+    }
+    let elsewhere = format!(
+        "run `holdfast salvage {} --to NEW`, with a new directory on a sound disk",
+        data.display()
+    );
+    let _lock = match to {
+        Some(new) => open_new(new)?,
+        None => DataDir::open(data).map_err(|failure| failure.with_advice(&elsewhere))?,
+    };
+    let (spinner, mut reconciled) = (Spinner::new(json), Reconciled::default());
+    let (source, target) = (data.join("store"), to.map(|new| new.join("store")));
+    let mended = mend(MendOptions {
+        source: &source,
+        target: target.as_deref(),
+        is_forced: is_last_copy,
+        reconcile: &mut |storage| reconcile(storage).map(|found| reconciled = found),
+        progress: &mut |progress| show(&spinner, progress),
+    });
+    drop(spinner);
+    let mended = mended.map_err(|error| {
+        let advice = match error {
+            holdfast_store::OpenError::NotADirectory { .. } => "mount the disk that has the store".to_owned(),
+            holdfast_store::OpenError::NewerFormat { .. } | holdfast_store::OpenError::Metadata { .. } => {
+                error.advice()
+            }
+            _ if to.is_some() => "empty the new directory, make room there or choose another, and try again".to_owned(),
+            _ => elsewhere,
+        };
+        Failure::new(error.to_string(), advice).changes(Changes::Unknown)
+    })?;
+    if let Some(new) = to {
+        // The identity comes last, so that no server takes an unfinished copy for this node.
+        let copied = copy_identity(data, new);
+        copied.map_err(|error| Failure::io(format!("the identity cannot be copied to {}", new.display()), &error))?;
+    }
+    MendReport::new(to.unwrap_or(data), &mended, &reconciled, is_last_copy).print(json)
+}
+
+fn show(spinner: &Spinner, progress: MendProgress) {
+    match progress {
+        MendProgress::Checking => spinner.show("checking the files"),
+        MendProgress::Rows { copied } if copied % ROWS_PER_UPDATE == 1 => {
+            spinner.show(&format!("saving rows: {}", grouped(copied)));
+        }
+        MendProgress::Rows { .. } => {}
+        MendProgress::Reconciling => spinner.show("comparing records with their bodies"),
+        MendProgress::Segments {
+            done_bytes,
+            total_bytes,
+        } => {
+            let (done, total) = (grouped(done_bytes >> 20), grouped(total_bytes >> 20));
+            spinner.show(&format!("copying large objects: {done} of {total} MiB"));
+        }
+    }
+}
+
+fn open_new(new: &Path) -> Result<DataDir, Failure> {
+    if new.join("identity").exists() || new.join("store").exists() {
+        let what = format!("{} holds a node's data already", new.display());
+        return Err(Failure::usage(what, "give --to an empty or new directory"));
+    }
+    DataDir::open(new)
+}
+
+/// Copies the identity, and the files for the operator beside it.
+fn copy_identity(data: &Path, new: &Path) -> io::Result<()> {
+    let staged = new.join("identity.copy");
+    fs::create_dir_all(&staged)?;
+    fs::set_permissions(&staged, fs::metadata(data.join("identity"))?.permissions())?;
+    for (from, to) in [(data, new), (&data.join("identity"), &staged)] {
+        for entry in fs::read_dir(from)? {
+            let (path, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
+            if path.is_file() && name != "lock" && (from != data || data_dir::is_known_name(&name.to_string_lossy())) {
+                fs::copy(&path, to.join(&name))?;
+                File::open(to.join(&name))?.sync_all()?;
+            }
+        }
+    }
+    File::open(&staged)?.sync_all()?;
+    fs::rename(&staged, new.join("identity"))?;
+    File::open(new)?.sync_all()
+}
