@@ -28,13 +28,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ or $labels.worker $labels.instance }}: copies were damaged in several places at once"
-          do: "bring back every node and disk that may have a good copy, then `holdfast repair`"
+          do: "bring back every node and disk that may have a good copy, or run `holdfast salvage` on it; then `holdfast repair`"
       - alert: HoldfastObjectsLost
         expr: max without (worker) (holdfast_lost_objects) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: objects are listed, but no node has their data"
-          do: "bring back missing disks and run `holdfast repair`; restore what `holdfast repair --lost` then lists from a backup"
+          do: "run `holdfast salvage` on missing or removed disks; restore what `holdfast repair --lost` then lists from a backup"
       - alert: HoldfastUnavailable
         expr: |
           sum by (front_end) (rate(holdfast_requests_total{status="503"}[5m]))
@@ -143,7 +143,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "objects have too few fragments, and cannot be read"
-          do: "bring back missing disks and run `holdfast repair`; restore what it lists as lost from a backup"
+          do: "run `holdfast salvage` on missing or removed disks; restore what it lists as lost from a backup"
       - alert: HoldfastChecksumsDiffer
         expr: max by (job) (holdfast_health_finding{kind="checksums_differ"}) == 1
         labels: { severity: critical }

@@ -289,7 +289,8 @@ impl Problem {
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "damaged",
                 "the data of this object are lost: no node has an intact copy",
-                "bring back missing disks, or restore it from a backup; `holdfast repair` lists all lost objects",
+                "save it from an old disk with `holdfast salvage DIR`, or restore it from a backup; `holdfast repair` \
+                 lists all lost objects",
             ),
             ReadFault::NoSuchUpload => Self::new(
                 StatusCode::NOT_FOUND,

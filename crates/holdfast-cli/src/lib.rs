@@ -4,9 +4,6 @@
 //! `holdfast-terminal`, `holdfast-s3` and `holdfast-remote`.
 #![forbid(unsafe_code)]
 
-// Layer: the cluster that a command talks to.
-mod connection;
-
 // Layer: using a running cluster.
 mod commands;
 pub mod repl;

@@ -45,6 +45,9 @@ mod stand_ins;
 // Layer: where the chunks of large objects lie, and how they get there.
 pub mod bodies;
 
+// Layer: what the cluster takes from old disks.
+pub mod salvage;
+
 // Layer: garbage collection.
 mod gc;
 

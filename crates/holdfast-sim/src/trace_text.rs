@@ -387,6 +387,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Duty(_) => "duty",
         Input::GiveUpRefill => "give up",
         Input::OldRecords(_) => "old records",
+        Input::Salvage(..) => "salvage",
         Input::ChangeLayout(..) => "change layout",
         Input::PeerUp(_) => "peer up",
         Input::PeerDown(_) => "peer down",

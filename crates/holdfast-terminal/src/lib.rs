@@ -17,3 +17,6 @@ pub mod wording;
 // Layer: what people type, and the files that they name.
 pub mod input;
 pub mod local_node;
+
+// Layer: the cluster that a command talks to.
+pub mod connection;

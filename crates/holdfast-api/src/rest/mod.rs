@@ -316,7 +316,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("backup"), _) => "backup",
         (Some("restore"), _) => "restore",
         (Some("orphans"), _) => "orphans",
-        (Some("repair" | "lost-objects"), _) => "repair",
+        (Some("repair" | "lost-objects" | "salvage"), _) => "repair",
         (Some("free-space"), _) => "free-space",
         (Some("layout"), _) => "layout",
         (Some("stats"), _) => "stats",

@@ -228,6 +228,8 @@ handlers! {
     cluster::rename_host::rename,
     cluster::repair::report,
     cluster::repair::begin,
+    cluster::salvage::offer,
+    cluster::salvage::check,
     cluster::stats::read,
     cluster::stream::follow,
     cluster::usage::top,

@@ -11,13 +11,12 @@ use holdfast_client::s3::{Method, S3Client, S3Request, WRONG_REGION};
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_remote::{RemoteClient, StoreKey};
 use holdfast_s3::remote::RemoteOptions;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file::read_argument;
 use holdfast_terminal::print::{Printer, note, print_warnings, table};
 use serde_json::{Value, json};
-
-use crate::connection::RestArgs;
 
 /// The region is tried on this many buckets, because those of one AWS account may lie in several regions.
 const BUCKETS_TRIED_MAX: usize = 5;

@@ -2,13 +2,13 @@
 
 use holdfast_client::HfUri;
 use holdfast_client::uri::UriError;
+use holdfast_terminal::connection::RestUrlArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use serde_json::json;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session};
 use crate::commands::buckets::{self, MbArgs, ModeArg, RbArgs};
 use crate::commands::objects::list::{self, LsArgs};
-use crate::connection::RestUrlArgs;
 
 pub async fn list(session: &Session) -> Result<(), Failure> {
     let ls = LsArgs {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use holdfast_client::field;
 use holdfast_client::types::cluster::MemberJson;
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Exit, Failure};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::session::{Reply, Session, name, name_or_id};
 use crate::commands::cluster::{self, sentence_of};
-use crate::connection::S3Args;
 
 /// If the node cannot be reached, the session keeps its present one.
 pub async fn connect(session: &mut Session, address: &str) -> Result<Reply, Failure> {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::session::Session;
-use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 
 /// Text in the first line of a request, and the status and body of the answer to it.
 pub type MockAnswers = Vec<(&'static str, u16, Value)>;

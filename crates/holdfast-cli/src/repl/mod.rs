@@ -20,12 +20,11 @@ mod session;
 use std::io::IsTerminal;
 
 use clap::Args;
+use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::local_node::{FindLocalNode, LocalNode};
 use holdfast_terminal::runtime::client_runtime;
 use session::Session;
-
-use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 
 /// Work with the cluster at a prompt, or run a script from standard input
 ///

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use holdfast_client::types::objects::ClockEntry;
 use holdfast_client::{HfUri, field};
+use holdfast_terminal::connection::RestUrlArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use serde_json::json;
@@ -17,7 +18,6 @@ use crate::commands::objects::list::{self, LsArgs};
 use crate::commands::objects::remove::{self, RmArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::transfers::DirectArgs;
-use crate::connection::RestUrlArgs;
 
 /// The default of `holdfast cp`.
 const PARALLEL: u32 = 4;

@@ -6,6 +6,7 @@ use holdfast_client::HfUri;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::uri::check_key;
+use holdfast_terminal::connection::{RestArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::Printer;
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use super::command::{self, ReplCommand};
 use super::command_line::CommandLine;
 use super::{buckets, chord, cluster, key_value, objects};
-use crate::connection::{RestArgs, S3Args};
 
 /// The bucket of a new session. The first `save` creates it.
 pub const DEFAULT_BUCKET: &str = "shell";

@@ -144,6 +144,24 @@ pub struct LostPage {
     pub next: Option<String>,
 }
 
+/// The objects of one page that cannot be read
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct UnreadablePage {
+    pub status: Success,
+    /// Objects and versions on this page
+    pub checked: u64,
+    /// Objects of which no member has some chunk
+    pub lost: Vec<LostKeyJson>,
+    /// Objects that cannot be read now, but that a member which has not answered may have
+    pub unavailable: Vec<LostKeyJson>,
+    /// A bucket whose remaining objects cannot be listed now. The next page begins after it
+    pub unlisted_bucket: Option<String>,
+    /// Value of `after` for the next page. Null on the last page
+    pub next: Option<String>,
+}
+
 /// The deleted buckets of which a node holds objects
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -330,7 +330,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                     Err(Refusal::Abstains) if step.is_planted(Planted::AbstentionIsAbsence) => self.answered += 1,
                     // That home repairs its own copy. It has nothing to give now.
                     Err(Refusal::Damaged) => self.damaged.push(from),
-                    Ok(ReadResult::Versions(_)) | Err(_) => self.is_partial = true,
+                    Ok(ReadResult::Versions(_) | ReadResult::Recalled(_)) | Err(_) => self.is_partial = true,
                 }
                 self.judge(step)
             }

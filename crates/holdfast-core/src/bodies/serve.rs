@@ -46,10 +46,8 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
                 },
             ),
             None => {
-                // Only a raised default sends fragments to stand-ins (rule T3).
-                let may_stand_in = step.layout().has_raised_default();
-                let noted = may_stand_in.then(|| note_if_stray(step, &header, body.piece));
-                let waiter = ChunkWaiter::Member(from, op, noted.unwrap_or(WriteSeq(0)));
+                // A stand-in's fragment is a stray (rule T3), and so is a salvaged piece whose home is away (rule R6).
+                let waiter = ChunkWaiter::Member(from, op, note_if_stray(step, &header, body.piece));
                 step.chunks_mut().write_piece(waiter, header, body);
             }
         },
@@ -67,7 +65,13 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
             let digests = pieces.iter().map(|wanted| confirm(step, wanted)).collect();
             step.reply_about_piece(from, op, PieceReply::Confirmed(digests));
         }
-        PieceRequest::Make(wanted, held) => serve_make(step, (from, op), wanted, MakeCause::Named(&held)),
+        PieceRequest::Make(wanted, held) => {
+            // Only a salvage asks without holding a piece, and it has counted enough of them (rule R6).
+            if held.is_empty() {
+                step.chunks_mut().pieces_mut().forget_shortage(wanted.id.chunk);
+            }
+            serve_make(step, (from, op), wanted, MakeCause::Named(&held));
+        }
         PieceRequest::Remake(wanted) => serve_make(step, (from, op), wanted, MakeCause::Damaged),
         PieceRequest::Compared => {
             if let Some(members) = &mut step.chunks_mut().pieces_mut().refilled_by {

@@ -211,7 +211,7 @@ impl<Reader: WholeReader> Operation<CoordinatorLayer> for WholeGetOp<Reader> {
         };
         let result = result.ok().filter(|result| match result {
             ReadResult::Absent => true,
-            ReadResult::Same => false,
+            ReadResult::Same | ReadResult::Recalled(_) => false,
             ReadResult::Copy(copy) => self.is_sound(copy),
             ReadResult::Versions(held) => held.copies.iter().all(|copy| self.is_sound(copy)),
         });
@@ -222,7 +222,7 @@ impl<Reader: WholeReader> Operation<CoordinatorLayer> for WholeGetOp<Reader> {
             match result {
                 ReadResult::Copy(copy) => self.answers.merge(copy),
                 ReadResult::Versions(held) => self.answers.add(held, self.is_home(step, from)),
-                ReadResult::Absent | ReadResult::Same => {}
+                ReadResult::Absent | ReadResult::Same | ReadResult::Recalled(_) => {}
             }
         }
         self.advance(step)

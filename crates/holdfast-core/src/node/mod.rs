@@ -46,6 +46,7 @@ use crate::wire::load::LoadToken;
 use crate::wire::message::{Envelope, OpId};
 use crate::wire::operation::OperationEvent;
 use crate::wire::request::ClientRequest;
+use crate::wire::salvage::SalvageOffer;
 use operations::Operations;
 
 pub use crate::coordinators::round::RoundStats;
@@ -85,6 +86,8 @@ pub enum Input {
     GiveUpRefill,
     /// The result of an [`Effect::ReadOldRecords`]. `None`: the disk has failed.
     OldRecords(Option<Box<OldRecords>>),
+    /// An operator offers something of an old disk (rule R6). [`Effect::Salvaged`] follows.
+    Salvage(ClientToken, Box<SalvageOffer>),
     /// This node is now connected to the member.
     PeerUp(NodeId),
     /// This node has lost its connection to the member.
@@ -207,6 +210,7 @@ impl Turn<'_> {
             Input::GiveUpRefill => self.step.disk_mut().give_up_refill(),
             Input::OldRecords(Some(page)) => OldRecordsOp::spawn(self.step.replica_mut(), *page),
             Input::OldRecords(None) => self.step.disk_mut().old_records_failed(),
+            Input::Salvage(token, offer) => crate::salvage::spawn(self.step.replica_mut(), token, *offer),
             Input::Repair => RepairAllOp::spawn(self.step.anti_entropy_mut()),
             Input::PeerUp(node) => self.peer_up(node),
             Input::PeerDown(node) => self.peer_down(node),

@@ -20,7 +20,7 @@ use crate::wire::format::field::Field;
 use crate::wire::format::rows::{decode, encode};
 use crate::wire::layout_message::{LayoutReport, LayoutVote};
 
-const LAYOUT_KEY: &[u8] = b"layout";
+pub(crate) const LAYOUT_KEY: &[u8] = b"layout";
 
 const VOTE_KEY: &[u8] = b"layout-vote";
 

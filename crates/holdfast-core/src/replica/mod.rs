@@ -50,6 +50,7 @@ use crate::replica::buckets::RegistryCache;
 use crate::replica::chunks::ChunkWork;
 use crate::replica::disk::{DiskState, identify};
 use crate::replica::fingerprints::FingerprintIndex;
+use crate::replica::garbage::erasure_log::continue_log;
 use crate::replica::garbage::index::GarbageIndex;
 use crate::replica::hints::index::HintIndex;
 use crate::replica::layouts::LayoutState;
@@ -88,6 +89,7 @@ impl Replica {
     /// Reads what the disk remembers. The batch gets what changes with this start.
     pub(crate) fn start(config: &NodeConfig, storage: &dyn Storage, batch: &mut Batch) -> Result<Self, ReadError> {
         let (identity, bound) = identify(config, storage, batch)?;
+        continue_log(storage, identity.boot, config.started_ms, batch);
         let run = if Planted::OperationIdsRepeat.is(config.planted) {
             0
         } else {

@@ -1,20 +1,21 @@
 //! Reads the records that a rolled-back disk has put aside, and merges those that `disk/refill.rs` allows (rule T7).
 //!
 //! A merge never replaces a newer version, and can be repeated after a crash. Hints, open uploads and acceptor
-//! states stay aside.
+//! states stay aside. The module `salvage` does the same for the disks of other members (rule R6).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use bytes::Bytes;
 
 use crate::replica::ReplicaLayer;
-use crate::replica::disk::refill::is_rolled_back;
 use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::moved::PAGE_ROWS_MAX;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
+use crate::types::bucket::{Bucket, BucketState};
 use crate::types::ids::NodeId;
-use crate::types::old_copy::OldRecordsCursor;
+use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::{Place, after_key};
 use crate::types::storage::{ReadError, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
@@ -31,37 +32,73 @@ pub struct OldRecords {
     pub next: Option<OldRecordsCursor>,
 }
 
+/// Rows that no node uses any more. They may be damaged.
+pub trait OldRows {
+    fn row(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError>;
+
+    /// Up to `count_max` intact rows from this key on, in key order. There are fewer only at the end of the keyspace.
+    fn page(&self, space: Space, from: &[u8], count_max: usize) -> Result<Vec<(Vec<u8>, Bytes)>, ReadError>;
+
+    /// Whether the reads so far may have skipped a row without an error.
+    fn has_damage(&self) -> bool;
+}
+
+impl<S: Storage> OldRows for S {
+    fn row(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        self.get(space, key)
+    }
+
+    fn page(&self, space: Space, from: &[u8], count_max: usize) -> Result<Vec<(Vec<u8>, Bytes)>, ReadError> {
+        let mut rows = Vec::new();
+        scan_skipping_corruption(self, space, from, &END, &mut |key, row| {
+            if let ScannedRow::Sound(row) = row {
+                rows.push((key.to_vec(), Bytes::copy_from_slice(row)));
+            }
+            rows.len() < count_max
+        })?;
+        Ok(rows)
+    }
+
+    fn has_damage(&self) -> bool {
+        self.has_lasting_damage()
+    }
+}
+
+/// Whether a salvage may bring back records of this bucket (rule R6). The names of the cluster's own buckets begin with
+/// an underscore, and their old records would repeat finished work.
+pub(crate) fn may_return_to(bucket: &Bucket) -> bool {
+    bucket.state != BucketState::Deleted && !bucket.name.starts_with('_')
+}
+
 impl OldRecords {
     /// Reads a page of an old copy, and skips damaged records. The runtime calls this outside the core's lock.
-    pub fn read(old: &dyn Storage, cursor: &OldRecordsCursor) -> Result<Self, ReadError> {
-        let (mut keys, mut rows) = (Vec::new(), MovedRows::default());
-        scan_skipping_corruption(old, Space::Rows, &cursor.from, &END, &mut |key, row| {
-            keys.extend(matches!(row, ScannedRow::Sound(_)).then(|| key.to_vec()));
-            keys.len() < PAGE_ROWS_MAX
-        })?;
-        for key in &keys {
-            match read_record(old, key) {
+    pub fn read(old: &dyn OldRows, cursor: &OldRecordsCursor) -> Result<Self, ReadError> {
+        let (page, mut rows) = (
+            old.page(Space::Rows, &cursor.from, PAGE_ROWS_MAX)?,
+            MovedRows::default(),
+        );
+        for (key, row) in &page {
+            match read_record(old, key, row) {
                 Err(ReadError::Corrupt) => {}
                 record => rows.records.push(record?),
             }
         }
-        let next = match keys.get(PAGE_ROWS_MAX - 1) {
-            Some(last) => Some((cursor.copy_index, after_key(last))),
+        let next = match page.get(PAGE_ROWS_MAX - 1) {
+            Some((last, _)) => Some((cursor.copy_index, after_key(last))),
             // This copy was still refilling after an earlier rollback, so the copy before it must be read too.
-            None => is_rolled_back(old).then(|| (cursor.copy_index + 1, Vec::new())),
+            None => (old.row(Space::Meta, ROLLED_BACK_KEY) != Ok(None)).then(|| (cursor.copy_index + 1, Vec::new())),
         };
         let next = next.map(|(copy_index, from)| OldRecordsCursor { copy_index, from });
         Ok(Self { rows, next })
     }
 }
 
-fn read_record(old: &dyn Storage, key: &[u8]) -> Result<(Place, RecordCopy), ReadError> {
+fn read_record(old: &dyn OldRows, key: &[u8], row: &[u8]) -> Result<(Place, RecordCopy), ReadError> {
     let (place, _) = Place::parse(key).ok_or(ReadError::Corrupt)?;
-    let row = old.get(Space::Rows, key)?.ok_or(ReadError::Corrupt)?;
     let (_, record) = decode_row(row).map_err(|_| ReadError::Corrupt)?;
     let mut bodies = Vec::new();
     for sibling in (record.siblings().iter()).filter(|sibling| sibling.content.body_length().is_some()) {
-        let body = old.get(Space::Bodies, &place.body_key(sibling.dot))?;
+        let body = old.row(Space::Bodies, &place.body_key(sibling.dot))?;
         let body = body.filter(|body| sibling.content.is_body(body));
         bodies.push((sibling.dot, body.ok_or(ReadError::Corrupt)?));
     }

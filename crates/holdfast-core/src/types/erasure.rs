@@ -235,6 +235,8 @@ pub struct PieceStats {
     pub conflicts: u64,
     /// How often it has found a chunk short that an object names (rule E7).
     pub short_chunks: u64,
+    /// About how many of those chunks it has not seen readable or deleted since.
+    pub still_short: u64,
 }
 
 #[cfg(test)]

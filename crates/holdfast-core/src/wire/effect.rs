@@ -17,6 +17,7 @@ use crate::types::old_copy::OldRecordsCursor;
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, OpId, Refusal};
 use crate::wire::request::Answer;
+use crate::wire::salvage::SalvageOutcome;
 
 /// Names a client's request. Chosen by the runtime, unique per process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -43,6 +44,8 @@ pub enum Effect {
     LayoutChanged(Arc<Layout>),
     /// Tell an operator what became of a change of the layout.
     LayoutAnswer(ClientToken, Result<LayoutStamp, LayoutRefusal>),
+    /// Tell an operator what became of an offer from an old disk (rule R6).
+    Salvaged(ClientToken, SalvageOutcome),
     /// Report an event.
     Event(ClusterEvent),
     /// Write a line to the log.

@@ -24,6 +24,7 @@ use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::{Answer, ClientRequest, ObjectCount, WantedBodies};
 use crate::wire::round_message::{RoundReply, RoundRequest};
 use crate::wire::route_reply::RouteReply;
+use crate::wire::salvage::Recollection;
 
 /// A write that makes a stale copy equal.
 pub(crate) fn repair_write(op: OpId, place: Place, record: Record, bodies: Vec<(Dot, Bytes)>) -> ReplicaWrite {
@@ -368,6 +369,8 @@ pub enum ReadResult {
     Same,
     Copy(RecordCopy),
     Versions(VersionsHeld),
+    /// Only a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ) gets this, so no earlier release does.
+    Recalled(Box<Recollection>),
 }
 
 /// What a node holds of a key's versions, as far as a [`VersionQuestion`] asks.

@@ -4,7 +4,7 @@
 //! `request` and `registry_change` are what clients ask, and `request_error` and `fault` say why that fails. `message` is
 //! what nodes say, with `round_message`, `layout_message`, `piece_message` and `route_reply` for Paxos, layouts,
 //! erasure coding and gateways. `effect` goes to the runtime, `load` names rows to read from the disk, and `operation` is the state
-//! machine that awaits replies. `paging` continues a listing.
+//! machine that awaits replies. `paging` continues a listing, and `salvage` has the offers of old disks.
 
 pub mod effect;
 pub(crate) mod fault;
@@ -20,6 +20,7 @@ pub mod request;
 mod request_error;
 pub mod round_message;
 pub mod route_reply;
+pub mod salvage;
 
 pub use holdfast_types::levels::{
     DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL, FORMAT_LEVEL, IDENTITY_LEVEL, SHARING_LEVEL, VERSIONS_LEVEL,

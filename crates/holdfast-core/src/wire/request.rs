@@ -54,6 +54,10 @@ pub const SALVAGE_READ: RequestId = RequestId(u128::MAX);
 /// will refuse every write with earlier settings. Releases below format level 7 ignore it.
 pub(crate) const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
 
+/// The request id of the read by which a salvage asks what a member remembers of a key (rule R6). The answer is
+/// [`ReadResult::Recalled`](crate::wire::message::ReadResult::Recalled). Releases before 0.5.0 ignore the id.
+pub const RECALL_READ: RequestId = RequestId(u128::MAX - 4);
+
 impl Request {
     #[must_use]
     pub const fn is_read(&self) -> bool {

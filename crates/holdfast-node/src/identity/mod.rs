@@ -297,7 +297,7 @@ fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
     }
 }
 
-fn parse_node(path: &Path) -> Result<(ClusterId, NodeId, String), IdentityError> {
+pub(crate) fn parse_node(path: &Path) -> Result<(ClusterId, NodeId, String), IdentityError> {
     let text = String::from_utf8(read(path)?).map_err(|_| IdentityError::damaged(path, "it is not text"))?;
     let mut lines = text.lines();
     if lines.next() != Some(NODE_HEADER) {

@@ -228,6 +228,7 @@ impl Inner {
             Effect::Answer(token, answer) => hand_over(&self.waiting, token, answer),
             Effect::Found(token, found) => hand_over(&self.lookups, token, found),
             Effect::LayoutAnswer(token, answer) => hand_over(&self.changes, token, answer),
+            Effect::Salvaged(token, outcome) => hand_over(&self.salvages, token, outcome),
             // `feed` reads the rows. A node that stops needs none.
             Effect::Load(..) => {}
             // `feed` has published it, and `members::changes::follow` does the rest.
@@ -252,6 +253,7 @@ impl Inner {
         self.waiting.lock().clear();
         self.lookups.lock().clear();
         self.changes.lock().clear();
+        self.salvages.lock().clear();
     }
 
     /// Logs registry rows that have newly turned out to be unreadable. The core has no log, so it

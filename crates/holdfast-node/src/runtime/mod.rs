@@ -29,6 +29,7 @@ mod members;
 mod notices;
 mod refill;
 mod requests;
+mod salvage;
 mod shutdown;
 mod start_error;
 mod timer;
@@ -43,6 +44,7 @@ pub use keys::RotationError;
 pub use members::levels::OlderMember;
 pub use members::list::{stored_eras, stored_host};
 pub use members::search::NoMajority;
+pub use salvage::FormerMember;
 pub use shutdown::StopError;
 pub use start_error::StartError;
 
@@ -120,6 +122,8 @@ struct Inner {
     lookups: Mutex<HashMap<u64, oneshot::Sender<LookupResult>>>,
     /// Operators that wait for a change of the layout.
     changes: Mutex<HashMap<u64, layouts::ChangeWaiter>>,
+    /// Operators that wait for the outcome of an offer from an old disk.
+    salvages: Mutex<HashMap<u64, salvage::SalvageWaiter>>,
     next_token: AtomicU64,
     layout: watch::Sender<Arc<Layout>>,
     registry: RwLock<Arc<Registry>>,
@@ -232,6 +236,7 @@ impl RunningNode {
             waiting: Mutex::new(HashMap::new()),
             lookups: Mutex::new(HashMap::new()),
             changes: Mutex::new(HashMap::new()),
+            salvages: Mutex::default(),
             next_token: AtomicU64::new(1),
             cluster,
             address_book,

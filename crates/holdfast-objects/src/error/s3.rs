@@ -151,8 +151,8 @@ fn read_failed(fault: &ReadFault) -> S3Error {
         )),
         ReadFault::Damaged => InternalError.because("All replicas of this object that can be reached are damaged."),
         ReadFault::Lost => InternalError.because(
-            "The data of this object are lost: no node has an intact copy. Bring back missing disks, or restore it \
-             from a backup. `holdfast repair` lists all lost objects.",
+            "The data of this object are lost: no node has an intact copy. Save it from an old disk with \
+             `holdfast salvage DIR`, or restore it from a backup. `holdfast repair` lists all lost objects.",
         ),
         ReadFault::NoSuchUpload => S3Error::no_such_upload(),
         ReadFault::Overloaded => SlowDown.because("Please reduce your request rate."),

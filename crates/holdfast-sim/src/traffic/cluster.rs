@@ -199,6 +199,7 @@ impl CountedCluster {
             | Effect::Notice(_)
             | Effect::PutDataAside
             | Effect::ReadOldRecords(_)
+            | Effect::Salvaged(..)
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
             Effect::Answer(..)
             | Effect::Found(..)

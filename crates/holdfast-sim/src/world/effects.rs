@@ -118,7 +118,7 @@ impl World {
                     self.queue.push(self.now_us, Event::StartAgain { member, incarnation });
                 }
                 // The registry is compared with the disk at the end of the run.
-                Effect::RegistryChanged(_) | Effect::Found(..) => {}
+                Effect::RegistryChanged(_) | Effect::Found(..) | Effect::Salvaged(..) => {}
             }
         }
         if self.members[member].has_left {

@@ -50,7 +50,7 @@ impl PieceMeter {
             stay_s,
             mismatch: self.mismatches.has_risen_lately(stats.mismatches, now),
             conflict: self.conflicts.has_risen_lately(stats.conflicts, now),
-            short: self.short_chunks.has_risen_lately(stats.short_chunks, now),
+            short: self.short_chunks.has_risen_lately(stats.short_chunks, now) && stats.still_short > 0,
         };
         (report != PieceReport::default()).then_some(report)
     }

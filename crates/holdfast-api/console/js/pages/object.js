@@ -1,7 +1,7 @@
 // One object: content, metadata, replicas and chunks.
 
 import { ask, at, get, metaOf, previewOf } from "../api.js";
-import { confirm, empty, facts, h, meter, put, state, table } from "../dom.js";
+import { confirm, empty, facts, h, meter, put, state, table, withCode } from "../dom.js";
 import { bytes, count, counted, leaf, when } from "../format.js";
 import { live, member, memberNoun, stateOf } from "../live.js";
 import { say, sayProblem } from "../notice.js";
@@ -71,7 +71,8 @@ export async function show(main, { name, query, session, signal }) {
     const told = await get(at(name, "chunks", key), {}, signal);
     put(chunks, h("h2", {}, "Body"), body(told));
     if (told.chunks.some((chunk) => chunk.state === "lost")) {
-      put(loss, h("p", { class: "problem", role: "alert" }, "The data of this object are lost. Bring back missing disks, or restore it from a backup."));
+      put(loss, h("p", { class: "problem", role: "alert" },
+        ...withCode("The data of this object are lost. Save it from an old disk with `holdfast salvage DIR`, or restore it from a backup.")));
     }
   } catch (problem) {
     if (problem.name !== "AbortError") put(chunks, h("h2", {}, "Body"), h("p", { class: "dim" }, problem.message));

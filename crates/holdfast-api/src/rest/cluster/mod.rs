@@ -1,5 +1,5 @@
 //! The routes that show and operate the cluster: members and join tokens, the layout and its changes, key
-//! locations, Chord, repairs, lost objects, free space, event streams, statistics, health checks and
+//! locations, Chord, repairs, lost objects, salvages, free space, event streams, statistics, health checks and
 //! metrics.
 
 pub(super) mod audit;
@@ -18,6 +18,7 @@ pub(super) mod metrics;
 pub(super) mod recovery;
 pub(super) mod rename_host;
 pub(super) mod repair;
+pub(super) mod salvage;
 pub(super) mod stats;
 pub(super) mod stream;
 pub(super) mod usage;

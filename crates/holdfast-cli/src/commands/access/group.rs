@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::identity::{DISABLED, ENABLED, GroupChange, GroupJson, GroupList, NewGroup, UserChange};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::{group_name, policy_name, user_name};
 use holdfast_terminal::print::{Printer, escape_control, print_warnings, table};
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 
 use crate::commands::access::grants::{confirm_operators, inline_texts, or_none, policy_names};
 use crate::commands::access::release::or_too_old;
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum GroupCommand {

@@ -9,6 +9,7 @@ use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
 use holdfast_client::types::identity::UserDetails;
 use holdfast_s3::policy::built_in::FULL_ACCESS;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::user_name;
 use holdfast_terminal::input::secret_file;
@@ -17,7 +18,6 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
-use crate::connection::RestArgs;
 
 /// Manage access keys
 #[derive(Subcommand, Debug)]

@@ -6,14 +6,13 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use holdfast_client::types::access::{KeyRights, RightName};
 use holdfast_s3::policy::PolicyHolder;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::moment::{self, Moment};
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::print::{Printer, print_warnings};
 use serde_json::json;
-
-use crate::connection::RestArgs;
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
 pub enum RightArg {

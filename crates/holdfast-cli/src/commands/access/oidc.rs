@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::types::identity::ProviderDetails;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file::read_argument;
@@ -12,7 +13,6 @@ use holdfast_terminal::print::{Printer, print_warnings, table};
 use serde_json::{Value, json};
 
 use crate::commands::access::release;
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum OidcCommand {

@@ -8,6 +8,7 @@ use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::identity::{GroupChange, NewPolicy, PolicyJson, PolicyList, UserChange};
 use holdfast_s3::policy::dialect::{AdminRights, Dialect, translate};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{bucket_name, group_name, policy_name, user_name};
 use holdfast_terminal::input::policy_file;
@@ -19,7 +20,6 @@ use crate::commands::access::grants::{confirm_operator_policy, confirm_operators
 use crate::commands::access::key_rights::{RightArg, scoped_rights};
 use crate::commands::access::release::or_too_old;
 use crate::commands::access::{group, user};
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum PolicyCommand {

@@ -3,6 +3,7 @@
 use clap::{ArgGroup, Subcommand};
 use holdfast_client::field;
 use holdfast_client::types::identity::RoleDefinition;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::policy_name;
 use holdfast_terminal::input::duration;
@@ -11,7 +12,6 @@ use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::KeyLimitArgs;
 use crate::commands::access::release;
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum RoleCommand {

@@ -8,6 +8,7 @@ use holdfast_client::types::identity::{
 };
 use holdfast_s3::policy::built_in::FULL_ACCESS;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{group_name, policy_name, user_name};
 use holdfast_terminal::input::policy_file;
@@ -19,7 +20,6 @@ use crate::commands::access::grants::{confirm_operators, inline_texts, or_none, 
 use crate::commands::access::release::or_too_old;
 use crate::commands::access::user_quota::{self, UserSetArgs, usage};
 use crate::commands::versions::markers::ListedMarkers;
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum UserCommand {

@@ -7,6 +7,7 @@ use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::access::{KeyLimit, UserList, UserQuotaJson};
 use holdfast_client::types::identity::{UserChange, UserDetails};
 use holdfast_s3::policy::PolicyHolder;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{OrOff, count, or_off, size, user_name};
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -15,7 +16,6 @@ use holdfast_terminal::input::policy_file;
 use crate::commands::access::grants::confirm_operators;
 use crate::commands::access::release::or_too_old;
 use crate::commands::versions::markers::ListedMarkers;
-use crate::connection::RestArgs;
 
 /// Show or change the quota of a user, which covers all its buckets, or set its boundary
 #[derive(Args, Debug)]

@@ -8,12 +8,12 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES};
 use holdfast_s3::policy::{action_named, action_names, is_on_object};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::print::{Printer, escape_control};
 
 use crate::commands::access::release::or_too_old;
-use crate::connection::RestArgs;
 
 /// Stands for a request without a signature. No key may have this id.
 const ANONYMOUS: &str = "anonymous";

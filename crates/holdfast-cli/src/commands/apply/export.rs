@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::print::{Printer, note};
 use holdfast_text::escape::escape_control_in_json;
@@ -15,7 +16,6 @@ use super::identities::is_as_built_in;
 use super::live::LiveReader;
 use super::short_forms::written;
 use super::state::{Entries, Entry, LiveState, Section, toml_key};
-use crate::connection::RestArgs;
 
 const HEAD: &str = "# Written by `holdfast export`. `holdfast apply FILE` makes a cluster match it.";
 

@@ -30,6 +30,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, note, print_warnings};
 use holdfast_terminal::wording::amount;
@@ -39,7 +40,6 @@ use self::difference::EntryDifference;
 use self::live::LiveReader;
 use self::source::Source;
 use self::state::Mistake;
-use crate::connection::RestArgs;
 
 /// More mistakes are only counted, so that the first ones stay on the screen.
 const MISTAKES_SHOWN_MAX: usize = 10;

@@ -4,14 +4,13 @@ mod search;
 
 use clap::{Args, Subcommand};
 use holdfast_client::types::audit::{AuditOptions, AuditStatus};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::{Printer, short_date};
 use holdfast_terminal::wording::amount;
 use search::AuditSearchArgs;
-
-use crate::connection::RestArgs;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,12 +3,11 @@
 use clap::Args;
 use holdfast_client::types::audit::{AuditRecordJson, AuditSearch};
 use holdfast_client::{HfUri, field};
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::moment::{self, Moment};
 use holdfast_terminal::print::{Printer, note, short_date};
 use holdfast_terminal::progress::Spinner;
-
-use crate::connection::{RestUrlArgs, S3Args};
 
 const PAGE_RECORDS_MAX: u64 = 1_000;
 

@@ -10,6 +10,7 @@ use holdfast_backup::store::ArchiveStore;
 use holdfast_client::connection::parse_endpoint;
 use holdfast_client::s3::S3Client;
 use holdfast_client::types::remotes::RemoteDefinition;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file;
@@ -17,7 +18,6 @@ use holdfast_terminal::print::note;
 
 use super::output::{note_line, note_retry};
 use crate::commands::remotes;
-use crate::connection::RestArgs;
 
 const URL_EXAMPLE: &str = "write a directory, or a URL such as https://s3.example.org/BUCKET/PREFIX";
 

@@ -19,6 +19,7 @@ use holdfast_backup::check::{self, DamagedFile};
 use holdfast_backup::create::{self, BackupOptions, CreatedBackup};
 use holdfast_backup::progress::WorkProgress;
 use holdfast_backup::seal::BackupKey;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::{OrOff, bucket_name, or_off};
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -28,8 +29,6 @@ use holdfast_terminal::wording::amount;
 use output::{backup_json, backup_table, contents, note_line, warn_of_unreadable, with_progress};
 use serde_json::{Value, json};
 use signals::until_signal;
-
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum BackupCommand {

@@ -10,6 +10,7 @@ use holdfast_backup::progress::WorkProgress;
 use holdfast_backup::restore::{self, BackupChoice, BackupRestore, RestoreTarget, UnrestoredVersions};
 use holdfast_client::types::backups::RestoredBucket;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -20,7 +21,6 @@ use serde_json::json;
 
 use super::ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
 use super::output::{backup_json, contents, note_line, warn_of_unreadable, with_progress};
-use crate::connection::RestArgs;
 
 const RESTORED_EARLIER: &str = "restored earlier";
 

@@ -11,13 +11,12 @@ use clap::Args;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::buckets::{ConfigurationJson, NewConfiguration};
 use holdfast_s3::configuration::ConfigurationKind;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::print::{Printer, print_warnings};
 use serde_json::Value;
-
-use crate::connection::RestArgs;
 
 #[derive(Args, Debug)]
 pub struct ConfigurationArgs {

@@ -5,13 +5,13 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::types::buckets::{DefaultsChange, DefaultsJson};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::OFF;
 use holdfast_terminal::print::{Printer, escape_control};
 
 use crate::commands::access::release;
 use crate::commands::buckets::ownership::{AclsArg, acl_state};
-use crate::connection::RestArgs;
 
 /// Show or change the defaults: ACLs, CORS, leading slashes, unsigned writes, events and admin APIs
 #[derive(Args, Debug)]

@@ -7,14 +7,13 @@ use clap::Args;
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::buckets::{ExpirationQuery, Expirations, ExpiringObject};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, table};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
-
-use crate::connection::RestArgs;
 
 const SOONEST_MAX: usize = 20;
 /// The key under which all overdue days are summed. It sorts before every date.

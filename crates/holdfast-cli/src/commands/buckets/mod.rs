@@ -17,6 +17,7 @@ mod website;
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_client::rest::KeySelection;
 use holdfast_client::{ErrorKind, HfUri, field};
+use holdfast_terminal::connection::{RestArgs, RestUrlArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, escape_control};
@@ -33,7 +34,6 @@ use crate::commands::objects::remove::remove_all;
 use crate::commands::versions::markers::ListedMarkers;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::counted;
-use crate::connection::{RestArgs, RestUrlArgs, S3Args};
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ModeArg {

@@ -8,12 +8,11 @@ use holdfast_client::HfUri;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::versions::{ListedVersionJson, VersionPageJson};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::Printer;
 use serde_json::{Value, json};
-
-use crate::connection::RestArgs;
 
 /// List, recover or discard objects whose bucket is deleted
 ///

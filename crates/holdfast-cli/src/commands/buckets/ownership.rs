@@ -3,12 +3,12 @@
 use clap::{Args, ValueEnum};
 use holdfast_client::types::buckets::{OwnershipChange, OwnershipJson};
 use holdfast_s3::model::acl::ObjectOwnership;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{bucket_name, user_name};
 use holdfast_terminal::print::Printer;
 
 use crate::commands::buckets::policy::confirm_public;
-use crate::connection::RestArgs;
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
 pub(super) enum AclsArg {

@@ -14,13 +14,12 @@ use holdfast_client::types::buckets::{BucketPolicyJson, NewBucketPolicy};
 use holdfast_s3::policy::ready_made::public_read;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::policy_file::{self, indented};
 use holdfast_terminal::print::{Printer, print_warnings};
 use serde_json::json;
-
-use crate::connection::RestArgs;
 
 /// Show or change the policy of a bucket, or make its objects public
 #[derive(Args, Debug)]

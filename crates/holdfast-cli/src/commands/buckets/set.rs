@@ -23,6 +23,7 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
 use holdfast_terminal::input::duration;
@@ -37,7 +38,6 @@ use crate::commands::buckets::rule_templates::{
 use crate::commands::buckets::rules::{self, in_words};
 use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::cluster::layout::{ChangeArgs, set_bucket_code};
-use crate::connection::RestArgs;
 
 /// Lifecycle comes last, so that nothing is deleted if another change is refused.
 const KINDS: [&ConfigurationKind; 7] = [

@@ -7,13 +7,12 @@ use clap::Subcommand;
 use holdfast_client::field;
 use holdfast_client::types::webhooks::{WebhookJson, WebhookSummary};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file::read_argument;
 use holdfast_terminal::print::{Printer, short_date, table};
 use serde_json::{Value, json};
-
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum WebhookCommand {

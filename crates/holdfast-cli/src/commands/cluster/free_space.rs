@@ -2,6 +2,7 @@
 
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::cluster::{FreeingSpace, MemberJson};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::Printer;
@@ -9,7 +10,6 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
-use crate::connection::RestArgs;
 
 /// Runs `cluster free-space`.
 pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {

@@ -3,11 +3,10 @@
 use std::io::Write;
 
 use holdfast_client::types::cluster::JoinInvitation;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::local_node::is_loopback;
 use holdfast_terminal::print::Printer;
-
-use crate::connection::RestArgs;
 
 /// Standard output has only the token, so that it can go into a file.
 pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {

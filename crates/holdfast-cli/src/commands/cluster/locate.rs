@@ -4,12 +4,11 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::NodeJson;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, escape_control};
 use serde_json::json;
-
-use crate::connection::RestArgs;
 
 /// Show which nodes store an object, and which stand in for them
 #[derive(Args, Debug)]

@@ -2,10 +2,9 @@
 
 use clap::Args;
 use holdfast_terminal::confirm::{can_ask, confirm};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::{Printer, escape_control, print_warnings};
-
-use crate::connection::RestArgs;
 
 /// Put a disk, node or host in maintenance, so that nobody is alerted while it is down
 #[derive(Args, Debug)]

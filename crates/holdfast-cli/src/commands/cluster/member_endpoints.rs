@@ -6,10 +6,9 @@ use futures_util::future::join_all;
 use holdfast_client::connection::Url;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use tokio::time::timeout;
-
-use crate::connection::RestArgs;
 
 /// The timeout for a request to one member. Only a frozen node takes longer.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);

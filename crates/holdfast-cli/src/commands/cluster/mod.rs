@@ -18,6 +18,7 @@ use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::cluster::{ClusterJson, NodeJson};
 use holdfast_client::types::events::EventJson;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, escape_control, table};
@@ -27,7 +28,6 @@ use serde_json::{Value, json};
 use crate::commands::buckets::defaults::{self, ClusterDefaultsArgs};
 use crate::commands::cluster::disk_table::member_state;
 use crate::commands::cluster::layout::LayoutCommand;
-use crate::connection::RestArgs;
 
 /// Show the state of the cluster, and change its members
 #[derive(Subcommand, Debug)]

@@ -1,10 +1,9 @@
 //! `holdfast cluster rename-host`: tells the cluster that a machine has another name.
 
 use clap::Args;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::{Printer, escape_control};
-
-use crate::connection::RestArgs;
 
 /// Give a host another name. Its disks keep their names, and no data move
 #[derive(Args, Debug)]

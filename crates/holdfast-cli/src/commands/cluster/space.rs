@@ -1,12 +1,11 @@
 //! `cluster space`: how much is stored, how much more fits, and for how long.
 
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, escape_control, print_warnings, table};
 use holdfast_terminal::wording::{amount, grouped};
 use serde_json::json;
-
-use crate::connection::RestArgs;
 
 /// Runs `cluster space`.
 pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {

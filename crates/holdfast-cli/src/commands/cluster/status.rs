@@ -6,12 +6,12 @@ use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::cluster::{ClusterJson, HealthVerdict, MemberJson};
 use holdfast_client::types::recovery::ClusterGuidance;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control};
 use serde_json::json;
 
 use crate::commands::cluster::disk_table::disk_table;
-use crate::connection::RestArgs;
 
 /// Prints the health that the node reports. Computing it here could contradict the console and the alerts.
 pub(super) async fn run(rest: &RestArgs, details: bool, json: bool) -> Result<(), Failure> {

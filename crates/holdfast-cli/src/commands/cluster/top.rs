@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use holdfast_client::types::usage::{LoadRates, TopLoad};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, escape_control};
 use holdfast_terminal::wording::grouped;
 use tokio::time::MissedTickBehavior;
-
-use crate::connection::RestArgs;
 
 /// The nodes measure in windows of this length.
 const REFRESH: Duration = Duration::from_secs(2);

@@ -10,6 +10,7 @@ use holdfast_client::s3::S3Client;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::print::{Printer, note};
@@ -25,7 +26,6 @@ use crate::commands::import::preview::{ACLS_REFUSED, MINIO_DIFFERENCES, Preview}
 use crate::commands::import::source::StoreReader;
 use crate::commands::import::{status, wait};
 use crate::commands::remotes::{self, RemoteStore};
-use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 
 /// Each bucket takes nearly 20 requests in a row.
 const BUCKETS_READ_AT_ONCE: usize = 8;

@@ -6,6 +6,7 @@ use clap::Args;
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::imports::{ChangeImport, ImportList, ImportStage, ImportStatus};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::print::{Printer, note};
@@ -13,7 +14,6 @@ use serde_json::Value;
 
 use crate::commands::import::wait::{self, select};
 use crate::commands::import::wording::{attention_lines, has_begun, progress_line};
-use crate::connection::RestArgs;
 
 /// Nodes report their progress only every few seconds.
 const JSON_WATCH_INTERVAL: Duration = Duration::from_secs(2);

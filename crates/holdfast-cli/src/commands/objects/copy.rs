@@ -11,6 +11,7 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferStats};
 use holdfast_client::uri::check_key;
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -26,7 +27,6 @@ use crate::commands::objects::single_copy::{Copied, copy_object_to, download_fil
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json, to_stdout};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::version_id;
-use crate::connection::S3Args;
 
 /// Copy files to, from and within the cluster, or other S3 stores
 #[derive(Args, Debug)]

@@ -6,6 +6,7 @@
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::s3::S3Client;
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::Printer;
@@ -17,7 +18,6 @@ use crate::commands::objects::file_tree::as_folder;
 use crate::commands::objects::object_walk::{ObjectWalk, given_or_all_buckets};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::{KeyTree, VersionPages};
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// Show how much is stored in each folder or bucket
 ///

@@ -12,13 +12,13 @@ use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
 use holdfast_client::{Error, ErrorKind, HfUri};
 use holdfast_remote::is_remote_name;
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::print::note;
 
 use crate::commands::objects::transfers::{DirectArgs, copy_failed, transfer_client};
 use crate::commands::remotes::RemoteStore;
-use crate::connection::S3Args;
 
 /// A definite answer to the question for a remote.
 enum Lookup {

@@ -6,6 +6,7 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::s3::ObjectEntry;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments;
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -20,7 +21,6 @@ use crate::commands::objects::list::entry_json;
 use crate::commands::objects::object_walk::{ObjectWalk, given_or_all_buckets};
 use crate::commands::objects::sync::path_filter::matches;
 use crate::commands::versions::past::Viewpoint;
-use crate::connection::S3Args;
 
 /// Search objects by name, size and age
 ///

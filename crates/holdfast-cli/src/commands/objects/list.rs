@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::{BucketEntry, ListPage, ObjectEntry};
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::input::moment::{self, Moment};
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 
 use crate::commands::versions::history;
 use crate::commands::versions::past::Viewpoint;
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// List buckets, or the objects in a bucket
 #[derive(Args, Debug)]

@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::S3Client;
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, note};
 use holdfast_text::escape::escape_control;
@@ -13,7 +14,6 @@ use crate::commands::objects::file_tree::as_folder;
 use crate::commands::objects::object_walk::object_at;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::{KeyTree, version_id};
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// Delete objects. A versioned bucket keeps their versions
 #[derive(Args, Debug)]

@@ -7,6 +7,7 @@ use holdfast_client::HfUri;
 use holdfast_client::s3::{S3Client, is_bad_request};
 use holdfast_client::transfer::{MoveOutcome, ObjectMover, Progress};
 use holdfast_client::uri::check_key;
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -20,7 +21,6 @@ use crate::commands::objects::file_tree::{as_folder, join_key};
 use crate::commands::objects::object_walk::{ObjectWalk, object_at};
 use crate::commands::objects::transfers;
 use crate::commands::versions::past::Viewpoint;
-use crate::connection::S3Args;
 
 /// A key that may not delete leaves a copy of each object. So the command ends after this many refusals without a move.
 const REFUSALS_MAX: u64 = 100;

@@ -5,12 +5,12 @@
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::{Authentication, RestClient};
+use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::duration::{self, DAY_S};
 use holdfast_terminal::print::{Printer, note, short_date};
 
 use crate::commands::versions::selection::version_id;
-use crate::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
 
 /// Print a link with which anybody can read an object for a while
 #[derive(Args, Debug)]

@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_client::s3::{Method, S3Request};
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_s3::encoding::time::{iso_date, parse_http_date};
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, short_date};
@@ -11,7 +12,6 @@ use serde_json::{Map, Value};
 
 use crate::commands::objects::transfers::to_stdout;
 use crate::commands::versions::selection::version_id;
-use crate::connection::S3Args;
 
 /// Show an object's size, type, ETag, checksums and metadata
 #[derive(Args, Debug)]

@@ -6,12 +6,11 @@ use clap::Args;
 use holdfast_client::s3::{AMBIGUOUS_KEY, S3Client};
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats, to_writer};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_terminal::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::note;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-
-use crate::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
 
 #[derive(Args, Debug, Clone)]
 pub struct DirectArgs {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use holdfast_client::types::replication::CopySettings;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::secret_file;
@@ -16,7 +17,6 @@ use serde_json::{Value, json};
 
 use super::status::not_replicated;
 use super::target::{at_site, other_site, rules_of};
-use crate::connection::RestArgs;
 
 /// Give a replica the settings of its origin, and chosen access keys. It previews, and asks
 ///

@@ -11,11 +11,10 @@ mod target;
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::print::Printer;
-
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum ReplicationCommand {

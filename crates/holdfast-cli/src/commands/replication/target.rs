@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use holdfast_client::types::replication::ReplicationLedger;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_terminal::connection::{RestArgs, RestEndpointArgs};
 use holdfast_terminal::failure::Failure;
-
-use crate::connection::{RestArgs, RestEndpointArgs};
 
 pub fn other_site(own: &RestArgs, urls: &str, token: &str, ca_bundle: Option<&PathBuf>) -> RestArgs {
     RestArgs {

@@ -2,11 +2,10 @@
 
 use clap::Subcommand;
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::Printer;
 use serde_json::json;
-
-use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum EncryptionKeyCommand {

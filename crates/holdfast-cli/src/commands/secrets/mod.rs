@@ -9,6 +9,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::duration;
 use holdfast_terminal::input::secret_file;
@@ -17,7 +18,6 @@ use holdfast_terminal::random_text::random_text;
 use serde_json::{Value, json};
 
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
-use crate::connection::RestArgs;
 
 /// A secret that the command draws has 160 bits, in hex.
 const DRAWN_SECRET_DIGITS: usize = 40;

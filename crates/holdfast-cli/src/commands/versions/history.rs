@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::types::versions::ListedVersionJson;
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, short_date};
@@ -11,7 +12,6 @@ use serde_json::json;
 
 use crate::commands::versions::lock::retention_in_words;
 use crate::commands::versions::selection::VersionPages;
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// List the versions of an object, the newest first
 #[derive(Args, Debug)]

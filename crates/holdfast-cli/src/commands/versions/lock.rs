@@ -5,13 +5,13 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::HfUri;
 use holdfast_client::types::versions::{LockChange, RetentionJson, RetentionModeJson};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::{OFF, OrOff, or_off};
 use holdfast_terminal::input::moment;
 use holdfast_terminal::print::{Printer, short_date};
 
 use crate::commands::versions::selection::version_id;
-use crate::connection::{RestUrlArgs, S3Args};
 
 const ONLY_LONGER: &str = "a retention can only be extended in its own mode; if that is governance, add \
                            --bypass-governance to shorten it, remove it or make it compliance";

@@ -3,10 +3,9 @@
 use holdfast_client::HfUri;
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::s3::{ListPage, ObjectEntry, S3Client};
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::moment::Moment;
-
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// The time from which a command reads.
 pub enum Viewpoint {

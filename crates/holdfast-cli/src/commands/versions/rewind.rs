@@ -13,6 +13,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::versions::{RewindAction, RewindChange};
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::input::moment::{self, Moment};
@@ -22,7 +23,6 @@ use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
 use crate::commands::versions::selection::{KeyTree, counted};
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// The preview must fit on a screen, with the question below it.
 const PREVIEW_LINES_MAX: u64 = 20;

@@ -5,11 +5,11 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::HfUri;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::versions::Undeleted;
+use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::Printer;
 
 use crate::commands::versions::selection::{KeyTree, VersionPages, counted};
-use crate::connection::{RestUrlArgs, S3Args};
 
 /// The number of concurrent requests, which is high enough that the nodes can batch their disk syncs.
 const PARALLEL: usize = 16;

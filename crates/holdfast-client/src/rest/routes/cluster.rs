@@ -1,16 +1,19 @@
 //! The routes for the cluster: its health, members, layout and repairs.
 
+use bytes::Bytes;
 use reqwest::Method;
 
+use crate::connection::error_chain;
 use crate::error::Error;
 use crate::rest::answer::field;
+use crate::rest::problem::unreadable;
 use crate::rest::{Call, EventReader, RestAnswer, RestClient};
 use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState};
 use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, HostRenaming, LayoutStatus};
 use crate::types::objects::ObjectPage;
 use crate::types::protection::MaintenancePreview;
 use crate::types::recovery::{Recovery, RecoveryRequest};
-use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus};
+use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus, UnreadablePage};
 use crate::types::ring::{ChordRoute, ChordTableJson};
 use crate::types::versions::VersionPageJson;
 use crate::uri::HfUri;
@@ -110,6 +113,26 @@ impl RestClient {
     pub async fn lost_objects(&self, after: &str) -> Result<RestAnswer<LostPage>, Error> {
         self.ask(Call::new(Method::GET, &["lost-objects"]).query(&[("after", after)]))
             .await
+    }
+
+    /// Checks a page of all objects. `after` is empty, or `next` of the previous page. Large objects take long, so the
+    /// client needs [`RestClient::without_timeout`].
+    pub async fn check_objects(&self, after: &str) -> Result<RestAnswer<UnreadablePage>, Error> {
+        let query = [("after", after)];
+        self.ask(
+            Call::new(Method::POST, &["lost-objects", "check"])
+                .query(&query)
+                .repeatable(),
+        )
+        .await
+    }
+
+    /// Sends encoded offers from old disks, and returns their encoded outcomes. Only `holdfast salvage` can make them.
+    #[doc(hidden)]
+    pub async fn salvage(&self, offers: Vec<u8>) -> Result<Bytes, Error> {
+        let call = Call::new(Method::POST, &["salvage"]).body("application/octet-stream", offers);
+        let outcomes = self.send(&call.repeatable()).await?.bytes().await;
+        outcomes.map_err(|error| unreadable(&error_chain(&error)))
     }
 
     /// The deleted buckets of which the node asked holds objects.

@@ -330,7 +330,7 @@ impl PieceHandover {
         Some(wake_us)
     }
 
-    fn take_made(&mut self, step: &ReplicaStep<'_>, from: NodeId, chunk: ChunkId, outcome: MakeOutcome) {
+    fn take_made(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, chunk: ChunkId, outcome: MakeOutcome) {
         let offer = self.offers.iter_mut().find(|offer| offer.chunk.header.id == chunk);
         let Some(offer) = offer.filter(|_| self.stage == Stage::Make) else {
             return;
@@ -356,6 +356,8 @@ impl PieceHandover {
             // It would refuse one piece after the other.
             MakeOutcome::Refused(Refusal::DiskFull | Refusal::Abstains) => return self.give_up(from),
             MakeOutcome::Short => {
+                // The page may last until a salvage has supplied the chunk, so the note must not wait for its end.
+                step.chunks_mut().pieces_mut().note_short(chunk);
                 offer.shortage = Some(Shortage::Unexplained);
                 HomeState::Unknown
             }
@@ -428,6 +430,12 @@ impl PieceHandover {
         let (is_for_one, mut strays) = (matches!(self.scope, Scope::Home(_)), Vec::new());
         for offer in &self.offers {
             let (header, awaited) = (&offer.chunk.header, offer.awaited_home(!is_for_one));
+            if offer
+                .shortage
+                .map_or(awaited.is_none() && !is_for_one, |why| why == Shortage::Unnamed)
+            {
+                step.chunks_mut().pieces_mut().forget_shortage(header.id);
+            }
             if offer.has_conflict(step) {
                 note_conflict(step, header.owner.bucket, header.id);
             }

@@ -470,6 +470,7 @@ impl GetOp {
                 self.add_bodies(&record, bodies);
                 self.add_copy(from, Some(record));
             }
+            Ok(ReadResult::Recalled(_)) => return self.note(step, from, Err(Refusal::Malformed)),
             // A home that has forgotten what it knew counts as down (rule S2).
             Err(Refusal::Abstains) => {
                 self.tally.set(from, Vote::Down);

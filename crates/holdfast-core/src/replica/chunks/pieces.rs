@@ -48,6 +48,7 @@ pub(crate) struct PieceWork {
     pub(crate) refill_ends_in: Option<WriteSeq>,
     damaged: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
+    short: BTreeSet<ChunkId>,
 }
 
 impl PieceWork {
@@ -69,6 +70,7 @@ impl PieceWork {
         PieceStats {
             strays: self.strays.count,
             missing: self.damaged.union(&self.unmade).count() as u64,
+            still_short: self.short.len() as u64,
             ..self.stats
         }
     }
@@ -107,8 +109,22 @@ impl PieceWork {
         remember(&mut self.unmade, id);
     }
 
+    pub(crate) fn note_short(&mut self, chunk: ChunkId) {
+        if self.short.len() >= REMEMBERED_MAX {
+            self.short.pop_first();
+        }
+        self.short.insert(chunk);
+    }
+
+    pub(crate) fn forget_shortage(&mut self, chunk: ChunkId) {
+        self.short.remove(&chunk);
+    }
+
     /// A piece was written or removed. `None`: all pieces of the chunk were removed.
     pub(crate) fn forget(&mut self, chunk: ChunkId, piece: Option<Piece>) {
+        if piece.is_none() {
+            self.forget_shortage(chunk);
+        }
         for set in [&mut self.damaged, &mut self.unmade] {
             let of_chunk = set.range((chunk, Piece::Copy)..).take_while(|(of, _)| *of == chunk);
             let gone: Vec<_> = of_chunk

@@ -16,7 +16,7 @@ pub(in crate::replica) const IDENTITY_KEY: &[u8] = b"identity";
 
 /// Key of the tick bound in [`Space::Meta`]. It is apart from the identity because it is written
 /// while the node runs.
-const TICK_BOUND_KEY: &[u8] = b"tick-bound";
+pub(crate) const TICK_BOUND_KEY: &[u8] = b"tick-bound";
 
 /// First byte of the tick bound's row.
 const TICK_BOUND_VERSION: u8 = 1;
@@ -210,18 +210,15 @@ impl Identity {
 
 /// The tick bound on disk. Zero: none was ever written.
 pub(crate) fn read_tick_bound(storage: &dyn Storage) -> Result<Tick, ReadError> {
-    match storage.get(Space::Meta, TICK_BOUND_KEY)? {
-        None => Ok(Tick(0)),
-        Some(row) => {
-            let (version, bound) = row.split_first().ok_or(ReadError::Corrupt)?;
-            let bound: [u8; 8] = bound.try_into().map_err(|_| ReadError::Corrupt)?;
-            if *version == TICK_BOUND_VERSION {
-                Ok(Tick(u64::from_be_bytes(bound)))
-            } else {
-                Err(ReadError::Corrupt)
-            }
-        }
-    }
+    let row = storage.get(Space::Meta, TICK_BOUND_KEY)?;
+    row.map_or(Ok(Tick(0)), |row| decode_tick_bound(&row))
+}
+
+pub(crate) fn decode_tick_bound(row: &[u8]) -> Result<Tick, ReadError> {
+    let bound = row
+        .strip_prefix(&[TICK_BOUND_VERSION])
+        .and_then(|bound| bound.try_into().ok());
+    bound.map(u64::from_be_bytes).map(Tick).ok_or(ReadError::Corrupt)
 }
 
 pub(crate) fn write_tick_bound(bound: Tick, batch: &mut Batch) {

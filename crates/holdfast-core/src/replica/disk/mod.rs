@@ -11,7 +11,7 @@ pub(crate) mod announce;
 pub(crate) mod clock;
 pub(crate) mod identity;
 mod lives;
-mod peer_history;
+pub(crate) mod peer_history;
 pub(crate) mod refill;
 mod restart;
 pub(crate) mod sync_queue;

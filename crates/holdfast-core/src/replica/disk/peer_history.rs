@@ -7,6 +7,7 @@
 //! and are noted from time to time: only they show a copy that was restored within one run.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use crate::types::announcement::{Announcement, FormerActor, PriorKnowledge};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
@@ -16,7 +17,7 @@ use crate::types::storage::{Batch, ReadError, Space, Storage};
 use crate::types::time::Now;
 
 /// Key of the row in [`Space::Meta`].
-const HEARD_KEY: &[u8] = b"heard";
+pub(crate) const HEARD_KEY: &[u8] = b"heard";
 
 /// First byte of the row.
 const HEARD_VERSION: u8 = 1;
@@ -231,6 +232,12 @@ impl PeerRecord {
     }
 }
 
+/// The highest tick bound of each member in a stored history. A damaged row has none.
+pub(crate) fn bounds_heard_in(row: &[u8]) -> Vec<(NodeId, Tick)> {
+    let members = decode(row).unwrap_or_default().into_iter();
+    Vec::from_iter(members.map(|(node, past)| (node, past.bound.max(past.bound_before))))
+}
+
 fn decode(row: &[u8]) -> Result<BTreeMap<NodeId, PeerRecord>, DecodeError> {
     let mut reader = Decoder::over_slice(row);
     match reader.u8()? {
@@ -260,7 +267,6 @@ fn decode(row: &[u8]) -> Result<BTreeMap<NodeId, PeerRecord>, DecodeError> {
 mod tests {
     use super::*;
     use crate::types::member::facts::{Hinted, Trust};
-    use alloc::vec::Vec;
 
     const NODE: NodeId = NodeId(4);
 

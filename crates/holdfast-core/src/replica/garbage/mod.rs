@@ -1,6 +1,8 @@
 //! The notes of garbage on this node's disk (rule D10): the chunks that siblings and uploads leave behind,
 //! and tombstones (`tombstones.rs`). `replica/serve/garbage.rs` answers the nodes that collect them.
+//! `erasure_log.rs` remembers which tombstones may have been collected.
 
+pub(crate) mod erasure_log;
 pub(crate) mod index;
 pub(crate) mod tombstones;
 

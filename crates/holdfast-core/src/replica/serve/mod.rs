@@ -10,7 +10,10 @@ pub(crate) mod loads;
 pub(crate) mod tombstones;
 pub(crate) mod write;
 
+use alloc::boxed::Box;
+
 use crate::layout::MemberRole;
+use crate::replica::garbage::erasure_log::recollect;
 use crate::replica::hints::Role;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::serve::garbage::serve_gc_request;
@@ -21,9 +24,10 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
+use crate::types::record::Record;
 use crate::wire::format::record::record_digest;
 use crate::wire::message::{Envelope, Message, ReadResult, RecordCopy, Refusal};
-use crate::wire::request::{LOCK_READ, SALVAGE_READ, WantedBodies};
+use crate::wire::request::{LOCK_READ, RECALL_READ, SALVAGE_READ, WantedBodies};
 
 /// Answers a member's request. Replies to this node's own operations do not come here.
 pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope) {
@@ -58,6 +62,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                     let shown = step.rows_mut().show_versions(&read)?;
                     Ok(shown.map_or(ReadResult::Same, ReadResult::Versions))
                 }
+                None if envelope.header.request == RECALL_READ => serve_recall(step, &place),
                 None => serve_read(step, &place, known, bodies),
             });
             let reply = Message::ReadReply { op, result };
@@ -118,6 +123,14 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
         // The node passes all other messages to higher layers.
         _ => {}
     }
+}
+
+fn serve_recall(step: &ReplicaStep<'_>, place: &Place) -> Result<ReadResult, Refusal> {
+    let record = match serve_read(step, place, None, WantedBodies::None)? {
+        ReadResult::Copy(copy) => copy.record,
+        _ => Record::new(),
+    };
+    Ok(ReadResult::Recalled(Box::new(recollect(step, place, record))))
 }
 
 fn serve_read(

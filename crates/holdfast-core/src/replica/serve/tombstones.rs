@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use crate::replica::garbage::erasure_log::log_erasure;
 use crate::replica::garbage::garbage_key;
 use crate::replica::garbage::tombstones::{CLOSED_UPLOAD, MANY_LIVES, TOMBSTONE};
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -225,6 +226,7 @@ fn erase_record(step: &mut ReplicaStep<'_>, place: &Place, batch: &mut Batch) ->
         return false;
     }
     batch.remove(Space::Rows, place.row_key());
+    log_erasure(step, place, batch);
     if !step.is_planted(Planted::DoomedByTombstone) {
         step.disk_mut().forgot_ticks(copy.record.tick_max());
     }

@@ -5,7 +5,7 @@
 //! files in `tests/golden` pin the bytes of each.
 //!
 //! On disk: `record`, `content`, `rows`, `hint`, `garbage`, `round`, `layout`. Between nodes: `message`,
-//! `datagram`, `swim`, `chord`. For clients: `context`. `field` and `limit` serve all formats, and
+//! `datagram`, `swim`, `chord`. For clients: `context`, `salvage`. `field` and `limit` serve all formats, and
 //! `encoded` reads a record without decoding it.
 
 pub mod chord;
@@ -23,5 +23,6 @@ pub(crate) mod past_copies;
 pub mod record;
 pub mod round;
 pub mod rows;
+pub mod salvage;
 pub mod swim;
 pub mod versions;

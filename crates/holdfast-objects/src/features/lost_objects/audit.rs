@@ -19,7 +19,7 @@ use crate::error::{BackendResult, OperationError};
 use crate::server::Operator;
 use crate::storage::listing::{VersionPage, VersionPosition, VersionQuery, page_of_versions};
 
-const OBJECTS_AT_ONCE: usize = 8;
+pub(super) const OBJECTS_AT_ONCE: usize = 8;
 
 #[derive(Clone, Default, Debug)]
 pub struct AuditReport {
@@ -96,7 +96,7 @@ impl LostObjects {
 
     /// The versions of which some sibling has chunks, or a master key that was given up. Inline bodies are stored
     /// with their records, so they cannot be lost alone.
-    async fn versions_to_check(&self, bucket: &Bucket, page: &VersionPage) -> Vec<LostKey> {
+    pub(super) async fn versions_to_check(&self, bucket: &Bucket, page: &VersionPage) -> Vec<LostKey> {
         let mut versions = Vec::new();
         for (key, record) in page.records() {
             for sibling in record.siblings() {
@@ -174,13 +174,7 @@ impl Audit<'_> {
 
     /// Marks also know of damage within chunks, and of losses that cannot be confirmed while a member is down.
     async fn merge_marks(&mut self) -> BackendResult<()> {
-        let mut next = Some(String::new());
-        while let Some(after) = next {
-            let (marks, more) = self.lost.marks_after(&after).await?;
-            self.lost.drop_outdated(&marks).await;
-            next = more;
-        }
-        self.report.lost = self.report.lost.max(self.lost.recount().await?);
+        self.report.lost = self.report.lost.max(self.lost.review_marks().await?);
         for mark in self.lost.marks_after("").await?.0 {
             self.name(mark.object);
         }

@@ -17,7 +17,7 @@ const PROBE_DEADLINE_MS: u32 = 10_000;
 /// A busy node refuses some reads. That says nothing about the chunk, so the probe is retried.
 const OVERLOAD_PAUSES_MS: [u64; 3] = [50, 250, 1_000];
 /// Downloads read ranges of this size, so copies that are damaged in different ranges still serve.
-const RANGE_BYTES: u32 = 1 << 20;
+pub(super) const RANGE_BYTES: u32 = 1 << 20;
 
 /// An object, or one version of it, whose data are lost.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

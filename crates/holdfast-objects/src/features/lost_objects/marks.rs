@@ -128,6 +128,21 @@ impl LostObjects {
         self.marked_span(object).await.ok()?
     }
 
+    /// Whether any version of a key may be marked. It costs no request in a cluster without marks.
+    pub(super) async fn may_be_marked(&self, bucket: &Bucket, key: &str) -> bool {
+        let marks = HiddenBucket::Side.cached(&self.client);
+        let Some(marks) = marks.filter(|_| lost_count_in(&self.client.registry()) > 0) else {
+            return false;
+        };
+        let object = LostKey::of(bucket, key, VersionId::NULL);
+        if !bucket.settings.versioning.has_versions() {
+            return self.marked_span(&object).await != Ok(None);
+        }
+        // The marks of all versions begin with that of the null version.
+        let page = page_of_keys(&self.client, &marks, &object.mark_key(&marks).key, "").await;
+        page.is_ok_and(|page| visible_in(&page).next().is_some())
+    }
+
     pub(super) async fn mark(&self, object: &LostKey, span: ChunkSpan) -> BackendResult<()> {
         if self
             .marked_span(object)
@@ -141,7 +156,7 @@ impl LostObjects {
             bucket,
             key,
             version = (!version.is_null()).then(|| version.to_string()),
-            "the data of an object are lost: no node has an intact copy. Bring back missing disks, or restore it from a backup"
+            "the data of an object are lost: no node has an intact copy. Save it from an old disk with `holdfast salvage DIR`, or restore it from a backup"
         );
         let marks = match HiddenBucket::Side.find(&self.client).await? {
             Some(marks) => marks,
@@ -233,6 +248,17 @@ impl LostObjects {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Drops all outdated marks, and returns how many are left.
+    pub(super) async fn review_marks(&self) -> BackendResult<u64> {
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let (marks, more) = self.marks_after(&after).await?;
+            self.drop_outdated(&marks).await;
+            next = more;
+        }
+        self.recount().await
     }
 
     /// Counts the marks, and publishes the number.

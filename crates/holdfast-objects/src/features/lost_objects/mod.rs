@@ -3,6 +3,7 @@
 //!
 //! `check.rs` examines one object, `audit.rs` all of them, and `marks.rs` stores the findings in the
 //! cluster. `jobs.rs` drops the marks of objects that were restored or deleted. `client_check.rs` serves the front ends.
+//! `salvage.rs` takes what old disks offer, and `readability.rs` then checks all objects page by page (rule R6).
 //!
 //! Each version of a key is checked and marked on its own. Nothing here writes to the object, so a lost version
 //! stays listed, and stays marked while a lock forbids its removal.
@@ -16,6 +17,8 @@ mod check;
 mod client_check;
 pub(super) mod jobs;
 mod marks;
+mod readability;
+mod salvage;
 
 use std::sync::Arc;
 
@@ -31,6 +34,8 @@ pub use check::LostKey;
 pub(crate) use check::{CheckDepth, ChunkSpan};
 pub use client_check::LossCheck;
 pub use marks::{MARK_PREFIX, lost_count};
+pub use readability::{CheckPosition, CheckedPage};
+pub use salvage::take_offers;
 
 /// Limits the background tasks that mark losses found by reads. A loss beyond the limit is marked by a later read.
 const REPORTS_MAX: usize = 64;

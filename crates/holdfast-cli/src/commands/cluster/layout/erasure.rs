@@ -4,13 +4,13 @@ use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::erasure::ErasurePreview;
 use holdfast_client::types::layout::{ChangeRequest, LayoutStatus};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::OFF;
 use holdfast_terminal::print::{Printer, escape_control, table};
 
 use super::output::progress_lines;
 use super::read_status;
-use crate::connection::RestArgs;
 
 pub fn require_support(status: &RestAnswer<LayoutStatus>) -> Result<(), Failure> {
     match field!(status.default_erasure).if_sent() {

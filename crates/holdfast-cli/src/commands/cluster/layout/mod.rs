@@ -14,13 +14,12 @@ use holdfast_client::types::layout::{
     MemberUpdate, PreviewedBucket, PreviewedMember,
 };
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::{bucket_name, or_off};
 use holdfast_terminal::input::byte_size::ByteSize;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::Printer;
-
-use crate::connection::RestArgs;
 
 /// Limits the retries of a preview. Each step of a running change makes the last preview outdated.
 const PREVIEWS_MAX: u32 = 4;

@@ -8,13 +8,13 @@ use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
 use holdfast_client::types::recovery::{Recovery, RecoveryProposal};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control};
 use tokio::time::sleep;
 
 use super::{PREVIEWS_MAX, read_status, wait};
 use crate::commands::cluster::status;
-use crate::connection::RestArgs;
 
 /// A recovery does not wait for the conversion that it has interrupted, which may take weeks.
 const ENDS: [ChangePhase; 2] = [ChangePhase::Idle, ChangePhase::Converting];

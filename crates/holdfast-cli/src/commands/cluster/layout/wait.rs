@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::connection::Url;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::note;
 use holdfast_terminal::progress::StatusBoard;
@@ -15,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use super::output::progress_lines;
 use super::read_status;
 use crate::commands::cluster::member_endpoints::ANSWER_WITHIN;
-use crate::connection::RestArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a line of progress is printed when standard error is not a terminal.

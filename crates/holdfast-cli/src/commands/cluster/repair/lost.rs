@@ -2,11 +2,11 @@
 
 use holdfast_client::field;
 use holdfast_client::types::repair::{CheckedObjects, LostKeyJson};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
-use holdfast_terminal::print::Printer;
+use holdfast_terminal::print::{Printer, note};
 
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
-use crate::connection::RestArgs;
 
 /// The result of the check that one node makes of all objects. `None` if no node has finished one.
 pub fn object_check(members: &[RepairingNode]) -> Option<&CheckedObjects> {
@@ -26,12 +26,18 @@ pub fn path_of(object: &LostKeyJson) -> String {
 pub async fn list_all(args: &RestArgs, json: bool) -> Result<(), Failure> {
     let (rest, mut out) = (args.client()?, Printer::new(json));
     let mut next = Some(String::new());
+    let mut is_any_lost = false;
     while let Some(after) = next {
         let page = rest.lost_objects(&after).await?;
         for object in field!(page.objects).items() {
+            is_any_lost = true;
             out.line(format!("hf://{}", path_of(&object)), || object.json().clone())?;
         }
         next = page.into_typed().next;
     }
-    out.finish()
+    out.finish()?;
+    if is_any_lost && !json {
+        note("note: `holdfast salvage DIR...` saves these objects from removed or failing disks that still have them");
+    }
+    Ok(())
 }

@@ -15,6 +15,7 @@ use holdfast_client::rest::{AnswerField, RestAnswer, RestClient};
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::repair::{Repair, RepairStatus, UnhealedKey};
 use holdfast_client::{ErrorKind, field};
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::Printer;
 use holdfast_terminal::progress::StatusBoard;
@@ -28,7 +29,6 @@ use crate::commands::cluster::repair::output::{
     RepairContext, RepairSummary, SkipReason, degraded_keys, node_line, summarize,
 };
 use crate::commands::secrets::master_key::require_after_repair;
-use crate::connection::RestArgs;
 
 /// Check all data now: every node reads its disk and compares it with the others
 ///

@@ -256,8 +256,8 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         "objects": { "checked": checked, "unchecked": unchecked }, "lost": { "count": lost, "keys": lost_keys },
     });
     let failure = if lost > 0 {
-        let advice = "bring back every disk that is out of service, and repair again; restore what `holdfast repair \
-                      --lost` then lists from a backup";
+        let advice = "run `holdfast salvage DIR...` on the disks that are out of service or were removed; restore what \
+                      `holdfast repair --lost` then lists from a backup";
         let state = "lost objects stay listed, and reads of them fail".to_owned();
         Some(Failure::new(&sentence, advice).changes(Changes::Partial(state)))
     } else {
@@ -279,8 +279,8 @@ fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool, context: &Rep
         return Some(failure.exit(if is_unhealed { Exit::Failed } else { Exit::Partly }));
     }
     if is_unhealed {
-        let advice = "bring back every disk that may have a good copy, and run the repair again; keys without any good \
-                      copy must come from a backup";
+        let advice = "bring back every disk that may have a good copy, or run `holdfast salvage DIR` on it, and repair \
+                      again; keys without any good copy must come from a backup";
         let failure = Failure::new(sentence, advice);
         return Some(failure.changes(state("all other data is in order")));
     }

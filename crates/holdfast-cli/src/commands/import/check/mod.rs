@@ -15,6 +15,7 @@ use compare::{DifferenceKind, VersionDifference};
 use futures_util::TryStreamExt;
 use holdfast_client::types::imports::ImportStage;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
+use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::print::{Printer, note};
@@ -27,7 +28,6 @@ use crate::commands::import::source::StoreReader;
 use crate::commands::import::start::{new_name, source_bucket};
 use crate::commands::import::wait::REPORT_INTERVAL;
 use crate::commands::remotes;
-use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 
 pub(super) use bucket::BucketCheck;
 

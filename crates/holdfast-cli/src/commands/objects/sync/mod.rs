@@ -12,6 +12,7 @@ pub mod path_filter;
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::transfer::TransferStats;
+use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -26,7 +27,6 @@ use crate::commands::objects::sync::direction::{Direction, object_at};
 use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap};
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json};
-use crate::connection::S3Args;
 
 /// Copy new and changed files between a folder and a bucket, or between two buckets
 #[derive(Args, Debug)]

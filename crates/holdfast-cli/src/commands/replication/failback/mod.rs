@@ -24,6 +24,7 @@ use holdfast_client::types::replication::{OrderPass, ReplicationEnd};
 use holdfast_s3::admin::replication_status::PROMOTED;
 use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
 use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::byte_size::show_bytes;
@@ -40,7 +41,6 @@ use self::site::{KeyWalk, SiteBucket};
 use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
 use super::passes;
 use super::target::{at_site, other_site};
-use crate::connection::RestArgs;
 
 /// Copying is repeated while clients write, until a round is so small that the next one will hardly delay them.
 const LIVE_ROUNDS_MAX: usize = 5;

@@ -6,12 +6,12 @@ use std::rc::Rc;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{DemoteBucket, ReplicationEnd};
 use holdfast_s3::portable::PortableVersion;
+use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 
 use super::plan::SharedPast;
 use crate::commands::replication::status::not_replicated;
 use crate::commands::replication::target::rules_of;
-use crate::connection::RestArgs;
 
 #[derive(Clone)]
 pub struct SiteBucket {

@@ -47,6 +47,7 @@ pub fn capacity_of_read(read: &ReadResult) -> usize {
     match read {
         ReadResult::Absent | ReadResult::Same => 0,
         ReadResult::Copy(copy) => capacity_of_copy(copy),
+        ReadResult::Recalled(recalled) => record::capacity_of(&recalled.record),
         ReadResult::Versions(held) => held.copies.iter().map(capacity_of_copy).sum(),
     }
 }
@@ -274,6 +275,10 @@ impl Field for ReadResult {
                 to.u8(3);
                 held.write(to);
             }
+            Self::Recalled(recalled) => {
+                to.u8(4);
+                recalled.write(to);
+            }
         }
     }
 
@@ -283,6 +288,7 @@ impl Field for ReadResult {
             1 => Ok(Self::Same),
             2 => RecordCopy::read(from).map(Self::Copy),
             3 => Field::read(from).map(Self::Versions),
+            4 => Field::read(from).map(Self::Recalled),
             tag => Err(DecodeError::BadTag {
                 what: "answer to a read",
                 tag,

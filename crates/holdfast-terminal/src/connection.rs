@@ -8,10 +8,11 @@ use clap::Args;
 use holdfast_client::connection::{Credentials, Endpoints, TrustedAuthorities, Url};
 use holdfast_client::rest::{Authentication, RestClient};
 use holdfast_client::s3::S3Client;
-use holdfast_terminal::failure::Failure;
-use holdfast_terminal::input::{ca_bundle, secret_file};
-use holdfast_terminal::local_node::{LocalNode, has_token_flag};
-use holdfast_terminal::print::note;
+
+use crate::failure::Failure;
+use crate::input::{ca_bundle, secret_file};
+use crate::local_node::{LocalNode, has_token_flag};
+use crate::print::note;
 
 #[derive(Args, Debug, Clone)]
 pub struct S3Args {

@@ -1,0 +1,29 @@
+//! Takes from old disks what the cluster has lost (rule R6). Any node may coordinate.
+//!
+//! `old_disks.rs` reads the records of such disks for the command `holdfast salvage`, which offers them and the pieces to
+//! a node. Each offer becomes one operation of `inquiry.rs`. `record.rs` decides whether a record returns, `chunk.rs`
+//! which pieces are wanted, and `supply.rs` stores those. The last two count pieces with `census.rs`.
+//!
+//! Every request to a member is one that release 0.4.0 answers, so a salvage needs no format level.
+
+mod census;
+mod chunk;
+mod inquiry;
+mod old_disks;
+mod record;
+mod supply;
+
+use crate::replica::parts::ReplicaStep;
+use crate::wire::effect::ClientToken;
+use crate::wire::salvage::SalvageOffer;
+
+pub use crate::replica::old_records::OldRows;
+pub use old_disks::{OldRecordWalk, OldSource, layout_of};
+
+pub(crate) fn spawn(step: &mut ReplicaStep<'_>, token: ClientToken, offer: SalvageOffer) {
+    match offer {
+        SalvageOffer::Chunk(offer) => inquiry::spawn(step, token, chunk::ChunkTask::new(offer)),
+        SalvageOffer::Pieces(header, pieces) => inquiry::spawn(step, token, supply::SupplyTask::new(header, pieces)),
+        SalvageOffer::Record(offer) => inquiry::spawn(step, token, record::RecordTask::new(offer)),
+    }
+}

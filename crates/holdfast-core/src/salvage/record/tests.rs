@@ -1,0 +1,142 @@
+//! Three nodes with W=2. The old disk holds a record that was written at 1,000 ms, and it was in use until 2,000 ms.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use super::*;
+use crate::layout::Member;
+use crate::types::content::{Content, SiblingKind};
+use crate::types::context::Context;
+use crate::types::ids::{ActorId, Dot, RequestId, Tick};
+use crate::types::place::Place;
+use crate::types::record::Sibling;
+use crate::wire::message::RecordCopy;
+use crate::wire::salvage::OldDisk;
+
+fn layout(ids: &[u64]) -> Layout {
+    let member = |id: &u64| Member {
+        id: NodeId(*id),
+        name: alloc::format!("n{id}"),
+        zone: String::new(),
+        host: alloc::format!("h{id}"),
+        capacity_bytes: 1,
+    };
+    Layout::new(ids.iter().map(member).collect(), 1)
+}
+
+fn written_at(written_ms: u64) -> Record {
+    let (actor, tick) = (ActorId(1), Tick::from_millis(written_ms));
+    let content = Content {
+        kind: SiblingKind::Value,
+        ..Content::deletion()
+    };
+    let sibling = Sibling {
+        dot: Dot {
+            actor,
+            life: tick,
+            tick,
+        },
+        request: RequestId(written_ms.into()),
+        content,
+    };
+    Record::from_parts(Context::new(), Vec::from([sibling]))
+}
+
+struct Story {
+    members: Vec<u64>,
+    offer: RecordOffer,
+    answers: BTreeMap<NodeId, Recollection>,
+}
+
+impl Story {
+    /// These members are left, and each answers that it lacks the key. Those above 3 have joined at 5,000 ms.
+    fn with_members(members: &[u64]) -> Self {
+        let former = layout(&[1, 2, 3]);
+        let offer = RecordOffer {
+            place: Place::of(&former.default_settings(), "key", 1),
+            copy: RecordCopy {
+                record: written_at(1_000),
+                bodies: Vec::new(),
+            },
+            disk: Arc::new(OldDisk {
+                layout: Arc::new(former),
+                contacts: Vec::from([(NodeId(2), 9_000), (NodeId(3), 2_000)]),
+            }),
+            owed: Vec::new(),
+            erased_ms: 0,
+            is_preview: true,
+        };
+        let answer = |id: &u64| Recollection {
+            record: Record::new(),
+            born_ms: if *id > 3 { 5_000 } else { 10 },
+            erased_ms: 0,
+            unlogged_until_ms: 0,
+        };
+        Self {
+            members: members.to_vec(),
+            offer,
+            answers: members.iter().map(|id| (NodeId(*id), answer(id))).collect(),
+        }
+    }
+
+    fn where_member(mut self, id: u64, change: impl FnOnce(&mut Recollection)) -> Self {
+        change(self.answers.get_mut(&NodeId(id)).expect("a member"));
+        self
+    }
+
+    fn verdict(&self) -> Verdict {
+        let layout = layout(&self.members);
+        let evidence = Evidence {
+            offer: &self.offer,
+            settings: self.offer.disk.layout.default_settings(),
+            layout: &layout,
+            answers: &self.answers,
+        };
+        evidence.verdict()
+    }
+}
+
+fn two_lost() -> Story {
+    Story::with_members(&[3, 4, 5])
+}
+
+#[test]
+fn a_record_returns_only_if_as_many_homes_lack_it_as_acknowledge_a_write() {
+    assert_eq!(two_lost().verdict(), Verdict::Returns);
+    let mut one_lost = Story::with_members(&[2, 3, 4]);
+    assert_eq!(one_lost.verdict(), Verdict::Withheld);
+    one_lost.offer.owed.push(NodeId(3));
+    assert_eq!(one_lost.verdict(), Verdict::Returns);
+    let wiped = Story::with_members(&[1, 3, 4]).where_member(1, |answer| answer.born_ms = 5_000);
+    assert_eq!(wiped.verdict(), Verdict::Returns);
+}
+
+#[test]
+fn a_record_never_replaces_a_newer_one() {
+    let beside = |written_ms| two_lost().where_member(3, |answer| answer.record = written_at(written_ms));
+    assert_eq!(beside(1_000).verdict(), Verdict::Known);
+    assert_eq!(beside(3_000).verdict(), Verdict::Known);
+    assert_eq!(beside(500).verdict(), Verdict::Returns);
+}
+
+/// The contact with the lost member 2 at 9,000 ms must not hide the erasures before that.
+#[test]
+fn a_record_stays_out_if_its_tombstone_may_have_been_erased_since_the_disk_was_in_use() {
+    let erased = |id, erased_ms| two_lost().where_member(id, |answer| answer.erased_ms = erased_ms);
+    assert_eq!(erased(3, 2_000).verdict(), Verdict::Withheld);
+    assert_eq!(erased(5, 6_000).verdict(), Verdict::Withheld);
+    assert_eq!(erased(3, 1_999).verdict(), Verdict::Returns);
+    let upgraded = |until_ms| two_lost().where_member(3, |answer| answer.unlogged_until_ms = until_ms);
+    assert_eq!(upgraded(6_000).verdict(), Verdict::Withheld);
+    assert_eq!(upgraded(1_500).verdict(), Verdict::Returns);
+    let mut on_another_old_disk = two_lost();
+    on_another_old_disk.offer.erased_ms = 3_000;
+    assert_eq!(on_another_old_disk.verdict(), Verdict::Withheld);
+}
+
+#[test]
+fn a_silent_home_leaves_the_record_undecided() {
+    let mut story = two_lost();
+    story.answers.remove(&NodeId(3));
+    assert_eq!(story.verdict(), Verdict::Undecided);
+}

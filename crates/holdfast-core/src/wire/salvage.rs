@@ -1,0 +1,103 @@
+//! What `holdfast salvage` offers a node from old disks, and what the node answers (rule R6).
+//!
+//! An offer comes first without its bodies, so that the command reads and sends only those that the cluster wants.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::layout::Layout;
+use crate::types::erasure::{Piece, PieceBody};
+use crate::types::ids::{ClusterId, NodeId};
+use crate::types::place::Place;
+use crate::types::record::Record;
+use crate::types::storage::ChunkHeader;
+use crate::wire::message::{RecordCopy, Refusal};
+
+/// The offers of one request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SalvageBatch {
+    /// Buckets of the same name have the same id in every cluster, so a node must refuse the offers for another.
+    pub cluster: ClusterId,
+    pub offers: Vec<SalvageOffer>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SalvageOffer {
+    /// Asks which pieces of a chunk the cluster needs.
+    Chunk(ChunkOffer),
+    /// Stores pieces of one chunk, and has its homes make theirs.
+    Pieces(ChunkHeader, Vec<PieceBody>),
+    Record(RecordOffer),
+}
+
+/// What an old disk knew of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OldDisk {
+    /// The last layout in which the disk was a member.
+    pub layout: Arc<Layout>,
+    /// For each other member, a time at which the disk was still in use and heard from it, in Unix milliseconds.
+    /// It is empty for a damaged disk, whose rows may be older than its last ones.
+    pub contacts: Vec<(NodeId, u64)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChunkOffer {
+    pub header: ChunkHeader,
+    pub pieces: Vec<Piece>,
+    /// `None`: the disk's layout cannot be read.
+    pub disk: Option<Arc<OldDisk>>,
+    /// A read of the whole chunk has failed, so the pieces that members list may be damaged.
+    pub has_failed_read: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RecordOffer {
+    pub place: Place,
+    /// A preview has no bodies.
+    pub copy: RecordCopy,
+    pub disk: Arc<OldDisk>,
+    /// The homes that lacked the record, if the old disk holds it as a hint.
+    pub owed: Vec<NodeId>,
+    /// The latest time at which one of the old disks may have erased a tombstone of this key, in Unix milliseconds.
+    pub erased_ms: u64,
+    pub is_preview: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SalvageOutcome {
+    /// The cluster has this or something newer, or nothing uses it.
+    Unneeded,
+    /// The members list enough pieces of the chunk. If it is fragile, some are missing and none is to spare.
+    Listed {
+        is_fragile: bool,
+    },
+    WantsPieces(Vec<Piece>),
+    /// The pieces that were stored, and their bytes.
+    StoredPieces {
+        count: u64,
+        bytes: u64,
+    },
+    /// The record would be merged into the bucket of this name.
+    WantsRecord(String),
+    StoredRecord,
+    /// The bucket of this name lacks the record, but the key has a sound home or may have been deleted since.
+    Withheld(String),
+    /// A home of the key has not answered.
+    Undecided,
+    Refused(Refusal),
+}
+
+/// A member's answer to a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ). Times are in Unix
+/// milliseconds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Recollection {
+    /// The member's copy or hint. It has no siblings if there is none.
+    pub record: Record,
+    /// When the member's rows began. A lost or rolled-back disk begins anew.
+    pub born_ms: u64,
+    /// The latest time at which the member may have erased a tombstone of this key.
+    pub erased_ms: u64,
+    /// Until this time the member ran a release that keeps no log of erasures.
+    pub unlogged_until_ms: u64,
+}

@@ -1,0 +1,71 @@
+//! Tells whose an old disk was, and hands the core the offers from it (rule R6).
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use holdfast_core::layout::Layout;
+use holdfast_core::node::Input;
+use holdfast_core::types::ids::{ClusterId, NodeId};
+use holdfast_core::wire::effect::ClientToken;
+use holdfast_core::wire::salvage::{SalvageOffer, SalvageOutcome};
+use tokio::sync::oneshot;
+
+use super::members::list::MemberList;
+use super::{ClusterSpec, RunningNode};
+use crate::identity::{MEMBERS_FILE, NodeIdentity, directory, parse_node};
+
+/// What is readable of the identity in an old data directory.
+pub struct FormerMember {
+    pub cluster: ClusterId,
+    /// The certificate confirms the ids. Without that, a flipped bit may have changed them.
+    pub is_certified: bool,
+    node: NodeId,
+    /// The newest layout that the member has heard of, and the one in which it began.
+    layouts: Vec<Arc<Layout>>,
+}
+
+impl FormerMember {
+    /// `None`: the file with the ids is missing or damaged.
+    #[must_use]
+    pub fn read(data: &Path) -> Option<Self> {
+        let (cluster, node, _) = parse_node(&directory(data).join("node")).ok()?;
+        let file = |name: &str| std::fs::read(directory(data).join(name)).ok();
+        let newest = file(MEMBERS_FILE).and_then(|bytes| MemberList::decode(&bytes).ok());
+        let first = file("layout").and_then(|bytes| ClusterSpec::decode(&bytes).ok());
+        let layouts = [newest.map(|list| list.layout), first.map(|spec| Arc::new(spec.layout))];
+        Some(Self {
+            cluster,
+            is_certified: NodeIdentity::load(data).is_ok(),
+            node,
+            layouts: layouts.into_iter().flatten().collect(),
+        })
+    }
+
+    /// The last known layout with this member, preferably the one in its rows. A removed member that was started again
+    /// has heard of later ones.
+    #[must_use]
+    pub fn last_layout(&self, in_rows: Option<Arc<Layout>>) -> Option<Arc<Layout>> {
+        let mut known = in_rows.into_iter().chain(self.layouts.iter().cloned());
+        known.find(|layout| layout.role(self.node).is_some())
+    }
+}
+
+pub(super) type SalvageWaiter = oneshot::Sender<SalvageOutcome>;
+
+impl RunningNode {
+    /// The core carries an offer out even if the caller stops waiting. A node that is stopping leaves it undecided.
+    pub async fn salvage(&self, offer: SalvageOffer) -> SalvageOutcome {
+        let (sender, outcome) = oneshot::channel();
+        let token = self.inner.next_token.fetch_add(1, Ordering::Relaxed);
+        {
+            let mut salvages = self.inner.salvages.lock();
+            if self.inner.stopping.load(Ordering::Acquire) {
+                return SalvageOutcome::Undecided;
+            }
+            salvages.insert(token, sender);
+        }
+        self.inner.feed(Input::Salvage(ClientToken(token), Box::new(offer)));
+        outcome.await.unwrap_or(SalvageOutcome::Undecided)
+    }
+}

@@ -1,0 +1,63 @@
+//! Hands the offers of `holdfast salvage` to the core, which decides about them (rule R6).
+//!
+//! The core counts pieces by the members' indexes, which also list damaged ones. So a chunk that looks readable is read
+//! here if it has no piece to spare, or if its object is marked as lost.
+
+use futures_util::{StreamExt, stream};
+use holdfast_core::types::storage::ChunkHeader;
+use holdfast_core::wire::salvage::{ChunkOffer, SalvageOffer, SalvageOutcome};
+use holdfast_node::runtime::RunningNode;
+
+use super::check::RANGE_BYTES;
+use super::{ChunkSpan, LostObjects};
+use crate::server::Operator;
+
+/// Offers in flight for one request. They share the syncs of the homes, and each holds at most one range of a chunk.
+const OFFERS_AT_ONCE: usize = 32;
+
+/// Returns the outcomes in the order of the offers.
+pub async fn take_offers(
+    lost: &LostObjects,
+    _: Operator,
+    node: &RunningNode,
+    offers: Vec<SalvageOffer>,
+) -> Vec<SalvageOutcome> {
+    let outcomes = stream::iter(offers).map(|offer| take_offer(lost, node, offer));
+    outcomes.buffered(OFFERS_AT_ONCE).collect().await
+}
+
+async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer) -> SalvageOutcome {
+    let SalvageOffer::Chunk(chunk) = offer else {
+        return node.salvage(offer).await;
+    };
+    match node.salvage(SalvageOffer::Chunk(chunk.clone())).await {
+        SalvageOutcome::Listed { is_fragile } if lost.fails_read(&chunk.header, is_fragile).await => {
+            let chunk = ChunkOffer {
+                has_failed_read: true,
+                ..chunk
+            };
+            node.salvage(SalvageOffer::Chunk(chunk)).await
+        }
+        outcome => outcome,
+    }
+}
+
+impl LostObjects {
+    /// Reads a whole chunk if there is a reason to doubt it.
+    async fn fails_read(&self, header: &ChunkHeader, is_fragile: bool) -> bool {
+        let Some(bucket) = self.client.registry().bucket_by_id(header.owner.bucket).cloned() else {
+            return false;
+        };
+        if !is_fragile && !self.may_be_marked(&bucket, &header.owner.key).await {
+            return false;
+        }
+        for from in (0..header.length).step_by(RANGE_BYTES as usize) {
+            let (id, length) = (header.id, RANGE_BYTES);
+            let span = ChunkSpan { id, from, length };
+            if self.is_stored(bucket.settings, span, Some(header.length)).await != Ok(true) {
+                return true;
+            }
+        }
+        false
+    }
+}
