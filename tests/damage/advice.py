@@ -25,6 +25,7 @@ from pathlib import Path
 from fixtures.site import HTTP, PROGRESS_S_MAX
 
 POLL_PAUSE_S = 0.3
+COMMAND_S_MAX = 300
 # The status lags behind a step by some rounds of gossip, so the next alternative must not follow at once.
 EFFECT_S = 20
 # Advice with changing numbers could go on for ever without repeating itself.
@@ -135,7 +136,12 @@ class Operator:
         usage = subprocess.run([self.machine.binary, *arguments, "--help"], capture_output=True, text=True)
         assert usage.returncode == 0, f"the advice names `holdfast {text}`, which is no command: {usage.stderr}"
         consent = ["--yes"] if re.search(r"^ +(-y, )?--yes\b", usage.stdout, re.MULTILINE) and "--yes" not in arguments else []
-        self.ending.commands.append(self.machine.holdfast(*arguments, *consent, check=False))
+        # Under the server's wrapper a command meets the same bad sectors.
+        machine, streams = self.machine, {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
+        command = [*machine.wrapper, machine.binary, *arguments, *consent]
+        done = subprocess.run(command, cwd=machine.work, env=machine.environment(), timeout=COMMAND_S_MAX, **streams)
+        print("$ holdfast", *arguments, *consent, f"\n{done.stdout}{done.stderr}", end="")
+        self.ending.commands.append(done)
 
     def carry_out(self, steps):
         for name, match in steps:

@@ -27,7 +27,7 @@ SCRUB_EVERY_S = 30
 REFILL_MAY_END_S = 10
 # How long the status may take to report what a read has found.
 STATUS_LAG_S = 10
-NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|Input/output)")
+NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|checksum|cannot be read)")
 
 
 @dataclass(frozen=True)
