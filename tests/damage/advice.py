@@ -30,8 +30,8 @@ COMMAND_S_MAX = 300
 EFFECT_S = 20
 # Advice with changing numbers could go on for ever without repeating itself.
 ALTERNATIVES_MAX = 20
-# A single directory always has this finding.
-HARMLESS = {"single_copy"}
+# A single directory always has the first finding, and the second depends on the machine that runs the test.
+HARMLESS = {"single_copy", "disk_low"}
 NEXT_ALTERNATIVE = re.compile(r"(?<=[.;]) (?=(?:otherwise|or|else|if|only if|without one|failing that)\b)|, or (?!`)", re.IGNORECASE)
 # Steps that need hands. A test provides those that its story allows.
 MANUAL = {
@@ -97,16 +97,22 @@ def refusal(machine):
     return Advice(*found[-1], is_refusal=True)
 
 
+def of_status(status):
+    """The most urgent advice of a status, or None."""
+    if not (diagnosis := status["diagnosis"]):
+        return None
+    found = [(diagnosis["kind"], diagnosis["problem"], diagnosis["action"])]
+    found += [(other["kind"], other["message"], other["what_to_do"]) for other in diagnosis["others"]]
+    return next((Advice(problem, action) for kind, problem, action in found if kind not in HARMLESS), None)
+
+
 def current(machine, within_s=PROGRESS_S_MAX):
     """The advice of the refused start, or the lines `Problem` and `Do` of the status. None if the cluster is healthy."""
     deadline = time.monotonic() + within_s
     while machine.launcher.poll() is None:
         try:
-            diagnosis = machine.status()["diagnosis"]
-            if diagnosis and diagnosis["kind"] not in HARMLESS:
-                return Advice(diagnosis["problem"], diagnosis["action"])
-            if diagnosis and (others := [other for other in diagnosis["others"] if other["kind"] not in HARMLESS]):
-                return Advice(others[0]["message"], others[0]["what_to_do"])
+            if advice := of_status(machine.status()):
+                return advice
             with HTTP.open(f"{machine.cluster.rest_endpoints[0]}/health/ready", timeout=20):
                 return None
         except OSError as error:

@@ -252,7 +252,7 @@ class Trial:
 
 def is_fully_protected(status):
     is_whole = [(member["role"], member["up"]) for member in status["members"]] == [("serving", True)] * 6
-    return is_whole and status["diagnosis"] is None and status["tolerance"].startswith("Can lose 2 disks")
+    return is_whole and not advice.of_status(status) and status["tolerance"].startswith("Can lose 2 disks")
 
 
 def salvage_reports(ending):

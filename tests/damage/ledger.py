@@ -158,7 +158,8 @@ class Ledger:
         return {*self.objects, *self.versions, *self.buckets, *self.access_keys}
 
     def is_deleted(self, subject):
-        return self.objects.get(subject) == {None} or False in (self.buckets.get(subject), self.access_keys.get(subject))
+        has_marker = subject in self.versions and self.versions[subject][-1][1] is None
+        return has_marker or self.objects.get(subject) == {None} or False in (self.buckets.get(subject), self.access_keys.get(subject))
 
     def check(self, endpoint, retries_broken=False, only=None):
         """Asks about every subject, or `only` some. `retries_broken` is for a fault that may end a worker with its connections."""

@@ -11,6 +11,7 @@ import signal
 import time
 from contextlib import suppress
 
+import advice
 import files
 from fixtures.cluster import until
 from fixtures.machine import PORTS_PER_MACHINE, Machine
@@ -145,7 +146,7 @@ class Rig:
 
     def wait_until_healthy(self):
         if self.cluster != "one-node":
-            self.first.wait_for(self.first.status, lambda status: status["diagnosis"] is None)
+            self.first.wait_for(self.first.status, lambda status: not advice.of_status(status))
 
     def prepare_flushed(self):
         """Two rounds of writes lie only in tables and blobs, in which the second shadows the first. A third lies in the journal."""
