@@ -125,9 +125,10 @@ class Trial:
         shutil.rmtree(self.disk / "identity")
         shutil.copytree(self.rig.home / "first" / self.disk.name / "identity", self.disk / "identity")
 
-    def follow_advice(self, readable=set):
+    def follow_advice(self):
+        """The callers compare what is served before and afterwards with the ledger, so the operator need not read anything."""
         by_hand = {"restore the identity": self.restore_identity}
-        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), readable, by_hand)
+        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), set, by_hand, {"DIR": self.disk})
 
     def has_noticed(self):
         return any(self.disk.glob("store/old-copy-*")) or NOTICED.search(self.rig.first.log.read_text(errors="replace"))

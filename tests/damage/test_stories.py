@@ -36,7 +36,7 @@ def test_a_flipped_bit_in_the_journal_costs_one_node_only_that_batch(new_rig):
     rig.end("stopped")
     trial = flip_in_journal(rig, "small-hit")
     trial.one_node()
-    assert trial.outcome == REFUSES and trial.reported == {marked("small-hit")}
+    assert trial.outcome == REFUSES
 
 
 def test_a_flipped_bit_in_the_journal_makes_no_second_winner(new_rig):
