@@ -388,6 +388,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::GiveUpRefill => "give up",
         Input::OldRecords(_) => "old records",
         Input::Salvage(..) => "salvage",
+        Input::ReadOnlyReply(..) => "read-only reply",
         Input::ChangeLayout(..) => "change layout",
         Input::PeerUp(_) => "peer up",
         Input::PeerDown(_) => "peer down",

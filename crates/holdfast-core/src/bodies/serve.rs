@@ -11,7 +11,7 @@ use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
-use crate::types::ids::NodeId;
+use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space, WriteSeq};
 use crate::wire::EVIDENCE_LEVEL;
@@ -56,9 +56,7 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
             step.chunks_mut().read_piece(waiter, range);
         }
         PieceRequest::Survey { partition, chunk, pass } => {
-            let is_busy = step.chunks().is_changing(chunk) && !step.is_planted(Planted::SurveyIgnoresArrivals);
-            let stored = step.chunks().stored(partition, chunk).map_err(Refusal::from);
-            let result = stored.map(|chunk| HeldPieces { chunk, is_busy });
+            let result = held_pieces(step, partition, chunk);
             step.reply_about_piece(from, op, PieceReply::Survey { pass, result });
         }
         PieceRequest::Confirm(pieces) => {
@@ -81,6 +79,13 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
         // Anti-entropy decides when damage is repaired.
         PieceRequest::Suspect(_) => {}
     }
+}
+
+/// This disk's answer to a survey.
+pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: ChunkId) -> Result<HeldPieces, Refusal> {
+    let is_busy = step.chunks().is_changing(chunk) && !step.is_planted(Planted::SurveyIgnoresArrivals);
+    let chunk = step.chunks().stored(partition, chunk)?;
+    Ok(HeldPieces { chunk, is_busy })
 }
 
 /// Notes the beginning and the end of a refill, and gossips that and whether this node holds strays.

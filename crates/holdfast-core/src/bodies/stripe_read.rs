@@ -10,11 +10,12 @@ use crate::replica::ReplicaLayer;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::CodingResult;
-use crate::types::ids::NodeId;
+use crate::types::ids::{NodeId, RequestId};
+use crate::wire::ERASURE_LEVEL;
 use crate::wire::fault::timed_out_read;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
-use crate::wire::request::{Answer, ReadChunk, ReadFault};
+use crate::wire::request::{Answer, LAST_RESORT_READ, ReadChunk, ReadFault};
 
 pub(crate) struct ReadStripeOp {
     id: OpId,
@@ -37,7 +38,25 @@ impl ReadStripeOp {
             && (placement_of(step, read).code().is_some() || layout.is_converting_in(chunk_partition(layout, read.id)))
     }
 
+    /// Whether a request may use read-only disks (rule R6). It surveys also without a code, so all members that it asks
+    /// must know that message.
+    pub(crate) fn is_last_resort(step: &ReplicaStep<'_>, request: RequestId) -> bool {
+        let can_answer = |node| !step.is_up(node) || step.membership().is_known_to_have(node, ERASURE_LEVEL);
+        request == LAST_RESORT_READ && step.layout().members().iter().all(|member| can_answer(member.id))
+    }
+
     pub(crate) fn spawn(step: &mut ReplicaStep<'_>, origin: Origin, deadline_us: u64, read: &ReadChunk) {
+        let op = Self::new(step, origin, deadline_us, read);
+        step.io_mut().spawned.push(Box::new(op));
+    }
+
+    pub(crate) fn spawn_last_resort(step: &mut ReplicaStep<'_>, origin: Origin, deadline_us: u64, read: &ReadChunk) {
+        let mut op = Self::new(step, origin, deadline_us, read);
+        op.gather.use_read_only_disks();
+        step.io_mut().spawned.push(Box::new(op));
+    }
+
+    fn new(step: &mut ReplicaStep<'_>, origin: Origin, deadline_us: u64, read: &ReadChunk) -> Self {
         let wanted = Wanted {
             partition: chunk_partition(step.layout(), read.id),
             chunk: read.id,
@@ -53,13 +72,12 @@ impl ReadStripeOp {
             Some(Source { node, piece, digest })
         });
         let id = step.new_op();
-        let op = Self {
+        Self {
             id,
             origin,
             gather: Gather::new(step, id, wanted, homes.collect()),
             deadline_us,
-        };
-        step.io_mut().spawned.push(Box::new(op));
+        }
     }
 
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {

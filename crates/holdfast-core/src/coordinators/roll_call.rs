@@ -114,7 +114,7 @@ impl ReadGap {
             silent.retain(|node| step.layout().is_home(*node, partition, settings.copies()));
         }
         let copies = copies_of_write(step, settings, partition).max(1);
-        if silent.len() >= copies {
+        if silent.len() >= copies && !step.half().is_some_and(|half| half.is_guaranteed(&silent, copies)) {
             let known = known_holders(step, settings, partition);
             self.has_known_holders |= silent.iter().filter(|node| known.contains(node)).count() >= copies;
             self.silent.extend(silent);

@@ -81,6 +81,10 @@ impl CoordinatorStep<'_> {
                     self.spawned.push(Box::new(op));
                 }
             }
+            Request::ReadChunk(read) if ReadStripeOp::is_last_resort(self.replica(), request.request) => {
+                let deadline_us = self.now().after_ms(deadline_ms.into());
+                ReadStripeOp::spawn_last_resort(self.replica_mut(), origin, deadline_us, &read);
+            }
             Request::ReadChunk(read) if ReadStripeOp::suits(self.replica(), &read) => {
                 let deadline_us = self.now().after_ms(deadline_ms.into());
                 ReadStripeOp::spawn(self.replica_mut(), origin, deadline_us, &read);

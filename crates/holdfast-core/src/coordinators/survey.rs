@@ -92,10 +92,13 @@ impl HintSurvey {
         if (silent_others.iter()).any(|node| self.holds_hints(*node, partition) || gossiped.contains(node)) {
             return false;
         }
+        // A round is chosen by a majority, however high W is.
+        let copies = copies_of_write(step, settings, partition).min(majority(layout.old_list(partition, n).len()));
         // The disks of one machine start and stop together, and no network separates them. But while a half was off,
-        // the other half may have run alone (rule T5).
+        // the other half may have run alone (rule T5), unless a guarantor shows that it has not (rule R6).
         if layout.is_single_machine() {
-            return !step.half().is_some_and(|half| half.has_restarted);
+            let silent = [silent_homes, silent_others].concat();
+            return (step.half()).is_none_or(|half| !half.has_restarted || half.is_guaranteed(&silent, copies));
         }
         // A majority on the other side of a partition keeps its hints there.
         if 2 * self.answers.len() < storing_members(step).count() {
@@ -121,9 +124,7 @@ impl HintSurvey {
             })
         };
         let unknown_count = silent_homes.iter().filter(|home| !is_vouched_for(home)).count();
-        // A round is chosen by a majority, however high W is.
-        let majority = majority(layout.old_list(partition, n).len());
-        unknown_count < copies_of_write(step, settings, partition).min(majority)
+        unknown_count < copies
     }
 }
 

@@ -19,6 +19,24 @@ pub struct Half {
     /// No majority has confirmed one of the disks since its start. The half may thus be an old copy, or the other half
     /// may have taken over.
     pub has_restarted: bool,
+    /// The lost disks that can still be read, and have no record that this half lacks (rule R6).
+    pub guarantors: Vec<NodeId>,
+}
+
+impl Half {
+    /// Whether the half may lack writes that the other half took while this one was off.
+    #[must_use]
+    pub const fn may_be_outdated(&self) -> bool {
+        self.has_restarted && self.guarantors.is_empty()
+    }
+
+    /// Whether guarantors prove that no write with so many copies lies on these silent members alone. They prove nothing
+    /// while a disk of the half is silent, because only that one may hold their records.
+    pub(crate) fn is_guaranteed(&self, silent: &[NodeId], copies: usize) -> bool {
+        !self.guarantors.is_empty()
+            && silent.iter().all(|node| self.lost.contains(node))
+            && silent.iter().filter(|node| !self.guarantors.contains(node)).count() < copies
+    }
 }
 
 impl LayoutChange {

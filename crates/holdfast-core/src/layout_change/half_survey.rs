@@ -7,6 +7,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use crate::layout::Half;
 use crate::layout_change::{LayoutLayer, LayoutStep};
@@ -57,6 +58,7 @@ impl HalfSurveyOp {
             half: Half {
                 lost,
                 has_restarted: false,
+                guarantors: Vec::new(),
             },
             awaited,
             deadline_us: now.after_ms(SURVEY_MS),
@@ -100,7 +102,8 @@ impl Operation<LayoutLayer> for HalfSurveyOp {
         if !self.awaited.is_empty() {
             return Progress::Until(self.deadline_us);
         }
-        step.io_mut().membership.half_watch.agreed = Some(self.half.clone());
+        let now_us = step.now().mono_us;
+        step.io_mut().membership.half_watch.agree(self.half.clone(), now_us);
         end_survey(step, SURVEY_MS)
     }
 

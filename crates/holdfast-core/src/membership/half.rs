@@ -12,6 +12,8 @@ use crate::types::ids::NodeId;
 pub(crate) struct HalfWatch {
     /// The half on which all remaining disks agreed when this node last polled them.
     pub(crate) agreed: Option<Half>,
+    /// When that agreement began, in monotonic microseconds.
+    pub(crate) agreed_since_us: u64,
     /// When the disks are counted next, in monotonic microseconds.
     pub(crate) check_us: u64,
     /// Exactly half of the disks were up at the last count.
@@ -20,6 +22,15 @@ pub(crate) struct HalfWatch {
 }
 
 impl HalfWatch {
+    /// Begins or renews an agreement. Guarantors count only for as long as it lasts without a break.
+    pub(crate) fn agree(&mut self, mut half: Half, now_us: u64) {
+        match self.agreed.take().filter(|earlier| earlier.lost == half.lost) {
+            Some(earlier) => half.guarantors = earlier.guarantors,
+            None => self.agreed_since_us = now_us,
+        }
+        self.agreed = Some(half);
+    }
+
     /// Only a half that serves no reads yet needs a timer. Otherwise gossip wakes the node often enough.
     pub(crate) fn next_us(&self) -> Option<u64> {
         (self.is_half_up && self.agreed.is_none() && !self.is_surveying).then_some(self.check_us)

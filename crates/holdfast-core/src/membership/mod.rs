@@ -42,6 +42,8 @@ pub(crate) struct Membership {
     pub(crate) response_times: ResponseTimes,
     pub(crate) witness: Witness,
     pub(crate) half_watch: HalfWatch,
+    /// This host has directories without a member, for which this node answers (rule R6).
+    pub(crate) has_read_only_disks: bool,
 }
 
 impl Membership {
@@ -57,6 +59,7 @@ impl Membership {
             response_times: ResponseTimes::default(),
             witness: Witness::default(),
             half_watch: HalfWatch::default(),
+            has_read_only_disks: false,
         }
     }
 

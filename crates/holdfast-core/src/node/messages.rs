@@ -137,6 +137,7 @@ impl Turn<'_> {
         match envelope.message {
             Message::Piece { op, ask } => match *ask {
                 PieceRequest::Suspect(id) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), id),
+                ask if self.ask_read_only_disks(from, op, envelope.header.request, &ask) => {}
                 ask => serve_piece(self.step.replica_mut(), from, op, ask),
             },
             Message::WriteChunk {

@@ -11,6 +11,7 @@ mod load;
 mod membership;
 mod messages;
 mod operations;
+mod read_only_disks;
 mod stamps;
 mod start;
 mod status;
@@ -45,12 +46,14 @@ use crate::wire::format::chord::CHORD_DATAGRAM;
 use crate::wire::load::LoadToken;
 use crate::wire::message::{Envelope, OpId};
 use crate::wire::operation::OperationEvent;
+use crate::wire::piece_message::PieceReply;
 use crate::wire::request::ClientRequest;
 use crate::wire::salvage::SalvageOffer;
 use operations::Operations;
 
 pub use crate::coordinators::round::RoundStats;
 pub use crate::layout_change::{AutopilotObstacle, MoveStats};
+pub use crate::replica::disk::guarantor::Guarantor;
 pub use crate::replica::disk::refill::{RefillStatus, RefillWaits};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
@@ -103,6 +106,8 @@ pub enum Input {
     ChunkRead(ChunkToken, Result<Option<Bytes>, ReadError>),
     /// A range of a piece was read. `Ok(None)`: there is no such piece.
     PieceRead(ChunkToken, Result<Option<Box<PieceSlice>>, ReadError>),
+    /// The result of an [`Effect::AskReadOnlyDisks`].
+    ReadOnlyReply(NodeId, OpId, Box<PieceReply>),
     /// The result of an [`Effect::Code`].
     Coded(OpId, CodingResult),
     /// Chunks were removed, or not all of them.
@@ -219,6 +224,7 @@ impl Turn<'_> {
             Input::ChunkWritten(token, result) => self.chunk_written(token, result),
             Input::ChunkRead(token, result) => self.chunk_read(token, result),
             Input::PieceRead(token, result) => self.piece_read(token, result),
+            Input::ReadOnlyReply(to, op, reply) => self.step.reply_about_piece(to, op, *reply),
             Input::Coded(op, result) => self.wake(op, OperationEvent::Coded(result)),
             Input::ChunksRemoved(token, result) => self.chunks_removed(token, result),
             Input::ChunksScrubbed(token, found) => self.chunks_scrubbed(token, found),

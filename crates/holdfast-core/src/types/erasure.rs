@@ -217,6 +217,8 @@ pub struct PieceStats {
     pub fallback_writes: u64,
     /// Ranges for which it had to rebuild blocks.
     pub degraded_reads: u64,
+    /// Ranges of pieces that it has read from the read-only disks of its host (rule R6). The runtime counts them.
+    pub read_only_reads: u64,
     /// Reads of copies and fragments that were so late that it asked other members (rule Q2).
     pub hedged_reads: u64,
     /// Members' reads that it has joined to an equal one in the queue of its disk.

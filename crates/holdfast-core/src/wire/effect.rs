@@ -16,6 +16,7 @@ use crate::types::invariant::DeletionCheck;
 use crate::types::old_copy::OldRecordsCursor;
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, OpId, Refusal};
+use crate::wire::piece_message::ReadOnlyQuestion;
 use crate::wire::request::Answer;
 use crate::wire::salvage::SalvageOutcome;
 
@@ -55,6 +56,8 @@ pub enum Effect {
     PutDataAside,
     /// Read a page of the records that went aside, without the node. `Input::OldRecords` must follow (rule T7).
     ReadOldRecords(OldRecordsCursor),
+    /// Answer this operation of a member, without the node. `Input::ReadOnlyReply` should follow (rule R6).
+    AskReadOnlyDisks(NodeId, OpId, Box<ReadOnlyQuestion>),
     /// Shut this node down cleanly and start it again on the same data. Only that frees it from lives that
     /// began while its clock was far ahead (rule S4). Repeated until it is done.
     StartAgain,

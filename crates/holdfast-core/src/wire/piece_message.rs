@@ -1,5 +1,5 @@
 //! What members say to each other about the pieces of coded chunks (rules E3 to E8). All of it is of format
-//! level 6, and is sent only in a cluster whose layout has had a code.
+//! level 6, and is sent only in a cluster whose layout has had a code, or to members that are known to have that level.
 
 use alloc::vec::Vec;
 
@@ -77,6 +77,36 @@ pub struct HeldPieces {
     pub chunk: Option<StoredChunk>,
     /// A piece of the chunk is being written or removed, so the answer proves nothing.
     pub is_busy: bool,
+}
+
+impl HeldPieces {
+    /// Adds the pieces that a read-only disk has of the chunk (rule R6). Those of another chunk length could never be
+    /// combined with the earlier ones.
+    pub fn add(&mut self, other: StoredChunk) {
+        let Some(held) = &mut self.chunk else {
+            self.chunk = Some(other);
+            return;
+        };
+        for stored in other.pieces {
+            if held.header.length == other.header.length && !held.holds(stored.piece) {
+                held.pieces.push(stored);
+            }
+        }
+        held.pieces.sort_by_key(|stored| stored.piece);
+    }
+}
+
+/// A request that the runtime answers, from this node's disk and the read-only disks of its host (rule R6).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ReadOnlyQuestion {
+    Read(PieceRange),
+    Survey {
+        partition: Partition,
+        chunk: ChunkId,
+        pass: u32,
+        /// The answer for this node's own disk.
+        own: Result<HeldPieces, Refusal>,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -58,6 +58,10 @@ pub(crate) const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
 /// [`ReadResult::Recalled`](crate::wire::message::ReadResult::Recalled). Releases before 0.5.0 ignore the id.
 pub const RECALL_READ: RequestId = RequestId(u128::MAX - 4);
 
+/// The request id of a read of a chunk that has failed before, and of its messages. Members then also offer the pieces on
+/// the read-only disks of their hosts (rule R6). Releases before 0.5.0 ignore it.
+pub const LAST_RESORT_READ: RequestId = RequestId(u128::MAX - 3);
+
 impl Request {
     #[must_use]
     pub const fn is_read(&self) -> bool {

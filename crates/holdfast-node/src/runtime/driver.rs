@@ -224,6 +224,7 @@ impl Inner {
             Effect::Notice(notice) => self.log_notice(&notice),
             Effect::PutDataAside => (self.on_stop)(StopReason::OldCopy),
             Effect::ReadOldRecords(cursor) => self.read_old_records(cursor),
+            Effect::AskReadOnlyDisks(asker, op, question) => self.ask_read_only_disks(asker, op, *question),
             Effect::StartAgain => (self.on_stop)(StopReason::ClockWasAhead),
             Effect::Answer(token, answer) => hand_over(&self.waiting, token, answer),
             Effect::Found(token, found) => hand_over(&self.lookups, token, found),

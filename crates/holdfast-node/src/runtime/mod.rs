@@ -6,8 +6,8 @@
 //! woken twice for each request, which costs more than the request itself.
 //!
 //! `driver` is that loop. Around it, `coding` computes parity, `members` tracks the other nodes, `layouts` changes
-//! the layout, `keys` rotates the cluster's keys, `leases` keeps the lease of the registry, and `gateways` serves
-//! gateways.
+//! the layout, `keys` rotates the cluster's keys, `leases` keeps the lease of the registry, `gateways` serves
+//! gateways, and `read_only_disks` reads the host's directories that have no member.
 //!
 //! **Invariants:** the core takes one input at a time. Its effects are carried out, its rows are loaded and
 //! its batches are written while the lock is released. Decision 41 has the few exceptions.
@@ -27,6 +27,7 @@ mod leases;
 mod local_chunks;
 mod members;
 mod notices;
+mod read_only_disks;
 mod refill;
 mod requests;
 mod salvage;
@@ -103,6 +104,7 @@ struct Inner {
     /// The engine beneath the core's store, for all that needs no lock.
     engine: Engine,
     old_copy: Mutex<refill::OpenOldCopy>,
+    read_only: read_only_disks::ReadOnlyDisks,
     /// For loads that end on another thread.
     itself: Weak<Self>,
     /// For tasks that a thread of the store begins.
@@ -225,6 +227,7 @@ impl RunningNode {
             }),
             engine,
             old_copy: Mutex::default(),
+            read_only: read_only_disks::ReadOnlyDisks::default(),
             peers: OnceLock::new(),
             client: OnceLock::new(),
             gateway_tasks: Arc::new(Semaphore::new(gateways::messages::GATEWAY_TASKS_MAX)),
@@ -352,7 +355,10 @@ impl RunningNode {
     /// What this node has done with pieces since its start, and what it knows to be wrong.
     #[must_use]
     pub fn piece_stats(&self) -> PieceStats {
-        self.inner.lock_core().node.piece_stats()
+        PieceStats {
+            read_only_reads: self.inner.read_only.reads(),
+            ..self.inner.lock_core().node.piece_stats()
+        }
     }
 
     /// About how much space the deleted and overwritten objects take on this node. Blocks.

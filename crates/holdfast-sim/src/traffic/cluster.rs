@@ -200,6 +200,7 @@ impl CountedCluster {
             | Effect::PutDataAside
             | Effect::ReadOldRecords(_)
             | Effect::Salvaged(..)
+            | Effect::AskReadOnlyDisks(..)
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
             Effect::Answer(..)
             | Effect::Found(..)

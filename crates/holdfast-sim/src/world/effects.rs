@@ -117,6 +117,7 @@ impl World {
                     let incarnation = self.members[member].incarnation;
                     self.queue.push(self.now_us, Event::StartAgain { member, incarnation });
                 }
+                Effect::AskReadOnlyDisks(..) => unreachable!("no simulated host has a read-only disk"),
                 // The registry is compared with the disk at the end of the run.
                 Effect::RegistryChanged(_) | Effect::Found(..) | Effect::Salvaged(..) => {}
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use holdfast_core::types::erasure::{Piece, PieceBody, PieceId};
+use holdfast_core::types::erasure::{ChecksumsDigest, Piece, PieceBody, PieceId};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ChunkHeader, ReadError};
 
@@ -30,6 +30,11 @@ impl OldPiece {
     #[must_use]
     pub const fn id(&self) -> PieceId {
         self.0.id()
+    }
+
+    #[must_use]
+    pub const fn digest(&self) -> ChecksumsDigest {
+        self.0.digest
     }
 
     #[must_use]

@@ -34,6 +34,7 @@ use crate::types::storage::{ChunkHeader, PieceSlice, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
+use crate::wire::request::LAST_RESORT_READ;
 
 pub(super) use plan::Source;
 pub(super) use survey::GatherFault;
@@ -119,6 +120,16 @@ impl Gather {
             assembling: None,
             mismatched: Vec::new(),
         }
+    }
+
+    /// Has the members offer the pieces on read-only disks, too (rule R6). Such a disk may be slow, which must not count
+    /// against the member that answers for it.
+    pub(super) const fn use_read_only_disks(&mut self) {
+        self.survey.request = LAST_RESORT_READ;
+    }
+
+    fn uses_read_only_disks(&self) -> bool {
+        self.survey.request == LAST_RESORT_READ
     }
 
     /// Does without a piece, also if a survey finds it.
@@ -219,7 +230,8 @@ impl Gather {
                 continue;
             }
             let Fetch { node, piece, .. } = read.fetch;
-            if !self.slow.contains(&node) && try_hedge(step, node, piece, read.asked_us) {
+            if !self.slow.contains(&node) && !self.uses_read_only_disks() && try_hedge(step, node, piece, read.asked_us)
+            {
                 self.slow.push(node);
             } else if self.resend_us(read) <= now_us {
                 self.ask(step, &read.fetch);
@@ -261,7 +273,9 @@ impl Gather {
             Ok(slice)
                 if Some(slice.chunk_length) == self.wanted.chunk_length && slice.bytes.len() == fetch.range.len() =>
             {
-                measure(step, node, self.reads[at].asked_us);
+                if !self.uses_read_only_disks() {
+                    measure(step, node, self.reads[at].asked_us);
+                }
                 let digest = slice.digest;
                 self.slow.retain(|slow| *slow != node);
                 self.reads[at].answer = Some(slice);
@@ -313,6 +327,7 @@ impl Gather {
             self.note_conflict(step);
         }
         let source = Source { node, piece, digest };
+        let is_equal = |old: &Source| (old.piece, old.digest) == (piece, digest) && step.is_up(old.node);
         match self
             .sources
             .iter()
@@ -321,6 +336,8 @@ impl Gather {
             // The member has replaced this piece, so the blocks that were read from the old one must not be used.
             Some(at) if differs(&self.sources[at]) => self.exclude(node, piece),
             Some(at) => self.sources[at] = source,
+            // All members of a host offer the same read-only disks, and a plan considers only a few sources of parity.
+            None if self.uses_read_only_disks() && self.sources.iter().any(is_equal) => {}
             None => {
                 self.sources.push(source);
                 self.sources.sort_by_key(|source| step.distance_to(source.node));
@@ -426,7 +443,7 @@ impl Gather {
             // Whatever is rebuilt comes partly from parity, so healthy reads need no list.
             with_checksums: self.wanted.with_checksums || fetch.piece.is_parity() && !self.is_probe(),
         };
-        step.ask_about_piece(fetch.node, self.op, PieceRequest::Read(range));
+        self.survey.send(step, fetch.node, self.op, PieceRequest::Read(range));
     }
 
     fn send(&mut self, step: &mut ReplicaStep<'_>, fetch: &Fetch) {
@@ -488,7 +505,7 @@ impl Gather {
             .mismatched
             .iter()
             .flatten()
-            .filter(|parity| !sound.contains(parity))
+            .filter(|parity| !sound.contains(parity) && !self.uses_read_only_disks())
             .collect();
         suspects.sort_unstable();
         suspects.dedup();

@@ -3,15 +3,16 @@
 //! One pass proves nothing: a home may answer before it makes its piece, and the holder of a stray after it has
 //! dropped that. In the second pass under the same stamp, the home has its piece.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::bodies::placement::possible_holders;
 use crate::replica::parts::ReplicaStep;
-use crate::replica::step::Step;
-use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::replica::step::{About, Step};
+use crate::types::ids::{ChunkId, NodeId, Partition, RequestId};
 use crate::types::planted::Planted;
-use crate::wire::message::OpId;
+use crate::wire::message::{Message, OpId};
 use crate::wire::operation::RESEND_MS;
 use crate::wire::piece_message::PieceRequest;
 
@@ -39,6 +40,8 @@ pub(crate) enum GatherFault {
 
 #[derive(Default)]
 pub(super) struct Survey {
+    /// The request id in the header of all questions and reads.
+    pub(super) request: RequestId,
     /// 0: none has begun.
     pass: u32,
     /// Empty between two passes.
@@ -79,8 +82,16 @@ impl Survey {
         (self.questions, self.wake_us) = (self.questions + 1, Some(step.now().after_ms(RESEND_MS)));
         let pass = self.pass;
         for node in &self.awaited {
-            step.ask_about_piece(*node, op, PieceRequest::Survey { partition, chunk, pass });
+            self.send(step, *node, op, PieceRequest::Survey { partition, chunk, pass });
         }
+    }
+
+    pub(super) fn send(&self, step: &mut ReplicaStep<'_>, to: NodeId, op: OpId, ask: PieceRequest) {
+        let about = About {
+            request: self.request,
+            ..About::default()
+        };
+        step.send(to, Message::Piece { op, ask: Box::new(ask) }, about);
     }
 
     /// Repeats the unanswered questions, or ends a pause.

@@ -162,7 +162,7 @@ impl Identity {
         row.into()
     }
 
-    fn decode(row: &[u8]) -> Option<(Self, bool)> {
+    pub(super) fn decode(row: &[u8]) -> Option<(Self, bool)> {
         let (born_ms, disk) = match (row.first()?, row.len()) {
             // Version 1 has no time of birth.
             (1, 42) => (0, DataState::Whole),

@@ -3,12 +3,14 @@
 //! `identity.rs` names the data, and `trust.rs` judges them with the help of `announce.rs` and
 //! `peer_history.rs`. `clock.rs` and `lives.rs` issue ticks, and `restart.rs` recovers from a clock that
 //! was far ahead. `sync_queue.rs` holds what waits for a sync. `refill.rs` ends a refill that is stuck.
+//! `guarantor.rs` judges a lost disk that can still be read.
 //!
 //! **Invariant**: every batch of replicated rows is written here, so fingerprints and the tick bound follow
 //! all changes (rules A2, D1).
 
 pub(crate) mod announce;
 pub(crate) mod clock;
+pub(crate) mod guarantor;
 pub(crate) mod identity;
 mod lives;
 pub(crate) mod peer_history;

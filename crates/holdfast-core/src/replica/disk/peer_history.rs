@@ -78,6 +78,12 @@ impl PeerHistory {
         self.members.get(&node).map(|record| record.actor)
     }
 
+    /// Whether a member is known, and neither a later start nor a higher bound of it than these.
+    pub(super) fn knows_nothing_after(&self, node: NodeId, actor: ActorId, boot: u64, bound: Tick) -> bool {
+        let past = self.members.get(&node);
+        past.is_some_and(|past| past.actor == actor && past.boot <= boot && past.bound.max(past.bound_before) <= bound)
+    }
+
     /// A member announces itself. Returns what is known of it, and whether there is something new
     /// to be written.
     pub(crate) fn announced(&mut self, node: NodeId, said: &Announcement) -> (PriorKnowledge, bool) {

@@ -3,7 +3,8 @@
 //! Ranges on this node's disk, in a copy or a data fragment, are read without the core. Every other range is a
 //! request to the core, which picks a node that has it, or rebuilds it. So is a range that this disk fails to give
 //! in time: the core then finds the same damage, takes other pieces, and repairs this one. While disks lag,
-//! all that is not cached goes to the core, which can compare this disk with the others (rule Q2).
+//! all that is not cached goes to the core, which can compare this disk with the others (rule Q2). A range that
+//! the members cannot supply is requested once more, from the read-only disks as well (rule R6).
 //!
 //! **Invariants:** every byte has passed its checksum. Ranges are read ahead within the stream's window,
 //! each in memory that was reserved for it.
@@ -19,7 +20,7 @@ use bytes::Bytes;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{BodyForm, CHUNK_BYTES, Manifest, ManifestPart};
 use holdfast_core::wire::format::rows::decode_manifest;
-use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
+use holdfast_core::wire::request::{Answer, LAST_RESORT_READ, ReadChunk, ReadFault, Request};
 use holdfast_store::{CachedRead, RANGE_BYTES};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -47,6 +48,8 @@ const QUEUE_WAIT: Duration = Duration::from_secs(2);
 /// The pauses before a range is asked for again after a refusal for overload. Together they stay far below the 60 s
 /// for which botocore waits for the next bytes.
 const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
+/// How often read-only disks are asked for a range while they are busy. Each attempt takes seconds, in which a store opens.
+const LAST_RESORT_ATTEMPTS: usize = 3;
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
@@ -222,7 +225,18 @@ impl BodyReader {
             self.advance(ahead.read.length);
             self.ahead.push_back(ahead);
         }
-        let result = match self.finish_or_retry(&read, reading).await {
+        let result = self.finish_or_retry(&read, reading).await;
+        // A chunk that only read-only disks can supply is still lost to the cluster.
+        if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
+            report(read.clone());
+        }
+        let result = match result {
+            Err(fault @ (ReadFault::Unavailable { .. } | ReadFault::Lost | ReadFault::Damaged)) => {
+                Box::pin(read_as_last_resort(&self.client, &read)).await.ok_or(fault)
+            }
+            result => result,
+        };
+        let result = match result {
             Ok(bytes) if bytes.len() == read.length as usize => Ok(bytes),
             Ok(_) => Err(ReadFault::Damaged),
             Err(fault) => Err(fault),
@@ -230,9 +244,6 @@ impl BodyReader {
         if result.is_err() {
             self.wanted.clear();
             self.ahead.clear();
-        }
-        if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
-            report(read);
         }
         Some(result)
     }
@@ -428,4 +439,16 @@ impl BodyReader {
             client.inner.bodies.read_pace.measure(answer).await
         })
     }
+}
+
+async fn read_as_last_resort(client: &ClusterClient, read: &ReadChunk) -> Option<Bytes> {
+    for _ in 0..LAST_RESORT_ATTEMPTS {
+        let request = Request::ReadChunk(read.clone());
+        match client.handle(LAST_RESORT_READ, RANGE_DEADLINE_MS, request).await? {
+            Answer::ChunkRead(bytes) => return Some(bytes),
+            Answer::ReadFailed(ReadFault::Overloaded) => {}
+            _ => return None,
+        }
+    }
+    None
 }

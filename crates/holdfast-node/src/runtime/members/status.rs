@@ -86,6 +86,9 @@ impl RunningNode {
         while self.inner.lock_core().node.trust() == Trust::Unconfirmed && Instant::now() < until {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
+        while self.is_awaiting_guarantors() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// Every member as this node sees it, itself included.

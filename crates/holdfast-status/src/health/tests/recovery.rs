@@ -36,6 +36,7 @@ impl Story {
         self.view.half = Some(Half {
             lost: lost.iter().copied().map(NodeId).collect(),
             has_restarted: true,
+            guarantors: Vec::new(),
         });
         lost.iter().copied().fold(self, Self::failed)
     }

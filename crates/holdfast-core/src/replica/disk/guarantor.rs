@@ -1,0 +1,56 @@
+//! A lost disk that can still be read proves that a half lacks no write (rules T5, R6).
+//!
+//! A write that the half lacks lies on W lost disks. So if the half holds every record of a *guarantor*, only the other
+//! lost disks can hide a write, and they are usually fewer than W.
+//!
+//! **Invariant**: no record of a guarantor is ever served or merged, so it cannot bring back a deletion.
+//!
+//! **Weak**: a write that was never acknowledged, and has reached only that disk, disqualifies it as well.
+
+use bytes::Bytes;
+
+use crate::replica::disk::DiskState;
+use crate::replica::disk::identity::{DataState, IDENTITY_KEY, Identity, TICK_BOUND_KEY, decode_tick_bound};
+use crate::types::ids::{ActorId, NodeId, Tick};
+use crate::types::record::Record;
+
+/// The last state that a lost member has stored of itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Guarantor {
+    pub(crate) node: NodeId,
+    actor: ActorId,
+    boot: u64,
+    bound: Tick,
+}
+
+impl Guarantor {
+    /// Takes a reader of the member's rows in `Space::Meta`. `None`: it was refilling, and so may lack its own writes.
+    pub fn read(node: NodeId, meta_row: impl Fn(&[u8]) -> Option<Bytes>) -> Option<Self> {
+        let (identity, _) = Identity::decode(&meta_row(IDENTITY_KEY)?)?;
+        (identity.disk == DataState::Whole).then_some(Self {
+            node,
+            actor: identity.actor,
+            boot: identity.boot,
+            bound: meta_row(TICK_BOUND_KEY).map_or(Some(Tick(0)), |row| decode_tick_bound(&row).ok())?,
+        })
+    }
+
+    /// Whether a read would find the same siblings with the guarantor's record as with the half's alone.
+    #[must_use]
+    pub fn adds_nothing(of_guarantor: &Record, of_half: &Record) -> bool {
+        // The half may have collected a tombstone that the guarantor was about to collect (rule G3).
+        if of_half.siblings().is_empty() && of_guarantor.is_tombstone() {
+            return true;
+        }
+        let mut merged = of_half.clone();
+        merged.merge(of_guarantor);
+        merged.siblings() == of_half.siblings()
+    }
+}
+
+impl DiskState {
+    /// An old copy of a disk (rule S1) lacks the later writes of its member, so it proves nothing.
+    pub(crate) fn is_latest_known(&self, guarantor: &Guarantor) -> bool {
+        (self.peer_history).knows_nothing_after(guarantor.node, guarantor.actor, guarantor.boot, guarantor.bound)
+    }
+}

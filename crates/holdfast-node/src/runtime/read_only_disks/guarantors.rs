@@ -1,0 +1,217 @@
+//! While this node belongs to half of a machine, compares the records of the lost disks that can be read with those of
+//! the half. A disk that has nothing more becomes a [`Guarantor`] (rules T5, R6).
+//!
+//! **Weak**: every member of the half reads all records of those disks, after each start. Until then, reads fail as they
+//! do without such disks, and the disk cannot be unmounted.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_core::node::Guarantor;
+use holdfast_core::registry::system_settings;
+use holdfast_core::types::ids::{NodeId, SYSTEM_BUCKET};
+use holdfast_core::types::place::Place;
+use holdfast_core::types::record::Record;
+use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::wire::format::hint::decode_hint;
+use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::request::{Get, WantedBodies};
+use holdfast_store::salvage::Loss;
+use tokio::task::JoinSet;
+use tracing::{info, warn};
+
+use super::POLL_INTERVAL;
+use super::disk::ReadOnlyDisk;
+use crate::identity::is_removed;
+use crate::runtime::{Inner, RunningNode};
+
+/// Records that are compared at once. Each may be a request to the core, so this must stay far below its limit.
+const RECORDS_AT_ONCE: usize = 32;
+/// The pause before a page is compared again after a read of the half has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// So many failures in a row mean that the half cannot read a record at all.
+const ATTEMPTS_MAX: usize = 30;
+/// A node is unready for at most this long because of a comparison, in microseconds. Most reads work without it.
+const UNREADY_US_MAX: u64 = 10_000_000;
+
+/// Why a lost disk is no guarantor.
+enum Doubt {
+    /// The half has ended, or this node is stopping.
+    Obsolete,
+    Because(&'static str),
+}
+
+const DAMAGED: Doubt = Doubt::Because("some of its records cannot be read");
+
+impl RunningNode {
+    /// Whether this node belongs to a half that has just begun, and that will soon know whether it lacks writes.
+    #[must_use]
+    pub fn is_awaiting_guarantors(&self) -> bool {
+        let state = &self.inner.read_only;
+        let is_pending = |since_us: u64| {
+            state.compared_half_us.load(Ordering::Relaxed) != since_us
+                && self.inner.mono_us() < since_us + UNREADY_US_MAX
+        };
+        let has_disks = !state.disks.lock().is_empty();
+        has_disks
+            && self.half().is_some_and(|half| half.may_be_outdated())
+            && self.inner.half_since_us().is_some_and(is_pending)
+    }
+}
+
+impl Inner {
+    fn half_since_us(&self) -> Option<u64> {
+        self.lock_core().node.half_since_us()
+    }
+}
+
+/// Compares each disk once for each agreement of a half. Disks do not wait for each other, since one may hang.
+pub(super) async fn follow_half(inner: Weak<Inner>) {
+    let (mut comparisons, mut begun_us) = (JoinSet::new(), None);
+    while let Some(node) = inner.upgrade() {
+        let since_us = node.half_since_us();
+        if std::mem::replace(&mut begun_us, since_us) != since_us {
+            comparisons = JoinSet::new();
+            for (since_us, disk) in since_us.into_iter().cycle().zip(node.read_only.all()) {
+                let inner = inner.clone();
+                comparisons.spawn(async move {
+                    let turn = Arc::clone(&disk.comparison).lock_owned().await;
+                    let comparison = Comparison { inner, since_us };
+                    let _ = tokio::task::spawn_blocking(move || (comparison.run(&disk), turn)).await;
+                });
+            }
+        }
+        while comparisons.try_join_next().is_some() {}
+        if let Some(since_us) = since_us.filter(|_| comparisons.is_empty()) {
+            node.read_only.compared_half_us.store(since_us, Ordering::Relaxed);
+        }
+        drop(node);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The comparison of one disk with the half that has agreed at `since_us`. All of it blocks.
+struct Comparison {
+    inner: Weak<Inner>,
+    since_us: u64,
+}
+
+impl Comparison {
+    fn run(&self, disk: &ReadOnlyDisk) {
+        let (Some(member), Some(half)) = (disk.member(), self.node().ok().and_then(|node| node.half())) else {
+            return;
+        };
+        if !half.lost.contains(&member) || half.guarantors.contains(&member) {
+            return;
+        }
+        let path = disk.path.display();
+        match self.admit(disk, member) {
+            Ok(()) => info!(disk = %path, "the running disks have every record of this idle disk"),
+            Err(Doubt::Obsolete) => {}
+            Err(Doubt::Because(cause)) => warn!(
+                disk = %path,
+                cause,
+                "this idle disk cannot prove that the running disks have every write, so some reads may fail. Copy it to a \
+                 new disk with `cp -a`, and mount that in its place"
+            ),
+        }
+    }
+
+    fn node(&self) -> Result<RunningNode, Doubt> {
+        let node = self.inner.upgrade().and_then(|inner| inner.running());
+        let is_current = |node: &RunningNode| {
+            !node.inner.stopping.load(Ordering::Acquire) && node.inner.half_since_us() == Some(self.since_us)
+        };
+        node.filter(is_current).ok_or(Doubt::Obsolete)
+    }
+
+    fn admit(&self, disk: &ReadOnlyDisk, member: NodeId) -> Result<(), Doubt> {
+        // A store that was opened for pieces may date from before the member's last run.
+        let store = disk.open().ok_or(DAMAGED)?;
+        let guarantor = Guarantor::read(member, |key| store.get(Space::Meta, key));
+        let guarantor = guarantor.filter(|_| !is_removed(&disk.path));
+        let guarantor = guarantor.ok_or(Doubt::Because("its member was refilling, or was removed"))?;
+        let rows = (store.rows(Space::Rows, &[])).map(|(key, row)| (key, decode_row(row).map(|(_, record)| record)));
+        let hints = (store.rows(Space::Hints, &[])).map(|(key, row)| (key, decode_hint(row).map(|hint| hint.record)));
+        let mut records = rows
+            .chain(hints)
+            .map(|(key, record)| Some((Place::parse(&key)?.0, record.ok()?)));
+        loop {
+            let page: Option<Vec<_>> = records.by_ref().take(RECORDS_AT_ONCE).collect();
+            match page.ok_or(DAMAGED)? {
+                page if page.is_empty() => break,
+                page => self.compare_page(&page)?,
+            }
+        }
+        if store.damage().iter().any(|damage| damage.loss != Loss::None) {
+            return Err(DAMAGED);
+        }
+        let is_admitted = self
+            .node()?
+            .inner
+            .lock_core()
+            .node
+            .admit_guarantor(self.since_us, &guarantor);
+        is_admitted
+            .then_some(())
+            .ok_or(Doubt::Because("it is an old copy, or the layout is changing"))
+    }
+
+    fn compare_page(&self, page: &[(Place, Record)]) -> Result<(), Doubt> {
+        for _ in 0..ATTEMPTS_MAX {
+            let node = self.node()?;
+            let elsewhere = Vec::from_iter(page.iter().filter(|(place, record)| !node.holds_as_home(place, record)));
+            let reads = elsewhere
+                .into_iter()
+                .map(|(place, record)| node.half_holds(place, record));
+            let answers = node.inner.runtime.block_on(join_all(reads));
+            if answers.contains(&Some(false)) {
+                // A disk of the half may have failed during the reads.
+                return self.node().and(Err(Doubt::Because("it has a write that they lack")));
+            }
+            if !answers.contains(&None) {
+                return Ok(());
+            }
+            drop(node);
+            std::thread::sleep(RETRY_PAUSE);
+        }
+        Err(Doubt::Because("they cannot read one of its keys"))
+    }
+}
+
+impl RunningNode {
+    /// Whether this node's own copy has all of a record, which saves a request for most keys. Blocks.
+    fn holds_as_home(&self, place: &Place, record: &Record) -> bool {
+        let settings = self.client.registry().settings_of(place.bucket);
+        let is_home =
+            settings.is_some_and(|settings| self.layout().is_home(self.node(), place.partition, settings.copies()));
+        let row = is_home
+            .then(|| self.inner.engine.get(Space::Rows, &place.row_key()).ok()?)
+            .flatten();
+        let own = row.and_then(|row| decode_row(row).ok());
+        own.is_some_and(|(_, own)| Guarantor::adds_nothing(record, &own))
+    }
+
+    /// Whether the disks of the half together have all of a record. `None`: the read has failed.
+    async fn half_holds(&self, place: &Place, record: &Record) -> Option<bool> {
+        let registry = self.client.registry();
+        let settings = match place.bucket {
+            SYSTEM_BUCKET => system_settings(self.layout().members().len()),
+            // No client can read what is left of a bucket whose name was used again.
+            bucket if registry.is_past(bucket) => return Some(true),
+            bucket => registry.settings_of(bucket)?,
+        };
+        let get = Get {
+            settings,
+            key: place.object_key(),
+            r: None,
+            bodies: WantedBodies::None,
+            version: Some(place.version),
+        };
+        let (got, gap) = self.client.whole_get(get).await.ok()?;
+        let is_held = Guarantor::adds_nothing(record, &got.record);
+        (is_held || !gap.silent.iter().any(|member| self.is_up(*member))).then_some(is_held)
+    }
+}
