@@ -1,7 +1,10 @@
 //! Format levels, by which members of different releases agree on what they may send and store (rule L8).
 
 /// The newest format level that this program understands (rule L8).
-pub const FORMAT_LEVEL: u16 = EVIDENCE_LEVEL;
+pub const FORMAT_LEVEL: u16 = DAMAGE_LEVEL;
+
+/// The level from which a member reads the gossiped flag of known damage (rule R5).
+pub const DAMAGE_LEVEL: u16 = 8;
 
 /// The level of release 0.4.0, which has messages and settings that older members would drop or ignore.
 pub const EVIDENCE_LEVEL: u16 = 7;

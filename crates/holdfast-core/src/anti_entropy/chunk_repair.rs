@@ -105,10 +105,11 @@ pub(crate) struct ChunkRepairOp(ChunkRepair);
 
 impl ChunkRepairOp {
     /// Begins to repair a piece of this disk, unless a repair is running or has failed lately. Until it is
-    /// repaired, this node does not confirm it (rule E6).
+    /// repaired, this node does not confirm it, and counts as damaged (rules E6, R5).
     pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, id: PieceId) {
-        if step.layout().has_codes() {
-            step.chunks_mut().pieces_mut().note_damaged(id);
+        let is_recorded = step.layout().has_codes() || !step.is_planted(Planted::DamagedCopyConfirmed);
+        if is_recorded && !step.chunks_mut().pieces_mut().note_damaged(id) {
+            step.anti_entropy.damage.note_overflow();
         }
         let (now_us, not_before_us) = (step.now().mono_us, step.now().after_ms(RETRY_MS));
         if step.disk().is_full() || !step.anti_entropy.chunk_repairs.begin(now_us, not_before_us, id.chunk) {
@@ -147,8 +148,7 @@ impl ChunkRepairOp {
         if step.anti_entropy.repair.is_repairing_chunk(header.id) {
             return true;
         }
-        let plain = (!step.layout().has_codes()).then_some(Piece::Copy);
-        let Some(piece) = plain.or_else(|| step.chunks().pieces().damaged_piece(header.id)) else {
+        let Some(piece) = step.chunks().pieces().damaged_piece(header.id) else {
             // It has been made again or dropped meanwhile.
             return true;
         };

@@ -3,7 +3,8 @@
 //!
 //! [`hinted_handoff`] delivers what a home missed while it was away. [`compare`] finds the keys
 //! that differ between two nodes, and [`read_repair`] makes all copies of a key equal. [`scrub`]
-//! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks.
+//! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks. `known_damage` says
+//! whether this disk counts as damaged, and `lasting_damage` when its rows are set aside.
 
 mod catch_up;
 pub(crate) mod chunk_repair;
@@ -12,9 +13,11 @@ pub(crate) mod damaged_hints;
 pub(crate) mod damaged_registry;
 pub(crate) mod damaged_uploads;
 pub(crate) mod hinted_handoff;
-
+mod known_damage;
+mod lasting_damage;
 pub(crate) mod read_repair;
 mod refill_deliveries;
+mod refill_turns;
 pub(crate) mod repair_all;
 pub(crate) mod repair_progress;
 pub(crate) mod schedule;
@@ -32,11 +35,16 @@ use crate::replica::fingerprints::FingerprintIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::repair::RepairReport;
 use crate::types::scrub::{DiskHealth, RegisterDamage, ScrubReport};
+use crate::types::storage::Storage;
 use crate::wire::operation::{Layer, Operation};
 use chunk_repair::ChunkRepairs;
+use known_damage::KnownDamage;
+use lasting_damage::LastingDamage;
 use refill_deliveries::RefillDeliveries;
+use refill_turns::RefillTurns;
 use repair_progress::RepairProgress;
 use schedule::ComparisonTurns;
 
@@ -81,6 +89,9 @@ pub(crate) struct AntiEntropy {
     /// Members that may lack chunks which this disk has but cannot read, because of lasting I/O errors or a corrupt index.
     unserved: BTreeSet<NodeId>,
     deliveries: RefillDeliveries,
+    refill_turns: RefillTurns,
+    damage: KnownDamage,
+    lasting: LastingDamage,
     chunk_repairs: ChunkRepairs,
     /// Homes to which a handoff is running.
     handing_off: BTreeSet<NodeId>,
@@ -101,6 +112,13 @@ pub(crate) struct AntiEntropy {
 }
 
 impl AntiEntropy {
+    pub(crate) fn read(storage: &dyn Storage, planted: Option<Planted>) -> Self {
+        Self {
+            damage: KnownDamage::read(storage, planted),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn has_caught_up_with(&self, member: NodeId) -> bool {
         self.catch_up.is_done(member)
     }
@@ -143,13 +161,15 @@ impl AntiEntropy {
             chunks_repaired: self.chunks_repaired,
             copies_lost: self.copies_lost,
             registers,
-            has_unreadable_chunks: self.unserved.iter().any(|peer| layout.member(*peer).is_some()),
+            has_unreadable_chunks: self.has_unreadable_chunks(layout),
+            damage: self.damage.summary(fingerprints.damaged_ranges_count()),
         }
     }
 
     /// Whether a scrub begins now, because it is due or an operator wants one. The first input
     /// after a start begins the first one.
     fn begin_scrub(&mut self, now_us: u64, is_wanted: bool) -> bool {
+        let is_wanted = is_wanted || self.damage.is_scrub_due();
         let is_due = !self.has_scrubbed || self.next_scrub_us.is_some_and(|at_us| is_wanted || at_us <= now_us);
         if is_due {
             self.has_scrubbed = true;

@@ -153,6 +153,9 @@ impl ReadRepairOp {
         };
         if self.is_own_damaged {
             let is_replaced = self.replace_damaged(step, &copy);
+            if is_replaced {
+                step.anti_entropy.damage.forget_key(&self.place);
+            }
             self.has_written |= is_replaced;
             self.is_partial |= !is_replaced;
         }
@@ -305,6 +308,11 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                 step.send(home, message, About::default());
                 self.waiting.push(home);
             }
+        }
+        if self.is_own_damaged {
+            step.anti_entropy.damage.note_key(&self.place);
+        } else {
+            step.anti_entropy.damage.forget_key(&self.place);
         }
         self.judge(step)
     }

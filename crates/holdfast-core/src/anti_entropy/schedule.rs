@@ -8,7 +8,6 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
-use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::damaged_registry::REPAIR_EVERY_MS;
 use crate::bodies::compare::is_refilling;
@@ -52,8 +51,10 @@ impl AntiEntropyStep<'_> {
     /// compares both, and delivers the hints for that member.
     pub(crate) fn catch_up_with(&mut self, node: NodeId) {
         self.anti_entropy.deliveries.member_returned(self.below.replica(), node);
+        self.anti_entropy.lasting.member_returned();
         if self.disk().trust().is_confirmed() {
             self.repair_registry();
+            self.retry_repairs();
             self.repair_hints();
             self.anti_entropy.compared_without_chunks.remove(&node);
             self.anti_entropy.catch_up.member_returned(node);
@@ -83,6 +84,7 @@ impl AntiEntropyStep<'_> {
         self.disk_mut().plan_filling();
         if self.anti_entropy.deliveries.sample_if_due(self.below.replica()) {
             self.repeat_unreported_comparisons();
+            self.compare_with_refilling_members();
         }
         let every_us = self.compare_every_us();
         let due_us = *self
@@ -95,7 +97,7 @@ impl AntiEntropyStep<'_> {
         self.anti_entropy.next_compare_us = Some(self.now().mono_us.saturating_add(every_us));
         let (me, (preferred, unrelated)) = (self.me(), self.members_to_compare());
         self.repair_hints();
-        ChunkRepairOp::retry_damaged(self);
+        self.retry_repairs();
         if let Some(node) = self.anti_entropy.turns.next(me, &preferred, &unrelated) {
             CompareOp::spawn(self, node);
         }

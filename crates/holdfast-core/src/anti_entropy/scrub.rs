@@ -1,7 +1,7 @@
 //! Scrub: reads this node's whole disk, to find damage before anybody needs the data
-//! (docs/internals/protocol.md, "Scrub"). It runs every 30 days by default, and when an operator asks for a
-//! repair. After a start, the same operation reads all rows to compute their fingerprints (rule
-//! A2).
+//! (docs/internals/protocol.md, "Scrub"). It runs every 30 days by default, when an operator asks for a
+//! repair, and after a start on a disk that has failed or was damaged (rule R5). After every start, the same
+//! operation first reads all rows to compute their fingerprints (rule A2).
 //!
 //! Damaged data is repaired from other homes: a record with its bodies by `read_repair.rs`, a chunk
 //! by `chunk_repair.rs`. A fingerprint in memory that does not match the rows on disk is replaced
@@ -123,7 +123,8 @@ impl ScrubOp {
         }
         let is_known = step.fingerprints().are_known();
         let is_on_demand = is_known && step.anti_entropy.repair.take_wanted_scrub();
-        let begun = ScrubMemory::read(step.disk()).filter(|memory| !is_on_demand && memory.is_under_way());
+        let may_continue = !is_on_demand && !step.anti_entropy.damage.is_scrub_due();
+        let begun = ScrubMemory::read(step.disk()).filter(|memory| may_continue && memory.is_under_way());
         if is_known {
             step.anti_entropy.scrub.begin();
             step.chunks_mut().doubt_sums();
@@ -131,7 +132,10 @@ impl ScrubOp {
         let stage = match begun {
             _ if !is_known => Stage::Fingerprints(0),
             Some(begun) => Stage::chunks(step, Some(begun.next), true),
-            None => Stage::Rows(0, None),
+            None => {
+                step.whole_scrub_begun();
+                Stage::Rows(0, None)
+            }
         };
         let op = Self {
             id: step.new_op(),
@@ -149,6 +153,7 @@ impl ScrubOp {
         if matches!(self.stage, Stage::Rows(..) | Stage::Chunks(_)) && step.anti_entropy.repair.take_wanted_scrub() {
             step.anti_entropy.scrub.begin();
             step.chunks_mut().doubt_sums();
+            step.whole_scrub_begun();
             self.is_on_demand = true;
             self.stage = Stage::Rows(0, None);
             self.suspects.clear();
@@ -308,9 +313,12 @@ impl ScrubOp {
         if before.is_none() {
             remember(step, &now);
         }
-        let wait_ms = before
-            .unwrap_or(now)
-            .wait_ms(step.now().wall_ms, step.config().scrub_every_ms);
+        step.scrub_ended();
+        let wait_ms = if step.anti_entropy.damage.is_scrub_due() {
+            0
+        } else {
+            (before.unwrap_or(now)).wait_ms(step.now().wall_ms, step.config().scrub_every_ms)
+        };
         step.anti_entropy.next_scrub_us = Some(step.now().after_ms(wait_ms));
         step.anti_entropy.scrub.end(step.now().wall_ms);
         if self.is_on_demand {
@@ -361,6 +369,7 @@ pub(crate) fn check_bodies(step: &mut AntiEntropyStep<'_>, segment: &KeyRange) -
             Ok(bodies) => found.bytes += bodies.iter().map(|(_, body)| body.len() as u64).sum::<u64>(),
             Err(ReadError::Corrupt) => {
                 found.damaged += 1;
+                step.anti_entropy.damage.note_key(&place);
                 step.repair_tracked(&place);
             }
             Err(ReadError::Io | ReadError::Overloaded) => {

@@ -1,4 +1,4 @@
-//! Answers members' requests about pieces, and tells them by gossip what the layout cannot (rule E8).
+//! Answers members' requests about pieces, and tracks the refill of this disk's pieces (rule E8).
 
 use alloc::collections::BTreeSet;
 use bytes::Bytes;
@@ -88,11 +88,11 @@ pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: C
     Ok(HeldPieces { chunk, is_busy })
 }
 
-/// Notes the beginning and the end of a refill, and gossips that and whether this node holds strays.
+/// Notes the beginning and the end of a refill.
 ///
 /// A lost disk answers for its rows again long before it has its pieces. It has them once the other members
 /// have compared their chunks with it.
-pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
+pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
     if !step.layout().has_codes() && (!is_refilling || step.is_planted(Planted::RefillEndsWithRows)) {
         return;
@@ -122,11 +122,6 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     }
     let work = step.chunks_mut().pieces_mut();
     work.refill_awaits = awaited.filter(|_| work.refilled_by.is_some());
-    let mut facts = step.chunks().pieces().facts();
-    // Without codes, a member may run a release that rejects gossip with this flag.
-    let can_read = |node| step.layout().has_codes() || step.membership().is_known_to_have(node, EVIDENCE_LEVEL);
-    facts.is_refilling = facts.is_refilling && step.layout().members().iter().all(|member| can_read(member.id));
-    step.io_mut().membership.gossip.set_piece_facts(facts);
 }
 
 /// A member whose comparison the refill still needs, preferably one that is down. Such a member may hold the last copy

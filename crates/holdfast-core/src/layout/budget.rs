@@ -27,7 +27,7 @@ pub struct Budget {
     pub writable_disks: usize,
     /// How many members may be lost without losing an acknowledged write, although requests may fail.
     pub durable_disks: usize,
-    /// The members that are lost already may hold the only copies of some writes. All figures are 0 then.
+    /// The members that are lost already may hold the only intact copies of some writes. All figures are 0 then.
     pub is_exceeded: bool,
     pub service: Service,
 }
@@ -42,11 +42,12 @@ pub enum Service {
     Partial,
 }
 
-/// The members that count against the budget, besides those that are refilling or removed.
+/// The members that count against the budget, besides those that are refilling, damaged or removed.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Losses {
     pub down: BTreeSet<NodeId>,
-    /// Members with damage that is not repaired yet. Each counts as lost, because it lacks a copy of some object.
+    /// Members that report a missing copy of some object. They lower the figures. Only those in [`CodeFacts::damaged`]
+    /// also prevent a removal, because a piece of an unfinished upload can be missing for ever.
     pub damaged: BTreeSet<NodeId>,
 }
 
@@ -69,13 +70,18 @@ impl Layout {
     pub fn budget(&self, facts: &CodeFacts, losses: &Losses) -> Budget {
         let (quorums, lost) = (self.quorums_of(facts), self.lost_members(&losses.down, facts));
         let cover = self.cover(&lost, &quorums, facts.planted);
-        let unsound = self.lost_members(&(&lost | &losses.damaged), facts);
+        let unsound = self.unsound_members(&(&lost | &losses.damaged), facts);
         let durable_disks = match self.cover(&unsound, &quorums, facts.planted) {
             Some(Cover::Count { left }) => left,
             _ => 0,
         };
         // The operator has already decided about the members that are being removed.
-        let is_exceeded = cover.is_none() && lost.iter().any(|node| self.role(*node) != Some(MemberRole::Gone));
+        let has_undecided = lost.iter().any(|node| self.role(*node) != Some(MemberRole::Gone));
+        let is_exceeded = cover.is_none() && has_undecided;
+        // Damage fails only the requests for its own objects, so it does not change the service.
+        let with_damaged = self.unsound_members(&lost, facts);
+        let is_exceeded_by_damage =
+            has_undecided && with_damaged != lost && self.cover(&with_damaged, &quorums, facts.planted).is_none();
 
         let sets = self.home_sets(facts);
         let spare_homes = |(homes, needed): &HomeSet<'_>| {
@@ -99,7 +105,7 @@ impl Layout {
                 .max(survives_any_host.into()),
             writable_disks,
             durable_disks,
-            is_exceeded,
+            is_exceeded: is_exceeded || is_exceeded_by_damage,
             service: match (spare, until_half) {
                 (Some(_), _) => Service::Full,
                 (None, Some(0)) => Service::ReadOnly,
@@ -116,6 +122,12 @@ impl Layout {
             .copied()
             .filter(|node| self.may_hold_writes(*node, facts))
             .collect()
+    }
+
+    /// The [lost members](Self::lost_members), and those with known damage. A removal must be safe without all of them
+    /// (rule R5).
+    pub(crate) fn unsound_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
+        self.lost_members(&(down | &facts.damaged), facts)
     }
 
     /// Gossip does not say whether a spare's hints have counted for a quorum, so we assume that they have.

@@ -25,6 +25,8 @@ pub struct CodeFacts {
     pub deleted: BTreeSet<BucketId>,
     /// Members that have lost a disk, and do not have all their pieces again.
     pub refilling: BTreeSet<NodeId>,
+    /// Members with known damage, of which another member may hold the last intact copy (rule R5).
+    pub damaged: BTreeSet<NodeId>,
     /// Members that may hold the only copies of a write that fell back, in any partition, or hints as no old home.
     pub stray_holders: BTreeSet<NodeId>,
     pub planted: Option<Planted>,

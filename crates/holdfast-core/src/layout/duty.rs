@@ -18,6 +18,8 @@ pub enum DutyObstacle {
     ChangeUnderWay,
     /// This member is away or refilling as well, and the budget does not allow a replacement without it (rule T4).
     OtherMemberAway(NodeId),
+    /// The budget would allow the replacement without the known damage of this member (rule R5).
+    OtherMemberDamaged(NodeId),
     PredecessorNotDown,
     PredecessorInMaintenance,
     PredecessorDraining,

@@ -1,4 +1,4 @@
-//! Finds the partitions in which removing members could lose an acknowledged write (rules G4, E8).
+//! Finds the partitions in which removing members could lose an acknowledged write (rules G4, E8, R5).
 //!
 //! Nothing is at risk within the budget (rule T1). Beyond it, an operator may still remove members that share no
 //! partition, such as a whole zone.
@@ -30,16 +30,17 @@ impl Layout {
         self.at_risk_with(gone, quorums, &CodeFacts::default())
     }
 
-    /// As [`Layout::at_risk`], and counts refilling members and the holders of strays as well.
+    /// As [`Layout::at_risk`], and counts refilling and damaged members and the holders of strays as well.
     #[must_use]
     pub fn at_risk_with(&self, gone: &[NodeId], quorums: &QuorumsInUse, facts: &CodeFacts) -> Vec<Partition> {
-        let lost = self.lost_members(&gone.iter().copied().collect(), facts);
+        let lost = self.unsound_members(&gone.iter().copied().collect(), facts);
         if self.cover(&lost, quorums, facts.planted).is_some() {
             return Vec::new();
         }
         let counts_refills = !Planted::RemovalTrustsRefillingMembers.is(facts.planted);
-        let refilling = Vec::from_iter(facts.refilling.iter().copied().filter(|_| counts_refills));
-        let loses_copies = self.loses_copies(gone, &refilling, quorums);
+        let refilling = facts.refilling.iter().filter(|_| counts_refills);
+        let incomplete = Vec::from_iter(refilling.chain(&facts.damaged).copied());
+        let loses_copies = self.loses_copies(gone, &incomplete, quorums);
         let counts_slots = !Planted::RemovalCountsNHomes.is(facts.planted);
         let steady = self
             .codes
@@ -63,17 +64,17 @@ impl Layout {
             .any(self.loses_copies(gone, &[], &[(N_ALL, N_ALL)].into()))
     }
 
-    /// Refilling members count only where a gone member holds copies, because elsewhere the removal loses nothing more.
+    /// Incomplete members count only where a gone member holds copies, because elsewhere the removal loses nothing more.
     fn loses_copies(
         &self,
         gone: &[NodeId],
-        refilling: &[NodeId],
+        incomplete: &[NodeId],
         quorums: &QuorumsInUse,
     ) -> impl Fn(Partition) -> bool {
         let lost_among = move |holders: &[NodeId]| {
             let lost = holders
                 .iter()
-                .filter(|node| gone.contains(node) || refilling.contains(node));
+                .filter(|node| gone.contains(node) || incomplete.contains(node));
             if holders.iter().any(|node| gone.contains(node)) {
                 lost.count()
             } else {
@@ -113,7 +114,7 @@ impl Layout {
         if lost.is_empty() {
             return 0;
         }
-        lost.extend(facts.refilling.iter().filter(|node| may_hold(node)));
+        lost.extend(facts.refilling.union(&facts.damaged).filter(|node| may_hold(node)));
         // Every empty slot was left by a removed member. Adding the two counts would count that member twice.
         let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
         lost.len() + removed.max(self.empty_slots_count(code))

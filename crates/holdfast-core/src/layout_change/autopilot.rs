@@ -1,7 +1,7 @@
 //! Replaces members that have been dead for an hour (rules L2, T4). `duties.rs` does it at once for swapped disks.
 //!
-//! The autopilot acts only if the budget covers all members that are away. A larger group may be behind a network
-//! partition, and be acknowledging writes that no other member has.
+//! The autopilot acts only if the budget covers all members that are away or damaged. A larger group may be behind a network
+//! partition, and be acknowledging writes that no other member has. Or it may hold the last intact copy of something (rule R5).
 //!
 //! It leaves alone a node that was stopped in order or is in
 //! maintenance, and the disks of a silent host. It never lowers the number of copies, or of their zones or hosts.
@@ -58,6 +58,10 @@ pub enum AutopilotObstacle {
     },
     /// The replacement would have to wait for this member, which is stopped or in maintenance.
     MemberAway {
+        member: NodeId,
+    },
+    /// The members that are away may hold the last intact copy of what is damaged on this member (rule R5).
+    MemberDamaged {
         member: NodeId,
     },
     /// The members that are away may hold the only copies of some writes (rule T1).
@@ -154,8 +158,11 @@ impl LayoutStep<'_> {
     /// A layout in which spares have the places of dead members, and the others share the rest. If none is possible,
     /// the obstacle is that of the best spares.
     fn layout_without(&self, Outage { down, dead }: &Outage) -> Result<Layout, AutopilotObstacle> {
-        let (_, cover) = self.judge_losses(down);
-        let may_remove_some = cover.ok_or(AutopilotObstacle::OnlyCopies)? != Cover::Host;
+        let cover = self.cover_of_removal(down).map_err(|damaged| match damaged {
+            Some(member) => AutopilotObstacle::MemberDamaged { member },
+            None => AutopilotObstacle::OnlyCopies,
+        })?;
+        let may_remove_some = cover != Cover::Host;
         if let Some(&member) = down.iter().find(|node| !may_remove_some && !dead.contains(node)) {
             return Err(AutopilotObstacle::MemberAway { member });
         }

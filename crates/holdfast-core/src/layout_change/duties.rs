@@ -2,7 +2,7 @@
 //!
 //! An empty disk at the path of a failed one takes its place without the hour's wait (rule L2), because the operator
 //! has shown that the old disk is gone. Both have the same host and zone, so the copies stay as spread as they were.
-//! Other members may be away meanwhile, as far as the budget covers them (rule T4).
+//! Other members may be away or damaged meanwhile, as far as the budget covers them (rules T4, R5).
 //!
 //! **Invariant**: no change is forced or gives up writes.
 
@@ -94,9 +94,15 @@ impl LayoutStep<'_> {
         });
         let views = Vec::from_iter(views);
         let away = views.iter().filter(|view| view.state != MemberState::Up);
-        let (lost, cover) = self.judge_losses(&away.map(|view| view.node).collect());
+        let away = away.map(|view| view.node).collect();
+        let (lost, cover) = self.judge_losses(&away);
         match succession(layout, &views, (&lost, cover), self.me(), predecessor) {
             DutyStep::Propose(_) if self.waits_while_joint() => DutyStep::Wait(DutyObstacle::ChangeUnderWay),
+            // Adding this disk after its predecessor has left removes nothing.
+            DutyStep::Propose(change) if layout.member(predecessor).is_some() => match self.cover_of_removal(&away) {
+                Err(Some(damaged)) => DutyStep::Wait(DutyObstacle::OtherMemberDamaged(damaged)),
+                _ => DutyStep::Propose(change),
+            },
             step => step,
         }
     }

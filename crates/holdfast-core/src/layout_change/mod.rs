@@ -204,6 +204,20 @@ impl<'a> LayoutStep<'a> {
         (lost, cover)
     }
 
+    /// Like [`Self::judge_losses`] for a removal, against which known damage counts as well (rule R5). The error names a
+    /// damaged member, unless the budget is exceeded even without the damage.
+    fn cover_of_removal(&self, down: &BTreeSet<NodeId>) -> Result<Cover, Option<NodeId>> {
+        let (layout, facts) = (self.layout(), self.code_facts());
+        let (unsound, quorums) = (
+            layout.unsound_members(down, &facts),
+            self.buckets().registry().quorums(layout),
+        );
+        layout.cover(&unsound, &quorums, facts.planted).ok_or_else(|| {
+            let (lost, cover) = self.judge_losses(down);
+            cover.and_then(|_| unsound.difference(&lost).next().copied())
+        })
+    }
+
     /// The planted fault `AutopilotWaitsWhileJoint`.
     fn waits_while_joint(&self) -> bool {
         self.is_planted(Planted::AutopilotWaitsWhileJoint) && self.layout().is_joint()

@@ -1,4 +1,4 @@
-//! Collects from gossip and the registry what the layout needs in order to judge a change or a loss (rules E1, T1).
+//! Collects from gossip and the registry what the layout needs in order to judge a change or a loss (rules E1, R5, T1).
 
 use alloc::collections::BTreeSet;
 
@@ -41,6 +41,9 @@ pub(crate) fn code_facts(
         }
         if told.is_some_and(|told| told.pieces.is_refilling || told.trust == Trust::Filling) {
             facts.refilling.insert(node);
+        }
+        if told.is_some_and(|told| told.pieces.is_damaged) && !Planted::DamageUncounted.is(planted) {
+            facts.damaged.insert(node);
         }
     }
     facts

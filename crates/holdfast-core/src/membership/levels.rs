@@ -11,8 +11,10 @@ use alloc::vec::Vec;
 use crate::layout::Layout;
 use crate::membership::Membership;
 use crate::types::ids::NodeId;
+use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::format::rows::{decode, encode};
+use crate::wire::{DAMAGE_LEVEL, EVIDENCE_LEVEL};
 
 const LEVELS_KEY: &[u8] = b"format-levels";
 
@@ -37,6 +39,21 @@ impl Membership {
     /// Whether the last known format level of `node` is below `level`. False if its level is unknown.
     pub(crate) fn is_known_to_lack(&self, node: NodeId, level: u16) -> bool {
         node != self.me && self.level_of(node).is_some_and(|known| known < level.into())
+    }
+
+    /// Gossips these facts about this node, in a form that all members can read. An earlier release drops a datagram
+    /// with a flag that it does not know.
+    ///
+    /// A member whose level is unknown does not count as an earlier release, or each spare that joins would raise the
+    /// budget for a moment. Its first datagram tells its level.
+    pub(crate) fn gossip_piece_facts(&mut self, layout: &Layout, mut facts: PieceFacts) {
+        let is_lacked = |level| (layout.members().iter()).any(|member| self.is_known_to_lack(member.id, level));
+        // Release 0.4.0 counts a refilling member as a loss, too, so this binds its autopilot (rule R5).
+        if facts.is_damaged && is_lacked(DAMAGE_LEVEL) {
+            (facts.is_damaged, facts.is_refilling) = (false, true);
+        }
+        facts.is_refilling = facts.is_refilling && (layout.has_codes() || !is_lacked(EVIDENCE_LEVEL));
+        self.gossip.set_piece_facts(facts);
     }
 
     /// Whether this is a spare that has joined, but that gossip has never reported as running.

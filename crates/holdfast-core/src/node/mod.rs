@@ -23,7 +23,7 @@ use bytes::Bytes;
 
 use crate::anti_entropy::repair_all::RepairAllOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
-use crate::bodies::serve::update_piece_facts;
+use crate::bodies::serve::track_piece_refill;
 use crate::config::NodeConfig;
 use crate::coordinators::{CoordinatorStep, Coordinators};
 use crate::gc::{GarbageCollection, GcStep};
@@ -178,8 +178,11 @@ impl Node {
         turn.step.disk_mut().judge_lives();
         turn.begin_due_work();
         turn.step.disk_mut().judge_refill();
-        update_piece_facts(turn.step.replica_mut());
+        track_piece_refill(turn.step.replica_mut());
+        turn.step.anti_entropy_mut().judge_damage();
         drop(turn);
+        let facts = self.replica.chunks().pieces().facts(self.anti_entropy.is_damaged());
+        self.membership.gossip_piece_facts(&self.config.layout, facts);
         self.operations.collections = self.gc.collections();
     }
 

@@ -317,6 +317,7 @@ impl Turn<'_> {
         StraysOp::spawn_if_due(self.step.replica_mut());
         ScrubOp::spawn_if_due(self.step.anti_entropy_mut());
         self.step.anti_entropy_mut().compare_if_due();
+        self.step.anti_entropy_mut().judge_lasting_damage();
         self.step.anti_entropy_mut().repair_registry_if_due();
         self.step.fingerprints_mut().cut_grown();
         self.step.coordinators_mut().finish_overdue_rounds();

@@ -68,8 +68,8 @@ impl Node {
         code_facts(&self.config.layout, &self.membership, buckets.registry(), None)
     }
 
-    /// What the cluster can still lose, as far as this node's gossip knows (rule T1). The status subtracts the damage
-    /// that members report, too.
+    /// What the cluster can still lose, as far as this node's gossip knows (rule T1). The status subtracts the missing
+    /// pieces that members report, too.
     #[must_use]
     pub fn budget(&self) -> Budget {
         let members = self.layout().members().iter().map(|member| member.id);

@@ -30,16 +30,18 @@ impl Node {
         let trust = replica.disk().trust();
         let mut gossip = Gossip::start(&config, trust.announcement(), trust.trust(), storage)?;
         gossip.set_hinted_partitions(&replica.hints().partitions());
-        gossip.set_piece_facts(replica.chunks().pieces().facts());
+        let anti_entropy = AntiEntropy::read(storage, config.planted);
         let seq = storage.write(batch);
-        let membership = Membership::new(&config, gossip, storage);
+        let mut membership = Membership::new(&config, gossip, storage);
+        let facts = replica.chunks().pieces().facts(anti_entropy.is_damaged());
+        membership.gossip_piece_facts(&config.layout, facts);
         Ok((
             Self {
                 config,
                 membership,
                 replica,
                 gc: GarbageCollection::default(),
-                anti_entropy: AntiEntropy::default(),
+                anti_entropy,
                 coordinators: Coordinators::default(),
                 layout_work: LayoutWork::default(),
                 other_stamps: OtherStamps::default(),

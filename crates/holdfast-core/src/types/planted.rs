@@ -77,6 +77,12 @@ pub enum Planted {
     RefillSkipsAbsentMembers,
     /// E8: a member that cannot read the chunks that a refill lacks does not count as damaged.
     UnreadableChunksForgotten,
+    /// R5: removals ignore the known damage of other members.
+    DamageUncounted,
+    /// R5: a restart forgets that the disk has damage.
+    RestartForgetsDamage,
+    /// E6: without codes, a home confirms a copy that it knows to be damaged.
+    DamagedCopyConfirmed,
     /// E8: a refill ends although hints, strays or the chunks of a draining member have not reached their homes.
     RefillSkipsUndelivered,
     /// E8: a refill also waits for the hints of writes that came long after the loss.

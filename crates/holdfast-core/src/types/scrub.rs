@@ -35,6 +35,20 @@ pub struct DiskHealth {
     pub registers: Option<RegisterDamage>,
     /// Lasting I/O errors or a corrupt index keep this node from sending chunks that another member may lack.
     pub has_unreadable_chunks: bool,
+    pub damage: DamageSummary,
+}
+
+/// The damage that this disk has now (rule R5). `PieceStats` counts the damaged pieces.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct DamageSummary {
+    /// The disk counts as a loss, for any of the reasons in [`DiskHealth`].
+    pub is_damaged: bool,
+    /// A lower bound of the rows that cannot be read.
+    pub rows: u64,
+    /// A table has a damaged block, which no repair removes (rule R3).
+    pub is_lasting: bool,
+    /// Damage was known before a restart, or too much to remember, and a scrub is searching for it.
+    pub is_unverified: bool,
 }
 
 /// The state of the repair of a damaged register (rule C6), in ascending order of urgency.

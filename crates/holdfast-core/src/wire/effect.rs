@@ -54,6 +54,8 @@ pub enum Effect {
     /// The disk holds an old copy (rule S1). Stop this node, put aside all but its
     /// [`crate::types::old_copy::KeptData`], and start as after the loss of the disk.
     PutDataAside,
+    /// Like [`Self::PutDataAside`], because a table has a damaged block (rule R3). Repeated until it is done.
+    PutDamagedRowsAside,
     /// Read a page of the records that went aside, without the node. `Input::OldRecords` must follow (rule T7).
     ReadOldRecords(OldRecordsCursor),
     /// Answer this operation of a member, without the node. `Input::ReadOnlyReply` should follow (rule R6).

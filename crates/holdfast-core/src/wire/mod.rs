@@ -23,7 +23,8 @@ pub mod route_reply;
 pub mod salvage;
 
 pub use holdfast_types::levels::{
-    DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL, FORMAT_LEVEL, IDENTITY_LEVEL, SHARING_LEVEL, VERSIONS_LEVEL,
+    DAMAGE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL, FORMAT_LEVEL, IDENTITY_LEVEL, SHARING_LEVEL,
+    VERSIONS_LEVEL,
 };
 
 /// The first level whose layout can change.

@@ -59,6 +59,8 @@ pub enum StopReason {
     /// The store is an old copy, for example a restored backup (rule S1). Move `store/` away and
     /// restart with an empty one.
     OldCopy,
+    /// A table has a damaged block, and the other members have all its rows (rule R3). Proceed as for an old copy.
+    DamagedRows,
     /// The clock was far ahead while the node ran (rule S4). Restart on the same data.
     ClockWasAhead,
     /// This node is no longer a member, and never starts again (rule G4).

@@ -223,6 +223,7 @@ impl Inner {
             Effect::Event(event) => self.note_event(event),
             Effect::Notice(notice) => self.log_notice(&notice),
             Effect::PutDataAside => (self.on_stop)(StopReason::OldCopy),
+            Effect::PutDamagedRowsAside => (self.on_stop)(StopReason::DamagedRows),
             Effect::ReadOldRecords(cursor) => self.read_old_records(cursor),
             Effect::AskReadOnlyDisks(asker, op, question) => self.ask_read_only_disks(asker, op, *question),
             Effect::StartAgain => (self.on_stop)(StopReason::ClockWasAhead),

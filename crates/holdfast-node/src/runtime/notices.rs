@@ -56,6 +56,13 @@ fn obstacle_text(obstacle: &DutyObstacle, layout: &Layout, me: NodeId, predecess
         DutyObstacle::ChangeUnderWay => return "another change of the members is under way".to_owned(),
         DutyObstacle::AutopilotOff => "the autopilot is off".to_owned(),
         DutyObstacle::OtherMemberAway(node) => format!("{} is down or refilling as well", name_of(layout, *node)),
+        DutyObstacle::OtherMemberDamaged(node) => {
+            return format!(
+                "{} has damage, of which the missing disks may hold the last intact copies. `holdfast cluster status` \
+                 says what to do",
+                name_of(layout, *node)
+            );
+        }
         DutyObstacle::PredecessorNotDown => format!("{old} is not known to be down"),
         DutyObstacle::PredecessorInMaintenance => format!("{old} is in maintenance"),
         DutyObstacle::PredecessorDraining => format!("{old} is being drained"),

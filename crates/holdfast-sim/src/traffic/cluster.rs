@@ -198,6 +198,7 @@ impl CountedCluster {
             Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
             | Effect::Notice(_)
             | Effect::PutDataAside
+            | Effect::PutDamagedRowsAside
             | Effect::ReadOldRecords(_)
             | Effect::Salvaged(..)
             | Effect::AskReadOnlyDisks(..)

@@ -107,7 +107,7 @@ impl World {
                 Effect::Datagram(to, bytes) => self.send_datagram(monitor, member, to, &bytes),
                 Effect::Event(event) => self.note_event(monitor, member, event),
                 Effect::Notice(notice) => self.note_notice(monitor, member, &notice),
-                Effect::PutDataAside => {
+                Effect::PutDataAside | Effect::PutDamagedRowsAside => {
                     let incarnation = self.members[member].incarnation;
                     let at_us = self.now_us + 1_000;
                     self.queue.push(at_us, Event::MoveDataAside { member, incarnation });

@@ -664,7 +664,7 @@ impl SmallCluster {
         match effect {
             Effect::LayoutAnswer(_, answer) => self.layout_answer = Some(answer),
             Effect::LayoutChanged(layout) if layout.role(node_at(at)).is_none() => self.freeze(at),
-            Effect::PutDataAside => self.put_aside.extend([at]),
+            Effect::PutDataAside | Effect::PutDamagedRowsAside => self.put_aside.extend([at]),
             Effect::StartAgain => self.again.extend([at]),
             Effect::Event(event) => self.events.push(event),
             Effect::Notice(notice @ Notice::DeletionRefused { .. }) if self.fault.is_none() => panic!("{notice:?}"),

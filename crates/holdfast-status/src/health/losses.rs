@@ -64,6 +64,10 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
             format!("the code {code} would survive fewer lost hosts or zones, so a spare of its host must join")
         }
         AutopilotObstacle::MemberAway { member } => format!("that would wait for {}", member_names(layout, [member])),
+        AutopilotObstacle::MemberDamaged { member } => format!(
+            "it may hold the last intact copy of what is damaged on {}",
+            member_names(layout, [member])
+        ),
         AutopilotObstacle::OnlyCopies => "it may hold the only copies of some writes".to_owned(),
         AutopilotObstacle::TakeOverRefused => "the change is refused, and the server's log says why".to_owned(),
         AutopilotObstacle::Refused => "`holdfast cluster remove --dry-run` says why".to_owned(),

@@ -90,6 +90,8 @@ pub struct MemoryStore {
     changed_entries: BTreeMap<ChunkToken, Vec<IndexEntry>>,
     /// A chunk whose index entry cannot be read, and the error of each list that meets it.
     pub unreadable_entry: Option<(ChunkId, ReadError)>,
+    /// The answer of [`Storage::has_lasting_damage`].
+    pub has_damaged_table: bool,
     /// Clones share the counts.
     reads: Arc<ReadCounts>,
     /// `None`: [`BLOCK_BYTES`].
@@ -193,6 +195,10 @@ impl Storage for MemoryStore {
 
     fn last_write(&self) -> WriteSeq {
         WriteSeq(self.written)
+    }
+
+    fn has_lasting_damage(&self) -> bool {
+        self.has_damaged_table
     }
 
     fn is_full(&self) -> bool {

@@ -124,6 +124,8 @@ enum NodeEnd {
     Requested,
     /// The store is an old copy of the node's data (rule S1).
     OldCopy,
+    /// A table of the store has a damaged block (rule R3).
+    DamagedRows,
     /// The clock was far ahead (rule S4).
     ClockWasAhead,
     /// The store failed, probably for lack of space.
@@ -206,7 +208,9 @@ pub async fn run_node(
     let cause = match served {
         Ok(NodeEnd::Requested | NodeEnd::Drained | NodeEnd::Removed | NodeEnd::ImportFailed(_)) => EndCause::Operator,
         // A node that restarts by itself may not come back either.
-        Ok(NodeEnd::OldCopy | NodeEnd::ClockWasAhead | NodeEnd::DiskFull(_)) | Err(_) => EndCause::Failure,
+        Ok(NodeEnd::OldCopy | NodeEnd::DamagedRows | NodeEnd::ClockWasAhead | NodeEnd::DiskFull(_)) | Err(_) => {
+            EndCause::Failure
+        }
     };
     let stopped = node.stop_because(cause).await;
     let is_merge_stuck = matches!(&*failures.borrow(), Some(StopReason::StoreFailed(failure)) if failure.comes_again);
@@ -229,6 +233,15 @@ pub async fn run_node(
         NodeEnd::Removed => return Ok(NodeOutcome::Left { was_drained: false }),
         NodeEnd::Requested => stopped.map(|()| NodeOutcome::Stopped)?,
         NodeEnd::ClockWasAhead => stopped.map(|()| NodeOutcome::Restart)?,
+        NodeEnd::DamagedRows => {
+            stopped?;
+            data_dir.condemn_rows()?;
+            error!(
+                "a table of the store has a damaged block; this node restarts, keeps its large objects, moves its \
+                 records to `store/old-copy-N`, and refills them from the other nodes. Check the disk"
+            );
+            NodeOutcome::Restart
+        }
         NodeEnd::OldCopy => {
             stopped?;
             data_dir.condemn_rows()?;
@@ -461,6 +474,7 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
     match end.borrow().clone() {
         Some(StopReason::Removed) => Ok(NodeEnd::Removed),
         Some(StopReason::OldCopy) => Ok(NodeEnd::OldCopy),
+        Some(StopReason::DamagedRows) => Ok(NodeEnd::DamagedRows),
         Some(StopReason::ClockWasAhead) => {
             warn!(
                 "the clock of this node was far ahead and is right again: the node restarts, because until then its writes \

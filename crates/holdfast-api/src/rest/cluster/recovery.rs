@@ -89,7 +89,8 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
             StatusCode::CONFLICT,
             "would_lose_data",
             "this step may lose acknowledged writes",
-            "bring back what is missing; otherwise make a backup, and run `holdfast recover --give-up`",
+            "bring back what is missing, copy its disks, or run `holdfast salvage OLD_DISK`; otherwise make a \
+             backup, and run `holdfast recover --give-up`",
         ));
     }
     info!(

@@ -116,6 +116,8 @@ pub(crate) struct CompareOp {
     is_peer_full: bool,
     /// Hints or strays were undelivered at the start, so this comparison cannot complete a refill (rule E8).
     precedes_deliveries: bool,
+    /// The member was not known to be refilling at the start, so the step of a conversion may be left out (rule E9).
+    may_skip_step: bool,
 }
 
 impl CompareOp {
@@ -147,6 +149,7 @@ impl CompareOp {
             has_corrupt_index: false,
             is_peer_full: false,
             precedes_deliveries: step.anti_entropy.deliveries.are_awaited(step.replica(), peer),
+            may_skip_step: step.layout().is_converting() && !is_refilling(step.replica(), peer),
         };
         step.spawned.push(Box::new(op));
     }
@@ -397,6 +400,9 @@ impl CompareOp {
     fn finish(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         step.anti_entropy.comparing.remove(&self.peer);
         let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
+        if are_rows_compared {
+            step.anti_entropy.lasting.rows_compared(self.peer, self.begun_us);
+        }
         let missing = self.missing.take().filter(|_| are_rows_compared);
         if step.disk_mut().compared(self.peer, self.begun_us, missing) {
             step.acceptor_mut().copy_all_from(self.peer);
@@ -412,8 +418,9 @@ impl CompareOp {
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
                 step.anti_entropy.unreported.insert(self.peer);
-            } else if can_read {
+            } else if can_read && !self.may_skip_step {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
+                step.anti_entropy.refill_turns.reported_to(self.peer);
             }
         } else if let Some(times) = step.anti_entropy.compared_without_chunks.get_mut(&self.peer) {
             *times = times.saturating_add(1);

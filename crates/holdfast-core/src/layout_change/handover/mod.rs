@@ -465,9 +465,10 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        // There may be no other copy to repair this chunk from, and the change must end all the same.
-        if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at)), true) =
-            (&result, self.tasks.front(), step.layout().is_joint())
+        // There may be no other copy to repair this chunk from, and the change must end all the same. A member with an
+        // intact copy still waits for the homes. Only a former home must not skip one, because it drops its copy next.
+        if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at))) = (&result, self.tasks.front())
+            && (step.layout().is_joint() || self.offers[*at].is_for(step.me()))
         {
             self.offers[*at].note(*home, true);
         }

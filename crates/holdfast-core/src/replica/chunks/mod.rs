@@ -2,7 +2,7 @@
 //!
 //! This part does what it is asked. Only `bodies` knows which chunks belong on this disk. `keys.rs` names
 //! chunks in comparisons and hints, `span.rs` walks their index, `sums.rs` has their fingerprints, and
-//! `pieces.rs` what only coded chunks need.
+//! `pieces.rs` what is known to be wrong with them.
 
 pub(crate) mod keys;
 pub(crate) mod make_queue;

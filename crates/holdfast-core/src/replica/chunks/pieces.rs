@@ -1,4 +1,4 @@
-//! What this node remembers of coded pieces between two inputs: damage, work in flight, and the worklist of
+//! What this node remembers of its pieces between two inputs: damage, work in flight, and the worklist of
 //! strays. `bodies` decides what follows from it.
 
 use alloc::collections::BTreeSet;
@@ -75,10 +75,11 @@ impl PieceWork {
         }
     }
 
-    pub(crate) const fn facts(&self) -> PieceFacts {
+    pub(crate) const fn facts(&self, is_damaged: bool) -> PieceFacts {
         PieceFacts {
             holds_strays: self.strays.count > 0,
             is_refilling: self.refilled_by.is_some(),
+            is_damaged,
         }
     }
 
@@ -101,8 +102,9 @@ impl PieceWork {
         self.damaged.iter().copied()
     }
 
-    pub(crate) fn note_damaged(&mut self, id: PieceId) {
-        remember(&mut self.damaged, id);
+    /// Returns false if another damaged piece was forgotten to make room.
+    pub(crate) fn note_damaged(&mut self, id: PieceId) -> bool {
+        remember(&mut self.damaged, id)
     }
 
     pub(crate) fn note_unmade(&mut self, id: PieceId) {
@@ -152,11 +154,13 @@ impl Worklist {
     }
 }
 
-fn remember(set: &mut BTreeSet<(ChunkId, Piece)>, id: PieceId) {
-    if set.len() >= REMEMBERED_MAX {
+fn remember(set: &mut BTreeSet<(ChunkId, Piece)>, id: PieceId) -> bool {
+    let has_room = set.len() < REMEMBERED_MAX || set.contains(&(id.chunk, id.piece));
+    if !has_room {
         set.pop_first();
     }
     set.insert((id.chunk, id.piece));
+    has_room
 }
 
 impl Chunks<'_> {

@@ -181,6 +181,11 @@ impl Disk<'_> {
         self.io().storage.refuses_deletions()
     }
 
+    /// Whether a table has a damaged block, which writing its rows again does not remove (rule R3).
+    pub(crate) fn has_lasting_damage(&self) -> bool {
+        self.io().storage.has_lasting_damage()
+    }
+
     /// A row of [`Space::Meta`], in which background work keeps its progress.
     pub(crate) fn read_meta(&self, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         self.io().storage.get(Space::Meta, key)

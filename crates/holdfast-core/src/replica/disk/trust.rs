@@ -374,7 +374,7 @@ impl Disk<'_> {
     }
 
     /// What gossip says of a member's disk, if that is about the run which has answered this node.
-    pub(super) fn trust_of(&self, node: NodeId) -> Option<Trust> {
+    pub(crate) fn trust_of(&self, node: NodeId) -> Option<Trust> {
         let facts = self.membership().gossip.facts_of(node)?;
         (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
     }

@@ -71,6 +71,11 @@ impl FingerprintIndex {
     pub(crate) fn are_known(&self) -> bool {
         self.rows.iter().all(|segments| segments.read_to().is_none())
     }
+
+    /// How many places of all keyspaces cannot be read, as far as it was tried.
+    pub(crate) fn damaged_ranges_count(&self) -> u64 {
+        self.rows.iter().map(|segments| segments.damage_count() as u64).sum()
+    }
 }
 
 /// Where a scan of a range ends. Every key begins with the number of a partition, and no partition
@@ -112,6 +117,10 @@ impl Fingerprints<'_> {
     /// Whether the whole disk has been read.
     pub(crate) fn are_known(&self) -> bool {
         self.state.are_known()
+    }
+
+    pub(crate) fn damaged_ranges_count(&self) -> u64 {
+        self.state.damaged_ranges_count()
     }
 
     /// The digest of a row that two homes compare. A row that cannot be decoded differs from all

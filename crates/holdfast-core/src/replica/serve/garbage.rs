@@ -268,7 +268,7 @@ fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
     // layout drops no rows, even if its handover has gone on to the chunks.
     let may_hold_strays = (step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows)
         && !step.is_planted(Planted::CollectedBesideFormerHomes)
-        || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().facts().holds_strays;
+        || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().strays.count > 0;
     let held = partitions.iter().map(|partition| {
         (
             *partition,

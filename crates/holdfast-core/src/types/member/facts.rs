@@ -69,13 +69,15 @@ pub struct NodeFacts {
     pub pieces: PieceFacts,
 }
 
-/// Why the layout alone does not tell which pieces a member holds (rules E8, T1).
+/// Why the layout alone does not tell which pieces a member holds (rules E8, R5, T1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PieceFacts {
     /// It may hold the only copies of a write that fell back, in any partition.
     pub holds_strays: bool,
     /// The member has lost its disk, and has not yet rebuilt all its copies and fragments.
     pub is_refilling: bool,
+    /// The member knows of damage to its pieces, rows, registers or index that is not repaired yet.
+    pub is_damaged: bool,
 }
 
 /// Whether a node's disk can be trusted, so that the node may answer for what it holds (rules S1,

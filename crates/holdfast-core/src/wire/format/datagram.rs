@@ -159,7 +159,10 @@ fn write_told(writer: &mut Encoder, told: &MemberFacts) {
         Trust::Filling => 2,
     });
     let pieces = facts.pieces;
-    writer.u8(u8::from(facts.is_ending) | u8::from(pieces.holds_strays) << 1 | u8::from(pieces.is_refilling) << 2);
+    writer.u8(u8::from(facts.is_ending)
+        | u8::from(pieces.holds_strays) << 1
+        | u8::from(pieces.is_refilling) << 2
+        | u8::from(pieces.is_damaged) << 3);
 }
 
 fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
@@ -182,15 +185,16 @@ fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
             pieces: PieceFacts::default(),
         },
     };
-    // Older programs refuse the two upper bits, which are set only in a cluster that has had a code (rule E10).
+    // Older programs refuse the bits that they do not know, so `membership/levels.rs` sets none beside such a member.
     let flags = reader.u8()?;
-    if flags >> 3 != 0 {
+    if flags >> 4 != 0 {
         let what = "set of flags";
         return Err(DecodeError::BadTag { what, tag: flags });
     }
     told.facts.is_ending = flags & 1 != 0;
     told.facts.pieces.holds_strays = flags & 2 != 0;
     told.facts.pieces.is_refilling = flags & 4 != 0;
+    told.facts.pieces.is_damaged = flags & 8 != 0;
     Ok(told)
 }
 
@@ -339,11 +343,17 @@ mod tests {
 
     #[test]
     fn facts_about_pieces_are_further_bits_of_the_last_byte() {
-        for (holds_strays, is_refilling, byte) in [(true, false, 3), (false, true, 5), (true, true, 7)] {
+        for (holds_strays, is_refilling, is_damaged, byte) in [
+            (true, false, false, 3),
+            (false, true, false, 5),
+            (true, true, false, 7),
+            (false, false, true, 9),
+        ] {
             let mut told = told(1, 3, Hinted::Many);
             told.facts.pieces = PieceFacts {
                 holds_strays,
                 is_refilling,
+                is_damaged,
             };
             let mut writer = Encoder::default();
             write_told(&mut writer, &told);

@@ -92,6 +92,10 @@ impl Inner {
             AutopilotObstacle::MemberAway { member } => {
                 format!("the change would wait for {}. Start that member", name(member))
             }
+            AutopilotObstacle::MemberDamaged { member } => format!(
+                "it may hold the last intact copy of what is damaged on {}. `holdfast cluster status` says what to do",
+                name(member)
+            ),
             AutopilotObstacle::OnlyCopies => {
                 "the members that are away may hold the only copies of some writes. Start one if you can".to_owned()
             }

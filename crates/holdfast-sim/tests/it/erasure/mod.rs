@@ -7,6 +7,7 @@ mod conversion;
 mod dropping;
 mod five_copies;
 mod healing;
+mod known_damage;
 mod members;
 mod one_chunk;
 mod reads;

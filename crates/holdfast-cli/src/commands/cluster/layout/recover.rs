@@ -165,7 +165,8 @@ fn require_consent(proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<()
         "this changes the cluster as shown"
     };
     if proposal.gives_up && !args.give_up {
-        let advice = "bring back what is missing; otherwise make a backup, and run `holdfast recover --give-up`";
+        let advice = "bring back what is missing, copy its disks, or run `holdfast salvage OLD_DISK`; otherwise make a \
+                      backup, and run `holdfast recover --give-up`";
         return Err(Failure::usage(warning, advice));
     }
     if args.yes {

@@ -1,0 +1,182 @@
+//! Decides whether this disk counts as damaged, and remembers that across a restart (rule R5).
+//!
+//! Each part of the replica knows its own damage. This module adds them up for gossip, so that no member is removed
+//! while it may hold the last intact copy of what is damaged here. It also says when a scrub is due ahead of its schedule.
+//!
+//! **Invariant**: damage that was known counts until it is repaired, or until a whole scrub has not found it again.
+//! Only a marker is stored, so after a restart the disk counts as damaged until that scrub has ended.
+//!
+//! **Weak**: a piece whose read ends in an I/O error counts only if another member lacks it (rule E8).
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+use crate::anti_entropy::chunk_repair::ChunkRepairOp;
+use crate::anti_entropy::read_repair::{REPAIRS_MAX, ReadRepairOp};
+use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
+use crate::layout::Layout;
+use crate::replica::parts::Parts;
+use crate::replica::step::Step;
+use crate::types::damage::{DAMAGED_KEY, SCRUB_DUE_KEY};
+use crate::types::place::Place;
+use crate::types::planted::Planted;
+use crate::types::scrub::DamageSummary;
+use crate::types::storage::{Batch, Space, Storage};
+
+/// Limits the memory of damaged keys. A scrub finds the others again once these are repaired.
+const KEYS_MAX: usize = 4_096;
+
+/// The state of a scrub that is due ahead of its schedule.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum EarlyScrub {
+    #[default]
+    None,
+    Due,
+    Running,
+}
+
+#[derive(Default)]
+pub(crate) struct KnownDamage {
+    /// Keys whose record or small body is damaged here. Fingerprints do not cover bodies.
+    keys: BTreeSet<Place>,
+    /// The last key whose repair was retried, so that keys which cannot be repaired do not starve the others.
+    last_retried: Option<Place>,
+    /// More damage was found than fits into memory.
+    has_overflowed: bool,
+    /// Damage was forgotten, and the scrubs that would find it again have not ended.
+    is_unverified: bool,
+    early_scrub: EarlyScrub,
+    /// Whether the row [`DAMAGED_KEY`] exists.
+    is_marked: bool,
+    /// The store's answer at the end of the last input.
+    is_lasting: bool,
+}
+
+impl KnownDamage {
+    /// A row that cannot be read counts as present.
+    pub(super) fn read(storage: &dyn Storage, planted: Option<Planted>) -> Self {
+        let has_row = |key| storage.get(Space::Meta, key) != Ok(None);
+        let is_marked = has_row(DAMAGED_KEY) && !Planted::RestartForgetsDamage.is(planted);
+        Self {
+            is_marked,
+            is_unverified: is_marked,
+            early_scrub: if is_marked || has_row(SCRUB_DUE_KEY) {
+                EarlyScrub::Due
+            } else {
+                EarlyScrub::None
+            },
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn note_key(&mut self, place: &Place) {
+        if self.keys.len() < KEYS_MAX {
+            self.keys.insert(place.clone());
+        } else {
+            self.has_overflowed |= !self.keys.contains(place);
+        }
+    }
+
+    pub(super) fn forget_key(&mut self, place: &Place) {
+        self.keys.remove(place);
+    }
+
+    pub(super) const fn note_overflow(&mut self) {
+        self.has_overflowed = true;
+    }
+
+    pub(super) fn is_scrub_due(&self) -> bool {
+        self.early_scrub == EarlyScrub::Due
+    }
+
+    pub(super) const fn is_lasting(&self) -> bool {
+        self.is_lasting
+    }
+
+    /// `ranges` is the number of damaged ranges of rows.
+    pub(super) fn summary(&self, ranges: u64) -> DamageSummary {
+        DamageSummary {
+            is_damaged: self.is_marked,
+            rows: ranges.max(self.keys.len() as u64),
+            is_lasting: self.is_lasting,
+            is_unverified: self.is_unverified,
+        }
+    }
+}
+
+impl AntiEntropy {
+    /// Whether this disk counts as damaged.
+    pub(crate) const fn is_damaged(&self) -> bool {
+        self.damage.is_marked
+    }
+
+    pub(super) fn has_unreadable_chunks(&self, layout: &Layout) -> bool {
+        self.unserved.iter().any(|peer| layout.member(*peer).is_some())
+    }
+}
+
+impl AntiEntropyStep<'_> {
+    /// A scrub begins at the first row, so it is the early one if that is due. Registers have a scrub of their own.
+    pub(super) fn whole_scrub_begun(&mut self) {
+        if self.anti_entropy.damage.early_scrub != EarlyScrub::None {
+            self.anti_entropy.damage.early_scrub = EarlyScrub::Running;
+            self.acceptor_mut().scrub_now();
+        }
+    }
+
+    pub(super) fn scrub_ended(&mut self) {
+        if self.anti_entropy.damage.early_scrub == EarlyScrub::Running {
+            self.anti_entropy.damage.early_scrub = EarlyScrub::None;
+            // What the scrub has found is marked by an earlier batch, so a power cut cannot lose both rows.
+            let mut batch = Batch::default();
+            batch.remove(Space::Meta, SCRUB_DUE_KEY.to_vec());
+            self.disk_mut().write_changes(batch);
+        }
+    }
+
+    /// Updates whether this disk counts as damaged, on disk and for gossip. Runs at the end of each input.
+    pub(crate) fn judge_damage(&mut self) {
+        let is_lasting = self.disk().has_lasting_damage();
+        let is_found = is_lasting
+            || !self.anti_entropy.damage.keys.is_empty()
+            || self.fingerprints().damaged_ranges_count() > 0
+            || self.chunks().pieces().damaged_pieces().next().is_some()
+            || self.acceptor().has_known_damage()
+            || self.anti_entropy.has_unreadable_chunks(self.layout());
+        let is_scrubbing_registers = self.acceptor().is_scrubbing();
+        let damage = &mut self.anti_entropy.damage;
+        damage.is_lasting = is_lasting;
+        if !is_found && core::mem::take(&mut damage.has_overflowed) {
+            (damage.is_unverified, damage.early_scrub) = (true, EarlyScrub::Due);
+        }
+        damage.is_unverified &= damage.early_scrub != EarlyScrub::None || is_scrubbing_registers;
+        let is_damaged = is_found || damage.is_unverified;
+        if core::mem::replace(&mut damage.is_marked, is_damaged) != is_damaged {
+            let mut batch = Batch::default();
+            if is_damaged {
+                batch.put(Space::Meta, DAMAGED_KEY.to_vec(), Bytes::new());
+            } else {
+                batch.remove(Space::Meta, DAMAGED_KEY.to_vec());
+            }
+            self.disk_mut().write_changes(batch);
+        }
+    }
+
+    /// Retries the repairs that were skipped or have failed. Otherwise their damage would count until the next read.
+    pub(super) fn retry_repairs(&mut self) {
+        ChunkRepairOp::retry_damaged(self);
+        let (damage, room) = (
+            &mut self.anti_entropy.damage,
+            REPAIRS_MAX.saturating_sub(self.anti_entropy.repairing.len()),
+        );
+        let is_next = |key: &&Place| damage.last_retried.as_ref().is_none_or(|last| *key > last);
+        let (next, earlier): (Vec<_>, Vec<_>) = damage.keys.iter().partition(is_next);
+        let due = Vec::from_iter(next.into_iter().chain(earlier).take(room).cloned());
+        damage.last_retried = due.last().cloned();
+        for place in due {
+            let n = self.buckets().n_of(place.bucket);
+            ReadRepairOp::spawn(self, &place, n);
+        }
+    }
+}

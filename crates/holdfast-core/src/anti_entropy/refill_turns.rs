@@ -1,0 +1,67 @@
+//! Schedules the comparisons that end another member's refill of pieces (rule E8).
+//!
+//! The comparison at a member's return often comes before that member is confirmed, and fails. The periodic one may be
+//! hours away in a large cluster, and until then the member counts as lost.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use crate::anti_entropy::AntiEntropyStep;
+use crate::anti_entropy::compare::CompareOp;
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::member::facts::Trust;
+
+/// The pause after the first attempt, in milliseconds. It doubles, because a member that is full or a source that is
+/// down can fail comparisons for days.
+const FIRST_PAUSE_MS: u64 = 2_000;
+
+struct RefillTurn {
+    /// The run of the refilling member. A restart forgets which members have compared.
+    run: u64,
+    /// In monotonic microseconds. `None`: a complete comparison was reported.
+    due_us: Option<u64>,
+    pause_ms: u64,
+}
+
+#[derive(Default)]
+pub(super) struct RefillTurns(BTreeMap<NodeId, RefillTurn>);
+
+impl RefillTurns {
+    pub(super) fn reported_to(&mut self, peer: NodeId) {
+        if let Some(turn) = self.0.get_mut(&peer) {
+            turn.due_us = None;
+        }
+    }
+}
+
+impl AntiEntropyStep<'_> {
+    /// Compares with each member that has its rows and lacks pieces, until one comparison was complete.
+    pub(super) fn compare_with_refilling_members(&mut self) {
+        let refilling_run = |node| {
+            let facts = self.membership().gossip.facts_of(node)?;
+            let is_ready = facts.pieces.is_refilling && facts.trust == Trust::Sound;
+            (is_ready && node != self.me() && self.is_up(node)).then_some((node, facts.run))
+        };
+        let members = self.layout().members().iter();
+        let refilling = Vec::from_iter(members.filter_map(|member| refilling_run(member.id)));
+        let (now, state) = (self.now(), &mut *self.anti_entropy);
+        (state.refill_turns.0).retain(|node, turn| refilling.contains(&(*node, turn.run)));
+        let mut due = Vec::new();
+        for (node, run) in refilling {
+            let turn = state.refill_turns.0.entry(node).or_insert(RefillTurn {
+                run,
+                due_us: Some(now.mono_us),
+                pause_ms: FIRST_PAUSE_MS,
+            });
+            // `repeat_unreported_comparisons` takes care of a comparison that waits for deliveries.
+            let is_pending = state.comparing.contains(&node) || state.unreported.contains(&node);
+            if !is_pending && turn.due_us.is_some_and(|due_us| due_us <= now.mono_us) {
+                turn.due_us = Some(now.after_ms(turn.pause_ms));
+                turn.pause_ms = turn.pause_ms.saturating_mul(2);
+                due.push(node);
+            }
+        }
+        due.into_iter().for_each(|node| CompareOp::spawn(self, node));
+    }
+}

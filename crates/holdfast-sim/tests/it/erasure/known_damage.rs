@@ -1,0 +1,312 @@
+//! Known damage counts against every removal, and a damaged disk heals by itself when that is safe (rules R3, R5).
+
+use bytes::Bytes;
+use holdfast_core::layout::LayoutEdit::{Drain, Remove};
+use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
+use holdfast_core::layout::{LayoutChange, LayoutRefusal};
+use holdfast_core::node::{AutopilotObstacle, Input};
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
+use holdfast_core::types::erasure::{Piece, PieceId};
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::old_copy::KeptData;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::{Batch, Space, Storage};
+use holdfast_core::wire::effect::Notice;
+use holdfast_core::wire::layout_message::LayoutReply;
+use holdfast_core::wire::message::Message;
+
+use super::budget::rack;
+use super::one_chunk::{
+    PARTITION, chunk, commit, copied, edit, erase, happens, is_at_rest, is_in_place, is_read, pieces, survives,
+    wait_for, wait_for_layout, write,
+};
+use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
+use crate::one_key::{damage, must_put, place, put_without, register_bucket, settled_roles, stored, value};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{SmallCluster, node_at, settings};
+
+fn rot(cluster: &mut SmallCluster, at: usize) {
+    let id = PieceId {
+        partition: PARTITION,
+        chunk: chunk(),
+        piece: pieces(cluster, at)[0],
+    };
+    assert!(cluster.nodes[at].1.corrupt_piece(id));
+}
+
+/// Writes a row as the store does before the core starts.
+fn mark(cluster: &mut SmallCluster, at: usize, key: &[u8]) {
+    let mut batch = Batch::default();
+    batch.put(Space::Meta, key.to_vec(), Bytes::new());
+    cluster.nodes[at].1.write(batch);
+}
+
+fn is_damaged(cluster: &SmallCluster, at: usize) -> bool {
+    cluster.nodes[at].0.disk_health().damage.is_damaged
+}
+
+fn is_serving(cluster: &SmallCluster, at: usize, member: usize) -> bool {
+    cluster.nodes[at].0.layout().is_serving(node_at(member))
+}
+
+fn disks_to_lose(cluster: &SmallCluster, at: usize) -> usize {
+    cluster.nodes[at].0.budget().durable_disks
+}
+
+fn restart_without(cluster: &mut SmallCluster, at: usize, away: &[usize]) {
+    cluster.restart_alone(at);
+    cluster.nodes[at].0.set_disk(1 << 30, 100 << 30);
+    let others = (0..cluster.nodes.len()).filter(|other| *other != at && !away.contains(other));
+    others.for_each(|other| cluster.join(at, other));
+}
+
+/// Two of six disks drop out with their fragments, and a read then finds that of a third disk damaged.
+fn exceed_budget(cluster: &mut SmallCluster, [a, b, c, d, ..]: [usize; 6]) {
+    write(cluster, d);
+    commit(cluster, d);
+    rot(cluster, a);
+    [b, c].into_iter().for_each(|at| cluster.isolate(at));
+    assert!(!is_read(cluster, d));
+}
+
+/// Within 15 s the new disks replaced the two that had the last fragments, and nobody was asked.
+#[test]
+fn swapped_disks_wait_beside_damage_until_an_old_disk_has_repaired_it() {
+    holds_only_without(Planted::DamageUncounted, rack::<4, 6, 1, 2>, |cluster, roles| {
+        let [a, b, c, d, ..] = roles;
+        cluster.change(0, wait_minutes(60)).expect("chosen");
+        exceed_budget(cluster, roles);
+        for (old, new) in [(b, 6), (c, 7)] {
+            cluster.feed(new, Input::Duty(DiskDuty::Replace(node_at(old))));
+        }
+        cluster.pass_ms(MINUTE_MS);
+        if !is_serving(cluster, d, b) || !is_serving(cluster, d, c) {
+            return false;
+        }
+        let obstacle = DutyObstacle::OtherMemberDamaged(node_at(a));
+        assert!((cluster.notices).contains(&Notice::DutyDelayed(DiskDuty::Replace(node_at(c)), obstacle)));
+        restart_without(cluster, b, &[c]);
+        happens(cluster, 10 * MINUTE_MS, |cluster| {
+            !is_serving(cluster, d, c) && is_at_rest(cluster.nodes[d].0.layout())
+        }) && is_in_place(cluster, d)
+    });
+}
+
+#[test]
+fn the_autopilot_and_a_removal_wait_beside_damage_and_giving_up_ends_the_wait() {
+    let (mut cluster, roles @ [a, b, c, d, ..]) = rack::<4, 6, 1, 2>(None);
+    exceed_budget(&mut cluster, roles);
+    cluster.pass_ms(3 * MINUTE_MS);
+    let blocked = [a, d, roles[4], roles[5]].map(|at| cluster.nodes[at].0.move_progress().1.autopilot_blocked);
+    let obstacles = Vec::from_iter(blocked.into_iter().flatten().map(|(_, obstacle)| obstacle));
+    assert_eq!(obstacles, [AutopilotObstacle::MemberDamaged { member: node_at(a) }]);
+    assert!(cluster.nodes[d].0.budget().is_exceeded);
+    let change = edits(&[Remove(node_at(b)), Remove(node_at(c)), replace(b, 6), replace(c, 7)]);
+    let refusal = cluster.change(d, change.clone());
+    assert!(matches!(refusal, Err(LayoutRefusal::WouldLoseData(_))), "{refusal:?}");
+    let gives_up = true;
+    cluster.change(d, LayoutChange { gives_up, ..change }).expect("chosen");
+    wait_for_layout(&mut cluster, d, is_at_rest);
+}
+
+/// The disk restarts just before the autopilot acts, and its scrub does not get to the fragment.
+#[test]
+fn a_restart_does_not_forget_damage() {
+    holds_only_without(Planted::RestartForgetsDamage, rack::<4, 6, 1, 2>, |cluster, roles| {
+        let [a, b, c, d, ..] = roles;
+        exceed_budget(cluster, roles);
+        cluster.stall_chunks(a, |_| true);
+        restart_without(cluster, a, &[b, c]);
+        cluster.pass_ms(2 * MINUTE_MS);
+        is_serving(cluster, d, b) && is_serving(cluster, d, c)
+    });
+}
+
+/// A damaged record is repaired only when all its homes have answered, so the dead one must be given up.
+#[test]
+fn a_damaged_record_keeps_its_dead_home_until_an_operator_gives_up() {
+    for space in [Space::Rows, Space::Bodies] {
+        let (mut cluster, _) = rack::<0, 4, 1, 0>(None);
+        let [a, b, c, _] = settled_roles(&mut cluster)[..] else {
+            unreachable!("four disks")
+        };
+        must_put(&mut cluster, 1, a, value("kept"));
+        damage(&mut cluster, a, space, &place("k"));
+        cluster.isolate(b);
+        cluster.repair(a);
+        cluster.pass_ms(3 * MINUTE_MS);
+        assert!(is_damaged(&cluster, a) && is_serving(&cluster, c, b), "{space:?}");
+        let change = LayoutChange {
+            gives_up: true,
+            ..edits(&[Remove(node_at(b))])
+        };
+        cluster.change(c, change).expect("chosen");
+        assert!(happens(&mut cluster, 5 * MINUTE_MS, |cluster| disks_to_lose(
+            cluster, c
+        ) == 1));
+        assert_eq!(stored(&cluster, a, "k"), stored(&cluster, c, "k"));
+    }
+}
+
+fn is_confirmation(message: &Message) -> bool {
+    matches!(
+        message,
+        Message::LayoutReply {
+            result: Ok(LayoutReply::Lacking(_)),
+            ..
+        }
+    )
+}
+
+/// Without codes, no home recorded its damage. The leaving member then dropped the last intact copy.
+#[test]
+fn a_home_does_not_confirm_a_copy_that_it_knows_to_be_damaged() {
+    holds_only_without(Planted::DamagedCopyConfirmed, copied::<4>, |cluster, [a, b, c, d]| {
+        write(cluster, a);
+        commit(cluster, a);
+        // The new home gets its copy, but the leaving member hears no confirmation yet.
+        cluster.delay(move |_, to, message| to == c && is_confirmation(message));
+        edit(cluster, a, Drain(node_at(c)));
+        wait_for(cluster, |cluster| !pieces(cluster, d).is_empty());
+        cluster.pass_ms(10_000);
+        [a, b, d].into_iter().for_each(|at| rot(cluster, at));
+        // All homes find their damage, and their repairs get no answer from the leaving member.
+        cluster.loses = |_, _, message| matches!(message, Message::ReadChunk { .. });
+        [a, b, d].into_iter().for_each(|at| cluster.repair(at));
+        cluster.pass_ms(30_000);
+        cluster.delayed.clear();
+        cluster.end_delays();
+        wait_for(cluster, |cluster| pieces(cluster, c).is_empty());
+        survives(cluster, 0)
+    });
+}
+
+#[test]
+fn a_change_ends_although_every_copy_of_a_chunk_is_damaged() {
+    let (mut cluster, [a, b, c, d]) = copied::<4>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    [a, b, c].into_iter().for_each(|at| rot(&mut cluster, at));
+    assert!(!is_read(&mut cluster, a));
+    assert_eq!(cluster.nodes[a].0.piece_stats().missing, 1);
+    edit(&mut cluster, a, Drain(node_at(d)));
+    wait_for_layout(&mut cluster, a, is_at_rest);
+}
+
+#[test]
+fn a_scrub_that_is_due_follows_the_start_once() {
+    let (mut cluster, [a, ..]) = copied::<3>(None);
+    write(&mut cluster, a);
+    rot(&mut cluster, a);
+    mark(&mut cluster, a, SCRUB_DUE_KEY);
+    cluster.restart(a);
+    cluster.pass_ms(10_000);
+    assert_eq!(pieces(&cluster, a), [Piece::Copy]);
+    assert_eq!(cluster.nodes[a].1.get(Space::Meta, SCRUB_DUE_KEY), Ok(None));
+    assert!(!is_damaged(&cluster, a));
+    cluster.restart(a);
+    cluster.pass_ms(10_000);
+    assert_eq!(cluster.nodes[a].0.disk_health().scrub.ended_ms, 0);
+}
+
+#[test]
+fn a_single_node_keeps_reporting_what_its_scrub_cannot_repair() {
+    let (mut cluster, [a]) = copied::<1>(None);
+    write(&mut cluster, a);
+    rot(&mut cluster, a);
+    mark(&mut cluster, a, SCRUB_DUE_KEY);
+    for _ in 0..2 {
+        cluster.restart(a);
+        cluster.feed(a, Input::Timer);
+        cluster.pass_ms(10_000);
+        let (node, _) = &cluster.nodes[a];
+        assert!(is_damaged(&cluster, a) && !node.disk_health().damage.is_unverified);
+        assert_eq!(node.piece_stats().missing, 1);
+    }
+}
+
+/// The comparisons at the member's return fail, and the periodic ones are an hour away.
+fn refills_pieces_promptly(cluster: &mut SmallCluster, [a, b]: [usize; 2], disks: usize) {
+    write(cluster, a);
+    commit(cluster, a);
+    erase(cluster, a);
+    mark(cluster, a, REFILLING_KEY);
+    cluster.loses_comparisons = true;
+    cluster.restart(a);
+    cluster.pass_ms(30_000);
+    assert_eq!(cluster.nodes[a].0.trust(), Trust::Sound);
+    assert_eq!(disks_to_lose(cluster, b), disks - 1);
+    cluster.loses_comparisons = false;
+    assert!(happens(cluster, MINUTE_MS, |cluster| disks_to_lose(cluster, b) == disks));
+    assert!(is_in_place(cluster, b) && survives(cluster, disks as u32));
+}
+
+#[test]
+fn a_member_with_sound_rows_gets_its_copies_and_fragments_back() {
+    let (mut cluster, [a, b, _]) = rack::<0, 3, 1, 0>(None);
+    refills_pieces_promptly(&mut cluster, [a, b], 1);
+    let (mut cluster, [a, b, ..]) = rack::<4, 6, 1, 0>(None);
+    refills_pieces_promptly(&mut cluster, [a, b], 2);
+}
+
+fn asks_to_set_rows_aside(cluster: &mut SmallCluster) -> bool {
+    happens(cluster, 2 * MINUTE_MS, |cluster| !cluster.put_aside.is_empty())
+}
+
+#[test]
+fn a_damaged_table_goes_aside_once_the_others_are_up_and_have_its_writes() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    cluster.isolate(c);
+    cluster.nodes[a].1.has_damaged_table = true;
+    assert!(!asks_to_set_rows_aside(&mut cluster));
+    cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
+    cluster.restart(c);
+    put_without(&mut cluster, c, 1, a, value("kept"));
+    assert!(!asks_to_set_rows_aside(&mut cluster));
+    cluster.loses = |_, _, _| false;
+    assert!(asks_to_set_rows_aside(&mut cluster));
+    assert_eq!(std::mem::take(&mut cluster.put_aside), [a].into());
+    assert_eq!(stored(&cluster, c, "k"), stored(&cluster, a, "k"));
+
+    cluster.isolate(a);
+    cluster.nodes[a].1.set_rows_aside(KeptData::of_old_copy(None));
+    cluster.restart_as(a, true);
+    cluster.pass_ms(10_000);
+    assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| disks_to_lose(
+        cluster, b
+    ) == 1));
+    assert!(stored(&cluster, a, "k").is_some() && survives(&cluster, 1));
+}
+
+#[test]
+fn a_damaged_table_stays_without_peers_beside_another_and_under_a_weak_bucket() {
+    let (mut alone, [a]) = copied::<1>(None);
+    alone.nodes[a].1.has_damaged_table = true;
+    assert!(!asks_to_set_rows_aside(&mut alone));
+
+    let (mut two, [a, b, ..]) = rack::<4, 6, 1, 0>(None);
+    two.nodes[a].1.has_damaged_table = true;
+    two.pass_ms(15_000);
+    two.nodes[b].1.has_damaged_table = true;
+    assert!(!asks_to_set_rows_aside(&mut two));
+
+    for (n, r) in [(1, 1), (3, 3)] {
+        let (mut cluster, [a, ..]) = copied::<3>(None);
+        let id = BucketId(6);
+        register_bucket(
+            &mut cluster,
+            "weak",
+            BucketSettings {
+                id,
+                n,
+                r,
+                ..settings(1)
+            },
+        );
+        cluster.nodes[a].1.has_damaged_table = true;
+        assert!(!asks_to_set_rows_aside(&mut cluster), "N={n}");
+    }
+}
