@@ -27,6 +27,9 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::Errno;
+
 use crate::disk::{Disk, WhichSync};
 
 /// The last journal file that has data.
@@ -123,7 +126,7 @@ pub(crate) fn first_seqno(file: &File) -> io::Result<Option<u64>> {
 /// The end of the last byte of a journal file that is not zero. A batch ends with such a byte.
 pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
     static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
-    let (mut end, mut buffer) = (file.metadata()?.len(), vec![0; ZEROS.len()]);
+    let (mut end, mut buffer) = (data_end(file)?, vec![0; ZEROS.len()]);
     while end > 0 {
         let begin = end.saturating_sub(ZEROS.len() as u64);
         let step = &mut buffer[..(end - begin) as usize];
@@ -135,6 +138,22 @@ pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
         end = begin;
     }
     Ok(0)
+}
+
+/// Where the hole at the end of a file begins, so that a start need not read 64 MiB of zeros. Moves the file's offset
+/// to its beginning.
+pub(crate) fn data_end(file: &File) -> io::Result<u64> {
+    let mut end = 0;
+    let end = loop {
+        match seek(file, SeekFrom::Data(end)).and_then(|data| seek(file, SeekFrom::Hole(data))) {
+            Ok(hole) => end = hole,
+            Err(Errno::NXIO) => break end,
+            // The file system does not tell its holes.
+            Err(_) => break file.metadata()?.len(),
+        }
+    };
+    seek(file, SeekFrom::Start(0))?;
+    Ok(end)
 }
 
 /// Numbers of the journal files in fjall's directory, ascending.

@@ -61,14 +61,17 @@ fn exists(tree: &SourceTree, path: &str) -> bool {
 }
 
 pub fn unknown_rules(tree: &SourceTree) -> Vec<Finding> {
-    let Some(protocol) = tree.get(PROTOCOL) else {
+    // The protocol continues on pages whose names begin like its own.
+    let is_page = |path: &str| path.starts_with(PROTOCOL.trim_end_matches(".md"));
+    let pages: Vec<_> = tree.markdown().filter(|file| is_page(&file.path)).collect();
+    if pages.is_empty() {
         return Vec::new();
-    };
+    }
     let mut findings = Vec::new();
     for (file, _) in tree.rust().filter(|(file, _)| !file.path.starts_with("xtask/")) {
         for (number, line) in file.text.lines().enumerate() {
             for rule in cited_rules(line) {
-                if !contains_word(&protocol.text, &rule) {
+                if !pages.iter().any(|page| contains_word(&page.text, &rule)) {
                     findings.push(Finding::new(
                         &file.path,
                         number + 1,

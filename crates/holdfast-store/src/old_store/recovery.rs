@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
+use crate::journal::data_end;
+
 /// The unit in which disks fail reads.
 const PAGE_BYTES: usize = 4096;
 const STEP_BYTES: usize = 1 << 20;
@@ -37,10 +39,10 @@ pub(crate) fn read_or_zero(file: &File, buffer: &mut [u8], offset: u64) -> bool 
     is_whole
 }
 
-/// All of a file, with zeros for the pages that cannot be read.
+/// A file up to the hole at its end, with zeros for the pages that cannot be read.
 pub(super) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
-    let mut bytes = vec![0; file.metadata()?.len() as usize];
+    let mut bytes = vec![0; data_end(&file)? as usize];
     read_or_zero(&file, &mut bytes, 0);
     Ok(bytes)
 }

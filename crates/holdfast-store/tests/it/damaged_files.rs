@@ -15,7 +15,7 @@ use holdfast_store::salvage::{Loss, MendOptions, Mended, OldStore, mend};
 use holdfast_store::{OpenError, Options, has_damaged_rows};
 
 use crate::damage::{files, find, flip, segment};
-use crate::subject::{OnDisk, Recorder, STARTS_A_PROCESS, Subject, TempDir, chunk, open_engine};
+use crate::subject::{OnDisk, Recorder, STARTS_A_PROCESS, Subject, TempDir, chunk, copy_tree, open_engine};
 
 const CHUNK_COUNT: u32 = 4;
 const CHUNK_BYTES: usize = 20_000;
@@ -83,18 +83,9 @@ fn filled(name: &str) -> (OnDisk, Rows) {
     (subject, rows)
 }
 
-/// A copy of a store, which keeps its sparse files sparse.
 fn copy_of(store: &Path) -> TempDir {
-    let (copy, _starting) = (TempDir::new("copy"), STARTS_A_PROCESS.write());
-    let mut command = std::process::Command::new("cp");
-    assert!(
-        command
-            .arg("-aT")
-            .args([store, copy.path()])
-            .status()
-            .expect("runs")
-            .success()
-    );
+    let copy = TempDir::new("copy");
+    copy_tree(store, copy.path());
     copy
 }
 

@@ -10,9 +10,8 @@ use holdfast_core::types::storage::{Batch, ChunkWriteError, ReadError, Space, St
 use holdfast_store::{Observer, Options, SharedObserver, StoreFormat, piece_body_offset};
 
 use crate::damage::{find, flip, forget_entries, segment};
-use crate::power_cut::copy_tree;
 use crate::remove::taken_bytes;
-use crate::subject::{BLOCK, OnDisk, Subject, TempDir, chunk, cut, fragment, next_token, other_parity, piece_id};
+use crate::subject::{copy_tree, BLOCK, OnDisk, Subject, TempDir, chunk, cut, fragment, next_token, other_parity, piece_id};
 
 fn format_file(subject: &OnDisk) -> String {
     fs::read_to_string(subject.directory.join("FORMAT")).expect("readable")

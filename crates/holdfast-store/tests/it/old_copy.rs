@@ -8,7 +8,7 @@ use holdfast_core::types::old_copy::ROLLED_BACK_KEY;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_store::{Observer, Options, SharedObserver, StoreFormat, condemn_rows, old_copies};
 
-use crate::subject::{BLOCK, OnDisk, Subject, TempDir, chunk, cut, fragment};
+use crate::subject::{BLOCK, OnDisk, Subject, TempDir, chunk, copy_tree, cut, fragment};
 
 const PIECES: u32 = 3;
 /// More than one batch of the copy.
@@ -64,15 +64,7 @@ struct CrashImages {
 impl Observer for CrashImages {
     fn created(&self, _: &Path) {
         let image = TempDir::new("crash-image");
-        // A journal is a large sparse file, which `cp` keeps sparse.
-        let mut copy = std::process::Command::new("cp");
-        assert!(
-            copy.arg("-aT")
-                .args([&self.store, image.path()])
-                .status()
-                .expect("runs")
-                .success()
-        );
+        copy_tree(&self.store, image.path());
         self.images.lock().expect("sound").push(image);
     }
 

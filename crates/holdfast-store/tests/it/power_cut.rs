@@ -25,7 +25,7 @@ use bytes::Bytes;
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
 use holdfast_store::{Completions, Engine, Observer, Options, SharedObserver, StoreFailure, StoreFormat, WhichSync};
 
-use crate::subject::{TempDir, chunk, open_engine};
+use crate::subject::{TempDir, chunk, copy_tree, open_engine};
 use crate::workload::{Acknowledged, Dice, batch, chunk_bytes, send_chunk, verify};
 
 const PAGE: usize = 4096;
@@ -509,16 +509,4 @@ fn tear(durable: &[u8], live: &[u8], dice: &mut Dice) -> Vec<u8> {
         }
     }
     bytes
-}
-
-pub fn copy_tree(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("made");
-    for entry in fs::read_dir(from).expect("readable").flatten() {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy_tree(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("copied");
-        }
-    }
 }

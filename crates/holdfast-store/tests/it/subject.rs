@@ -54,6 +54,28 @@ impl Drop for TempDir {
     }
 }
 
+/// Copies a directory, and skips the hole at the end of each journal. It starts no process, which would inherit the
+/// locks of other tests' stores.
+pub fn copy_tree(from: &Path, to: &Path) {
+    use rustix::fs::{SeekFrom, seek};
+    fs::create_dir_all(to).expect("made");
+    for entry in fs::read_dir(from).expect("readable").flatten() {
+        let (path, target) = (entry.path(), to.join(entry.file_name()));
+        if path.is_dir() {
+            copy_tree(&path, &target);
+            continue;
+        }
+        let (source, mut copy) = (fs::File::open(&path).expect("there"), fs::File::create(target).expect("made"));
+        let (length, mut end) = (source.metadata().expect("there").len(), 0);
+        while let Ok(hole) = seek(&source, SeekFrom::Data(end)).and_then(|data| seek(&source, SeekFrom::Hole(data))) {
+            end = hole;
+        }
+        seek(&source, SeekFrom::Start(0)).expect("rewound");
+        std::io::copy(&mut std::io::Read::take(source, end), &mut copy).expect("copied");
+        copy.set_len(length.max(end)).expect("extended");
+    }
+}
+
 /// Records what the engine reports.
 #[derive(Default)]
 pub struct Recorder {

@@ -1,0 +1,92 @@
+"""`holdfast salvage` on a node's own store (rule R4), beyond the single faults of the matrix."""
+
+import json
+
+import files
+import pytest
+from fixtures.cluster import until
+from fixtures.machine import contents
+from ledger import body_of, marked
+
+pytestmark = pytest.mark.soak
+
+
+def salvage(rig, *arguments):
+    """The exit code and the report."""
+    done = rig.first.holdfast("salvage", *arguments, "--json", check=False)
+    return done.returncode, json.loads(done.stdout or done.stderr)
+
+
+def place_of_body(rig, journal, name):
+    (generation,) = rig.ledger.objects[marked(name)]
+    return files.content(journal).index(body_of(marked(name), generation)) + 100
+
+
+def assert_everything_is_served(rig, host="a"):
+    verdict = rig.ledger.check(rig.machines[host].cluster.s3_endpoints[0])
+    assert not verdict.lies and not verdict.failures, verdict
+
+
+def test_a_sound_store_stays_as_it_is_and_a_running_one_is_refused(new_rig):
+    rig = new_rig("one-node")
+    rig.load("stopped")
+    (disk,) = rig.disks()
+    code, report = salvage(rig, disk / "store")
+    assert (code, report["damage"], report["aside"]) == (0, [], None) and report["saved_objects"] > 0
+    rig.start()
+    assert_everything_is_served(rig)
+    code, refusal = salvage(rig, disk)
+    assert code == 1 and "running" in refusal["error"]
+    assert salvage(rig, rig.first.home)[0] == 3
+
+
+def test_a_failing_disk_is_saved_to_another_without_a_write_to_it(new_rig):
+    rig = new_rig("one-node")
+    rig.load("killed")
+    (disk,) = rig.disks()
+    (journal,) = files.KINDS["journal"](disk)
+    files.flip_bit(journal, place_of_body(rig, journal, "small-last"))
+    source = disk.rename(disk.with_name("failing"))
+    before = contents(source)
+    code, report = salvage(rig, source, "--to", disk)
+    assert code == 0 and "was corrected" in report["damage"][0]["what"], report
+    assert contents(source) == before
+    assert salvage(rig, source, "--to", disk)[0] == 2
+    rig.start()
+    assert_everything_is_served(rig)
+
+
+def test_a_missing_segment_shows_in_the_status_of_a_single_node_and_can_be_put_back(new_rig):
+    rig = new_rig("one-node")
+    rig.load("stopped")
+    (segment, *_) = files.KINDS["sealed-segment"](*rig.disks())
+    found = segment.rename(rig.work / "lost+found")
+    code, report = salvage(rig, *rig.disks())
+    assert code == 6 and report["unreadable"] and not report["may_be_outdated"], report
+    rig.start()
+    until(lambda: "damage" in rig.first.holdfast("cluster", "status", check=False).stdout.split("Risk")[0].lower())
+    rig.end("stopped")
+    found.rename(segment)
+    rig.start()
+    assert_everything_is_served(rig)
+
+
+def test_a_cluster_whose_members_are_all_damaged_gets_its_buckets_and_objects_back(new_rig):
+    """All three set their rows aside, and giving up alone would restore no bucket."""
+    rig = new_rig("three-nodes")
+    rig.load("stopped")
+    for disk in rig.all_disks():
+        (journal,) = files.KINDS["journal"](disk)
+        files.flip_bit(journal, place_of_body(rig, journal, "small-third"))
+    for host in rig.hosts:
+        rig.launch(host)
+    until(lambda: all("the store is damaged" in machine.logged() for machine in rig.machines.values()))
+    until(lambda: "--as-last-copy" in rig.first.holdfast("cluster", "status", check=False).stdout)
+    rig.end("stopped")
+    for disk in rig.all_disks():
+        assert salvage(rig, disk, "--as-last-copy")[0] == 2, "it asks first"
+        assert salvage(rig, disk, "--as-last-copy", "--yes")[0] == 6
+    rig.start()
+    rig.wait_until_healthy()
+    for host in rig.hosts:
+        assert_everything_is_served(rig, host)
