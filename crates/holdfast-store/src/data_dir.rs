@@ -179,6 +179,10 @@ impl DataDir {
         }
     }
 
+    pub(crate) const fn is_split(&self) -> bool {
+        self.is_split
+    }
+
     pub(crate) fn root(&self) -> &Path {
         &self.root
     }

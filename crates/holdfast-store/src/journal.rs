@@ -20,7 +20,7 @@ mod check;
 mod mark;
 
 pub(crate) use check::{OUT_OF_ORDER, SEQNO_MAX, repair};
-pub(crate) use mark::{JOURNALS_MAX, JournalEnd, MARK_FILE, SyncMark, SyncedJournal, SyncedKeyspace};
+pub(crate) use mark::{JOURNALS_MAX, MARK_FILE, SyncMark, SyncedKeyspace};
 
 use std::fs::{self, File};
 use std::io;
@@ -78,6 +78,10 @@ impl Journal {
     /// Makes every batch durable that was written before the last [`Self::catch_up`].
     pub(crate) fn sync_file(&self) -> io::Result<()> {
         self.disk.sync_data(WhichSync::Journal, &self.path, &self.file)
+    }
+
+    pub(crate) fn used_bytes(&self) -> io::Result<u64> {
+        used_bytes(&self.file)
     }
 
     /// The sequence number of the first batch in the present file. `None`: it has none yet.

@@ -13,12 +13,20 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::completions::StoreFailure;
 use crate::disk::{Disk, WhichSync};
-use crate::journal::{self, JOURNALS_MAX, Journal, JournalEnd, MARK_FILE, SyncMark, SyncedJournal, SyncedKeyspace};
+use crate::journal::{self, JOURNALS_MAX, Journal, MARK_FILE, SyncMark, SyncedKeyspace};
 use crate::rows::{KeyspaceState, RowStore};
 
 /// How often the state of the keyspaces is read. Each sync could do that, but it takes some microseconds.
 const SURVEY_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy)]
+struct Baseline {
+    file_bytes: u64,
+    /// The bytes that this run had written at that moment.
+    written_bytes: u64,
+}
 
 pub(crate) struct MarkedJournal {
     journal: Journal,
@@ -27,10 +35,11 @@ pub(crate) struct MarkedJournal {
     mark: SyncMark,
     /// With `unsafe_no_sync` nothing is certain, so the mark stays empty.
     claims_nothing: bool,
-    /// The first sequence number of the journal's present file, once it has a batch.
-    first_seqno: Option<u64>,
-    /// The memtable that each keyspace's `needed_journal` is about.
-    memtables: BTreeMap<u64, u64>,
+    /// What the present file held at one moment. Later batches are counted, not measured, so that a file which loses
+    /// some of them while the store runs is still found short. `None`: fjall has moved on to that file since.
+    baseline: Option<Baseline>,
+    /// The memtable of each keyspace, and the journal that was present when it was first seen with a row.
+    memtables: BTreeMap<u64, (u64, u64)>,
     next_survey: Instant,
 }
 
@@ -43,14 +52,22 @@ impl MarkedJournal {
             journal: Journal::open(disk, directory)?,
             directory: directory.to_owned(),
             file: options.write(true).create(true).truncate(false).open(&path)?,
-            mark: SyncMark::default(),
+            mark: SyncMark {
+                // What the last run has noted of a version of a keyspace holds for as long as that version does.
+                keyspaces: SyncMark::read(directory).unwrap_or_default().keyspaces,
+                ..SyncMark::default()
+            },
             claims_nothing: disk.unsafe_no_sync,
-            first_seqno: None,
+            baseline: None,
             memtables: BTreeMap::new(),
             next_survey: Instant::now(),
         };
-        marked.measure_sealed_files()?;
-        marked.sync(rows)?;
+        let existing = rows.keyspace_states();
+        marked
+            .mark
+            .keyspaces
+            .retain(|id, _| existing.iter().any(|state| state.id == *id));
+        marked.sync(rows).map_err(StoreFailure::into_io)?;
         marked.file.write_all_at(&marked.mark.encode(), 0)?;
         // Without a mark, the next start could not tell a power cut from damage.
         disk.sync_data(WhichSync::FormatData, &path, &marked.file)?;
@@ -58,51 +75,71 @@ impl MarkedJournal {
         Ok(marked)
     }
 
-    /// Makes every batch durable that was written before the call. Returns whether the journal has
-    /// moved on to another file.
-    pub(crate) fn sync(&mut self, rows: &RowStore) -> io::Result<bool> {
-        if self.claims_nothing {
-            return self.journal.catch_up();
-        }
-        let (now, mut went_on) = (Instant::now(), false);
+    /// Makes every batch durable that was written before the call.
+    pub(crate) fn sync(&mut self, rows: &RowStore) -> Result<(), StoreFailure> {
+        let failed = |error| StoreFailure::of_io("syncing the journal", &error);
+        let (now, mut is_new_file) = (Instant::now(), self.baseline.is_none());
         // The claims are about the present file, so they are read again if fjall has moved on meanwhile.
-        let (is_begun, last_seqno, keyspaces) = loop {
-            let is_begun = self.first_seqno.is_some() || self.journal.first_seqno()?.is_some();
+        let ((synced_bytes, last_seqno), keyspaces) = loop {
             let keyspaces = (now >= self.next_survey).then(|| rows.keyspace_states());
-            let last_seqno = rows.last_seqno();
-            if !self.journal.catch_up()? {
-                break (is_begun, last_seqno, keyspaces);
+            let end = self.present_end(rows).map_err(failed)?;
+            if !self.journal.catch_up().map_err(failed)? {
+                break (end, keyspaces);
             }
-            (went_on, self.first_seqno) = (true, None);
+            (is_new_file, self.baseline) = (true, None);
         };
-        self.journal.sync_file()?;
-        if went_on {
-            self.measure_sealed_files()?;
+        self.journal.sync_file().map_err(failed)?;
+        if is_new_file {
+            // Linux reports an error once, to those who had the file open. If fjall's own write or sync of a new
+            // file failed before we opened it, only fjall knows.
+            rows.check_health()?;
         }
-        if is_begun && self.first_seqno.is_none() {
-            // The first read may have raced with the write of that batch, which `last_seqno` has waited for.
-            self.first_seqno = self.journal.first_seqno()?;
+        if self.claims_nothing {
+            return Ok(());
         }
-        let present = SyncedJournal {
-            first_seqno: self.first_seqno,
-            end: JournalEnd::Growing(last_seqno.filter(|_| is_begun)),
-        };
-        self.mark.journals.insert(self.journal.number(), present);
+        if is_new_file {
+            self.note_sealed_files().map_err(failed)?;
+        }
+        self.mark.last_seqno = last_seqno;
+        let present = self.mark.journals.entry(self.journal.number()).or_default();
+        present.synced_bytes = synced_bytes;
+        if present.first_seqno.is_none() && synced_bytes > 0 {
+            present.first_seqno = self.journal.first_seqno().map_err(failed)?;
+        }
         if let Some(keyspaces) = keyspaces {
             keyspaces.into_iter().for_each(|state| self.note_keyspace(state));
             self.next_survey = now + SURVEY_EVERY;
         }
-        self.file.write_all_at(&self.mark.encode(), 0)?;
-        Ok(went_on)
+        self.file.write_all_at(&self.mark.encode(), 0).map_err(failed)
+    }
+
+    /// Where the last batch ends in the present file, unless fjall has moved on, and its sequence number.
+    fn present_end(&mut self, rows: &RowStore) -> io::Result<(u64, Option<u64>)> {
+        let written = rows.written();
+        let baseline = match self.baseline {
+            Some(baseline) => baseline,
+            None => *self.baseline.insert(Baseline {
+                file_bytes: self.journal.used_bytes()?,
+                written_bytes: written.bytes,
+            }),
+        };
+        Ok((
+            baseline.file_bytes + written.bytes - baseline.written_bytes,
+            written.last_seqno,
+        ))
     }
 
     /// fjall keeps the journal that was present when a memtable got its first row, until that memtable is flushed.
     fn note_keyspace(&mut self, KeyspaceState { id, version, memtable }: KeyspaceState) {
-        let needed_journal = memtable.map(|memtable| {
-            let known = self.mark.keyspaces.get(&id).and_then(|known| known.needed_journal);
-            let is_same = self.memtables.insert(id, memtable) == Some(memtable);
-            known.filter(|_| is_same).unwrap_or(self.journal.number())
+        let of_memtable = memtable.map(|memtable| {
+            let seen = self.memtables.get(&id).filter(|(seen, _)| *seen == memtable);
+            let journal = seen.map_or(self.journal.number(), |(_, journal)| *journal);
+            self.memtables.insert(id, (memtable, journal));
+            journal
         });
+        // An earlier memtable may be waiting for its flush, which would raise the version.
+        let known = self.mark.keyspaces.get(&id).filter(|known| known.version == version);
+        let needed_journal = known.and_then(|known| known.needed_journal).or(of_memtable);
         let keyspace = SyncedKeyspace {
             version,
             needed_journal,
@@ -111,14 +148,10 @@ impl MarkedJournal {
     }
 
     /// Describes the files before the present one, which fjall has synced completely.
-    fn measure_sealed_files(&mut self) -> io::Result<()> {
-        if self.claims_nothing {
-            return Ok(());
-        }
+    fn note_sealed_files(&mut self) -> io::Result<()> {
         let present = self.journal.number();
         let described = present.saturating_sub(JOURNALS_MAX as u64 - 1)..present;
-        (self.mark.journals)
-            .retain(|number, journal| described.contains(number) && matches!(journal.end, JournalEnd::Sealed(_)));
+        self.mark.journals.retain(|number, _| *number >= described.start);
         for number in described {
             if self.mark.is_sealed(number) {
                 continue;
@@ -127,11 +160,11 @@ impl MarkedJournal {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
             };
-            let sealed = SyncedJournal {
-                first_seqno: journal::first_seqno(&file)?,
-                end: JournalEnd::Sealed(journal::used_bytes(&file)?),
-            };
-            self.mark.journals.insert(number, sealed);
+            // What was claimed of the growing file stays, in case it has lost some of that meanwhile.
+            let sealed = self.mark.journals.entry(number).or_default();
+            sealed.first_seqno = sealed.first_seqno.or(journal::first_seqno(&file)?);
+            sealed.synced_bytes = sealed.synced_bytes.max(journal::used_bytes(&file)?);
+            sealed.is_sealed = true;
         }
         Ok(())
     }

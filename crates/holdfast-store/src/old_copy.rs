@@ -50,8 +50,12 @@ pub fn condemn_rows(root: &Path) -> io::Result<()> {
 /// Whether a table or blob file of a closed store differs from its checksum. Reads all of them.
 #[must_use]
 pub fn has_damaged_rows(root: &Path) -> bool {
-    let verified = rows_home(root).map(|home| fjall_files::verify(&home.join("rows")));
-    matches!(verified, Ok(Err(OpenError::Damaged { .. })))
+    damage_in_tables(root).is_some()
+}
+
+pub(crate) fn damage_in_tables(root: &Path) -> Option<OpenError> {
+    let error = fjall_files::verify(&rows_home(root).ok()?.join("rows")).err()?;
+    matches!(error, OpenError::Damaged { .. }).then_some(error)
 }
 
 /// The rows that a store has put aside, each with its number, the latest first. `OldStore` reads them.

@@ -59,6 +59,8 @@ pub enum MetadataFault {
     Missing,
     #[error("belong to another disk, or their file OWNER is damaged")]
     Foreign,
+    #[error("lie on a metadata device, but the file METADATA that names their directory is lost or damaged")]
+    Unlinked,
     #[error("are older than their data disk")]
     Older,
     #[error("are newer than their data disk")]
@@ -82,6 +84,10 @@ impl MetadataFault {
                 "mount the metadata device; only if it is lost, mount an empty one and start once with --disk-lost=fill"
             }
             Self::Foreign => "give that directory the name in its file OWNER, or move it away",
+            Self::Unlinked => {
+                "mount the metadata device, leave only the current directory of this member on it, and start the server \
+                 with --metadata"
+            }
             Self::Older => "mount the current metadata device; only if it is lost, start once with --disk-lost=fill",
             Self::Newer => {
                 "mount the current data disk; only if it is lost, start once with --disk-lost=fill, or with \

@@ -11,7 +11,7 @@ use crate::chunks::{SegmentFiles, Stock, Tail, finish_drops, meta_row, recover};
 use crate::completions::{Completions, StoreFailure};
 use crate::data_dir::{DataDir, restore_frame};
 use crate::disk::Disk;
-use crate::old_copy::condemn_rows;
+use crate::old_copy::{condemn_rows, damage_in_tables};
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::probe;
@@ -26,6 +26,11 @@ pub(crate) fn open_despite_damage<T>(
     options: &Options,
     open: impl Fn() -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
+    // An I/O error may be a shortage or a loose cable. It is damage only if one of the tables keeps failing.
+    let open = || match open() {
+        Err(error @ OpenError::Io { .. }) => Err(damage_in_tables(directory).unwrap_or(error)),
+        opened => opened,
+    };
     let mut opened = open();
     let is_healable = |opened: &Result<T, _>| options.has_peers && matches!(opened, Err(OpenError::Damaged { .. }));
     if is_healable(&opened) && restore_frame(&options.disk(), directory).is_ok_and(|restored| !restored.is_empty()) {

@@ -34,12 +34,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fjall::{AbstractTree, Database, Keyspace, PersistMode, Readable, Slice};
 use holdfast_core::types::storage::{ReadError, Space, Visit};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tracing::{error, warn};
 
 use crate::completions::StoreFailure;
 use crate::disk::Disk;
 use crate::fjall_files;
+use crate::journal;
 use crate::loss::LossMarker;
 use crate::nowait::{has_missed, is_cached_only};
 use crate::open_error::OpenError;
@@ -69,6 +70,14 @@ pub(crate) struct KeyspaceState {
     pub memtable: Option<u64>,
 }
 
+/// What this run has written to the journal.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Written {
+    pub bytes: u64,
+    /// A sequence number that only the last batch reaches.
+    pub last_seqno: Option<u64>,
+}
+
 pub(crate) struct RowStore {
     database: Database,
     keyspaces: keyspaces::Keyspaces,
@@ -84,8 +93,8 @@ pub(crate) struct RowStore {
     /// The cache may hold blocks, because something was read since it was emptied.
     cached: AtomicBool,
     stalls: AtomicU64,
-    /// A sequence number that only the last batch of the journal reaches. Locked while a batch is written.
-    last_seqno: Mutex<Option<u64>>,
+    /// Locked while a batch is written.
+    written: Mutex<Written>,
     has_damaged_table: AtomicBool,
     watchdog: Watchdog,
     /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
@@ -110,15 +119,13 @@ impl RowStore {
             return Err(OpenError::damaged(directory, "the row store's version file is missing"));
         }
         let open = || {
-            let last_seqno = (has_database.then(|| fjall_files::check(disk, directory, is_new, loss))).transpose()?;
-            let opened = keyspaces::open(directory, options);
-            Ok((
-                last_seqno.flatten(),
-                opened.map_err(|error| OpenError::from_fjall(directory, error))?,
-            ))
+            if has_database {
+                fjall_files::check(disk, directory, is_new, loss)?;
+            }
+            keyspaces::open(directory, options).map_err(|error| OpenError::from_fjall(directory, error))
         };
         // fjall asserts some of what it reads from the parts of a table that have no checksum.
-        let (last_seqno, (database, keyspaces)) = catch_unwind(AssertUnwindSafe(open))
+        let (database, keyspaces) = catch_unwind(AssertUnwindSafe(open))
             .unwrap_or_else(|_| Err(OpenError::damaged(directory, "the row store panicked over its files")))?;
         Ok(Self {
             database,
@@ -137,7 +144,7 @@ impl RowStore {
             journals_seen: AtomicUsize::new(0),
             cached: AtomicBool::new(true),
             stalls: AtomicU64::new(0),
-            last_seqno: Mutex::new(last_seqno),
+            written: Mutex::default(),
             has_damaged_table: AtomicBool::new(false),
             watchdog: disk.watchdog.clone(),
             directory_lock: None,
@@ -305,6 +312,7 @@ impl RowStore {
         let mut changes: Vec<_> = changes.into_iter().collect();
         keep_last_of_each_key(&mut changes);
         let mut batch = self.database.batch();
+        let mut payload_bytes = 0;
         let mut touched = [false; KeyspaceId::COUNT];
         let mut hot_changes = Vec::with_capacity(changes.len());
         for (id, key, value) in changes {
@@ -321,6 +329,7 @@ impl RowStore {
                 may_have_rows.store(true, Ordering::Release);
             }
             let hot_key = hot::key_of(id, key.as_ref());
+            payload_bytes += key.as_ref().len() + value.as_ref().map_or(0, |value| row::HEADER_BYTES + value.len());
             match &value {
                 Some(value) => {
                     let stored = row::encode(id.number(), key.as_ref(), value);
@@ -332,9 +341,14 @@ impl RowStore {
         }
         let begun = Instant::now();
         let result = self.watchdog.watch("writing the journal", || {
-            let mut last_seqno = self.last_seqno.lock();
-            let seqno = (!batch.is_empty()).then(|| self.database.seqno());
-            batch.commit().inspect(|()| *last_seqno = seqno.or(*last_seqno))
+            let mut written = self.written.lock();
+            let after = Written {
+                bytes: written.bytes + journal::batch::length_of(batch.len(), payload_bytes),
+                last_seqno: (!batch.is_empty())
+                    .then(|| self.database.seqno())
+                    .or(written.last_seqno),
+            };
+            batch.commit().inspect(|()| *written = after)
         });
         for (key, value) in hot_changes {
             self.hot.changed(key, value.as_ref().filter(|_| result.is_ok()));
@@ -348,9 +362,9 @@ impl RowStore {
         result.map_err(|error| fatal("writing the journal", &error))
     }
 
-    /// A sequence number that only the last batch of the journal reaches. Waits for a batch that is being written.
-    pub(crate) fn last_seqno(&self) -> Option<u64> {
-        *self.last_seqno.lock()
+    /// No batch is written while the guard lives.
+    pub(crate) fn written(&self) -> MutexGuard<'_, Written> {
+        self.written.lock()
     }
 
     pub(crate) fn keyspace_states(&self) -> Vec<KeyspaceState> {

@@ -82,3 +82,11 @@ pub(crate) fn split_generation(text: &str) -> Option<(u64, &str)> {
 pub fn rows_home(root: &Path) -> io::Result<PathBuf> {
     RowsLink::read(root).map(|link| link.home)
 }
+
+/// Whether the link is damaged, or missing although the rows are not beside the segments. `is_split`: `FORMAT` says so.
+pub(crate) fn is_link_lost(root: &Path, is_split: bool) -> bool {
+    match RowsLink::read(root) {
+        Ok(link) => is_split && link.home == root && !root.join("rows").exists(),
+        Err(error) => error.kind() == io::ErrorKind::InvalidData,
+    }
+}

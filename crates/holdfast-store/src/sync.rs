@@ -68,16 +68,6 @@ enum Task {
     End,
 }
 
-/// Makes everything durable that was written. Linux reports an error once, to those who had the
-/// file open. If fjall's own sync of a new file failed before we opened that file, only fjall
-/// knows, so it is asked.
-fn sync(journal: &mut MarkedJournal, rows: &RowStore) -> Result<(), StoreFailure> {
-    let went_on = journal
-        .sync(rows)
-        .map_err(|error| StoreFailure::of_io("syncing the journal", &error))?;
-    if went_on { rows.check_health() } else { Ok(()) }
-}
-
 /// Shared between writers and the thread that syncs.
 pub(crate) struct Syncer {
     state: Mutex<SyncState>,
@@ -285,7 +275,7 @@ impl Syncer {
         }
         self.write_out(self.queue.last(), rows);
         let WriteSeq(up_to) = self.queue.written();
-        sync(journal, rows)?;
+        journal.sync(rows)?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         {
             let mut state = self.state.lock();

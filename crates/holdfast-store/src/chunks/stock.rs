@@ -5,7 +5,7 @@
 //! The same pass computes the extents of a store that has none yet.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::{fs, io};
 
 use bytes::Bytes;
 use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
@@ -39,12 +39,13 @@ impl Stock {
         let mut stock = Self::read(files, rows)?;
         let length = |number| stock.files.get(number).copied().unwrap_or(0);
         let is_short = stock.extents.iter().any(|(number, end)| *end > length(number));
-        let is_unmeasured = stock.sealed.iter().any(|number| !stock.extents.contains_key(number));
+        let is_unmeasured =
+            (stock.sealed.iter().chain(stock.files.keys())).any(|number| !stock.extents.contains_key(number));
         if is_short || is_unmeasured || stock.extents.is_empty() {
-            let is_complete = stock.read_entries(files, rows, has_peers)?;
-            if is_short && has_peers && !is_complete {
-                let what = "a segment is missing or short, and the index of pieces cannot be read";
-                return Err(OpenError::damaged(files.directory(), what));
+            let scanned = stock.read_entries(files, rows, has_peers)?;
+            // Otherwise this member would go on confirming pieces that it lacks.
+            if is_short && has_peers {
+                scanned.map_err(|error| unreadable_index(files, error))?;
             }
         }
         if !has_peers {
@@ -67,10 +68,7 @@ impl Stock {
                 extents.extend(index::decode_extent(key, value));
                 Visit::Next
             });
-            scanned.map_err(|error| {
-                let what = format!("the seals of its segments cannot be read ({error:?})");
-                OpenError::damaged(files.directory(), what)
-            })?;
+            scanned.map_err(|error| unreadable_index(files, error))?;
         }
         Ok(Self {
             files: lengths,
@@ -80,9 +78,14 @@ impl Stock {
         })
     }
 
-    /// Finds the lost pieces, and computes the extents. Returns false if damage has hidden some entries.
-    fn read_entries(&mut self, files: &SegmentFiles, rows: &RowStore, has_peers: bool) -> Result<bool, OpenError> {
-        let known = self.sealed.iter().chain(self.extents.keys());
+    /// Finds the lost pieces, and computes the extents. The inner error has hidden some entries.
+    fn read_entries(
+        &mut self,
+        files: &SegmentFiles,
+        rows: &RowStore,
+        has_peers: bool,
+    ) -> Result<Result<(), ReadError>, OpenError> {
+        let known = self.sealed.iter().chain(self.extents.keys()).chain(self.files.keys());
         let mut extents: BTreeMap<SegmentNumber, u64> = known.map(|number| (*number, 0)).collect();
         let mut lost_counts: BTreeMap<SegmentNumber, u64> = BTreeMap::new();
         let (mut next, mut scanned) = (Some(index::entry_range(Partition(0), None).0), Ok::<_, ReadError>(()));
@@ -131,13 +134,21 @@ impl Stock {
         if scanned.is_err() || !self.short.is_empty() {
             changes.push(meta_row(SCRUB_DUE_KEY));
         }
-        commit(files, rows, changes).map(|()| scanned.is_ok())
+        commit(files, rows, changes).map(|()| scanned)
     }
 
     /// The highest number that was ever given to a segment.
     pub(super) fn last_number(&self) -> u32 {
         let lasts = [self.files.keys().last(), self.sealed.last(), self.extents.keys().last()];
         lasts.into_iter().flatten().max().map_or(0, |number| number.0)
+    }
+}
+
+fn unreadable_index(files: &SegmentFiles, error: ReadError) -> OpenError {
+    let what = "the index of its pieces cannot be read";
+    match error {
+        ReadError::Corrupt => OpenError::damaged(files.directory(), what),
+        ReadError::Io | ReadError::Overloaded => OpenError::from_io(files.directory(), io::Error::other(what)),
     }
 }
 

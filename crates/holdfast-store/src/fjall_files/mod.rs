@@ -22,13 +22,15 @@ use std::path::Path;
 use crate::disk::Disk;
 use crate::journal::{self, SyncMark};
 use crate::loss::LossMarker;
-use crate::open_error::OpenError;
+use crate::open_error::{OpenError, read_twice};
 
-/// Refuses a database in which fjall would lose rows, and finishes what a crash has interrupted. Returns the sequence
-/// number of the journal's last batch. `is_new`: the creation of the database may have been interrupted.
-pub(crate) fn check(disk: &Disk, directory: &Path, is_new: bool, loss: &LossMarker) -> Result<Option<u64>, OpenError> {
+/// Refuses a database in which fjall would lose rows, and finishes what a crash has interrupted.
+/// `is_new`: the creation of the database may have been interrupted.
+pub(crate) fn check(disk: &Disk, directory: &Path, is_new: bool, loss: &LossMarker) -> Result<(), OpenError> {
     let failed = |error| OpenError::from_io(directory, error);
     strangers::move_away(disk, directory).map_err(failed)?;
+    let marker = directory.join("version");
+    read_twice(&marker, || fs::read(&marker))?;
     let mut versions = BTreeMap::new();
     for (id, keyspace) in keyspace_directories(directory).map_err(failed)? {
         if let Some(manifest) = Manifest::read_newest(disk, &keyspace)? {
@@ -54,11 +56,11 @@ pub(crate) fn check(disk: &Disk, directory: &Path, is_new: bool, loss: &LossMark
         let path = journal::file_path(directory, *number);
         return Err(OpenError::damaged(&path, "it is missing"));
     }
-    let last_seqno = journal::repair(disk, directory, mark.as_ref(), loss)?;
+    journal::repair(disk, directory, mark.as_ref(), loss)?;
     // The lock file is empty, but fjall refuses a database without it.
     match fs::File::create_new(directory.join("lock")) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(failed(error)),
-        _ => Ok(last_seqno),
+        _ => Ok(()),
     }
 }
 

@@ -18,6 +18,17 @@ const TRAILER: [u8; 4] = *b"FJL\x03";
 /// The tag, the count and the sequence number.
 pub(crate) const START_BYTES: usize = 13;
 
+/// The length of a batch with items that have so many bytes of keys and values in all.
+pub(crate) const fn length_of(item_count: usize, payload_bytes: usize) -> u64 {
+    const ITEM_HEADER_BYTES: usize = 21;
+    const END_BYTES: usize = 13;
+    match item_count {
+        // fjall writes no empty batch.
+        0 => 0,
+        _ => (START_BYTES + item_count * ITEM_HEADER_BYTES + payload_bytes + END_BYTES) as u64,
+    }
+}
+
 /// A change of one row. The ranges are positions in the bytes of its batch.
 pub(crate) struct Item {
     /// fjall's number for the keyspace.

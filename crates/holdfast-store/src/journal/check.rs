@@ -33,16 +33,15 @@ const STEP_BYTES: usize = 1 << 20;
 /// lsm-tree panics at sequence numbers with the highest bit, and no store writes half as many batches.
 pub(crate) const SEQNO_MAX: u64 = 1 << 62;
 
-/// Cuts a torn tail off the journal in fjall's directory, and refuses other damage. Returns the sequence number of
-/// the last batch.
+/// Cuts a torn tail off the journal in fjall's directory, and refuses other damage.
 pub(crate) fn repair(
     disk: &Disk,
     directory: &Path,
     mark: Option<&SyncMark>,
     loss: &LossMarker,
-) -> Result<Option<u64>, OpenError> {
+) -> Result<(), OpenError> {
     let numbers = numbers(directory).map_err(|error| OpenError::from_io(directory, error))?;
-    let (mut torn, mut last_seqno, mut next_seqno) = (Vec::new(), None, SEQNO_MAX);
+    let (mut torn, mut next_seqno) = (Vec::new(), SEQNO_MAX);
     // Backwards to the last file with data. If fjall could not sync a new file, that one is empty,
     // and the file before it continued to grow.
     let mut is_last = true;
@@ -51,7 +50,7 @@ pub(crate) fn repair(
         let found = look_at_disk(disk, &path, is_last, loss)?;
         let is_torn = found.used_bytes > found.whole_bytes;
         let lacks_batches = match mark {
-            Some(mark) if mark.is_short(number, found.whole_bytes, found.last_seqno) => true,
+            Some(mark) if mark.is_short(number, found.whole_bytes) => true,
             Some(mark) => is_torn && !is_last && !mark.is_sealed(number),
             None => is_torn && (!is_last || read_twice(&path, || has_batch_behind(&path, found))?),
         };
@@ -69,7 +68,7 @@ pub(crate) fn repair(
         if is_torn {
             torn.push((path, found));
         }
-        (last_seqno, next_seqno) = (last_seqno.or(found.last_seqno), found.first_seqno.unwrap_or(next_seqno));
+        next_seqno = found.first_seqno.unwrap_or(next_seqno);
         is_last &= found.used_bytes == 0;
     }
     for (path, found) in torn {
@@ -79,7 +78,7 @@ pub(crate) fn repair(
         loss.set();
         cut(disk, &path, found.whole_bytes).map_err(|error| OpenError::from_io(&path, error))?;
     }
-    Ok(last_seqno)
+    Ok(())
 }
 
 /// fjall orders the changes of a row by sequence number, so a damaged one would bring back an older value.
@@ -123,7 +122,7 @@ struct JournalContents {
 }
 
 fn read_contents(path: &Path) -> io::Result<JournalContents> {
-    let file = File::open(path)?;
+    let mut file = File::open(path)?;
     let mut found = JournalContents {
         whole_bytes: 0,
         used_bytes: used_bytes(&file)?,
@@ -131,7 +130,7 @@ fn read_contents(path: &Path) -> io::Result<JournalContents> {
         last_seqno: None,
         is_ordered: true,
     };
-    let (mut source, mut buffer, mut at) = (file.take(found.used_bytes), Vec::new(), 0);
+    let (mut buffer, mut at) = (Vec::new(), 0);
     loop {
         match batch::parse(&buffer[at..], |_| {}) {
             Parsed::Whole { seqno, length } => {
@@ -144,7 +143,7 @@ fn read_contents(path: &Path) -> io::Result<JournalContents> {
                 buffer.drain(..std::mem::take(&mut at));
                 // The buffer doubles, so that a large batch is parsed only a few times.
                 let wanted = buffer.len().max(STEP_BYTES) as u64;
-                if source.by_ref().take(wanted).read_to_end(&mut buffer)? == 0 {
+                if file.by_ref().take(wanted).read_to_end(&mut buffer)? == 0 {
                     return Ok(found);
                 }
             }
@@ -166,7 +165,6 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::journal::JournalEnd;
     use crate::journal::batch::encode as batch;
     use crate::journal::mark::SyncedJournal;
     use crate::options::Options;
@@ -270,7 +268,8 @@ mod tests {
         let synced = [3, 4, 5].map(|seqno| batch(seqno, &[(b"key", b"value")])).concat();
         let journal = SyncedJournal {
             first_seqno: Some(3),
-            end: JournalEnd::Growing(Some(5)),
+            synced_bytes: synced.len() as u64,
+            is_sealed: false,
         };
         let mark = SyncMark {
             journals: [(0, journal)].into(),
@@ -279,7 +278,7 @@ mod tests {
         let unsynced = batch(6, &[(b"key", b"later")]);
         for at in 0..synced.len() {
             let mut flipped = [synced.as_slice(), &unsynced].concat();
-            flipped[at] ^= 4;
+            flipped[at] ^= 8;
             for damaged in [flipped.as_slice(), &synced[..at]] {
                 fs::write(&path, damaged).expect("written");
                 let refused = repaired_by(&directory, Some(&mark));

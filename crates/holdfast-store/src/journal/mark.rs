@@ -21,25 +21,23 @@ pub(crate) const JOURNALS_MAX: usize = 8;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SyncMark {
+    /// A sequence number that only the last synced batch reaches. It tells a salvage whether a short journal has lost
+    /// its end or its middle.
+    pub last_seqno: Option<u64>,
     /// By the number of the file.
     pub journals: BTreeMap<u64, SyncedJournal>,
     /// By fjall's number for the keyspace.
     pub keyspaces: BTreeMap<u64, SyncedKeyspace>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SyncedJournal {
     /// Of the first batch. A start compares the later sequence numbers with their predecessors.
     pub first_seqno: Option<u64>,
-    pub end: JournalEnd,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum JournalEnd {
-    /// The file is complete, and its batches end at this offset.
-    Sealed(u64),
-    /// The file is growing. It has a batch with at least this sequence number, if there is one.
-    Growing(Option<u64>),
+    /// Where its last synced batch ends.
+    pub synced_bytes: u64,
+    /// Whether fjall has moved on, so that the file has no other batch.
+    pub is_sealed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,16 +54,13 @@ impl SyncMark {
         Self::decode(&fs::read(directory.join(MARK_FILE)).ok()?)
     }
 
-    /// Whether a journal file lacks synced batches, if its whole batches end at this offset and sequence number.
-    pub(crate) fn is_short(&self, number: u64, whole_bytes: u64, last_seqno: Option<u64>) -> bool {
-        self.journals.get(&number).is_some_and(|journal| match journal.end {
-            JournalEnd::Sealed(end) => whole_bytes < end,
-            JournalEnd::Growing(synced) => last_seqno < synced,
-        })
+    /// Whether a journal file lacks synced batches, if its whole batches end at this offset.
+    pub(crate) fn is_short(&self, number: u64, whole_bytes: u64) -> bool {
+        (self.journals.get(&number)).is_some_and(|journal| whole_bytes < journal.synced_bytes)
     }
 
     pub(crate) fn is_sealed(&self, number: u64) -> bool {
-        (self.journals.get(&number)).is_some_and(|journal| matches!(journal.end, JournalEnd::Sealed(_)))
+        self.journals.get(&number).is_some_and(|journal| journal.is_sealed)
     }
 
     /// Whether this is not the sequence number with which the journal file began.
@@ -91,16 +86,13 @@ impl SyncMark {
         let optional = |number: Option<u64>| number.map_or(0, |number| number + 1);
         let mut bytes = Vec::with_capacity(MARK_BYTES);
         bytes.extend(MAGIC);
+        bytes.extend(optional(self.last_seqno).to_le_bytes());
         bytes.extend([self.journals.len() as u8, self.keyspaces.len() as u8]);
         for (number, journal) in &self.journals {
-            let (is_sealed, end) = match journal.end {
-                JournalEnd::Sealed(end) => (true, end),
-                JournalEnd::Growing(seqno) => (false, optional(seqno)),
-            };
             bytes.extend((*number as u32).to_le_bytes());
             bytes.extend(optional(journal.first_seqno).to_le_bytes());
-            bytes.push(u8::from(is_sealed));
-            bytes.extend(end.to_le_bytes());
+            bytes.push(u8::from(journal.is_sealed));
+            bytes.extend(journal.synced_bytes.to_le_bytes());
         }
         for (id, keyspace) in &self.keyspaces {
             bytes.extend((*id as u16).to_le_bytes());
@@ -117,14 +109,19 @@ impl SyncMark {
         let (contents, checksum) = bytes.get(..MARK_BYTES)?.split_last_chunk()?;
         let mut fields = Fields(contents);
         (xxh3_64(contents) == u64::from_le_bytes(*checksum) && fields.take()? == MAGIC).then_some(())?;
-        let ([journal_count, keyspace_count], mut mark) = (fields.take()?, Self::default());
+        let mut mark = Self {
+            last_seqno: fields.u64()?.checked_sub(1),
+            ..Self::default()
+        };
+        let [journal_count, keyspace_count] = fields.take()?;
         for _ in 0..journal_count {
             let (number, first_seqno) = (fields.u32()?.into(), fields.u64()?.checked_sub(1));
-            let end = match (fields.take()?, fields.u64()?) {
-                ([0], seqno) => JournalEnd::Growing(seqno.checked_sub(1)),
-                (_, end) => JournalEnd::Sealed(end),
+            let journal = SyncedJournal {
+                first_seqno,
+                is_sealed: fields.take()? != [0],
+                synced_bytes: fields.u64()?,
             };
-            mark.journals.insert(number, SyncedJournal { first_seqno, end });
+            mark.journals.insert(number, journal);
         }
         for _ in 0..keyspace_count {
             let (id, version) = (fields.u16()?.into(), fields.u64()?);
@@ -144,17 +141,18 @@ mod tests {
     use super::*;
 
     fn example() -> SyncMark {
-        let journal = |first_seqno, end| SyncedJournal { first_seqno, end };
+        let journal = |first_seqno, synced_bytes, is_sealed| SyncedJournal {
+            first_seqno,
+            synced_bytes,
+            is_sealed,
+        };
         let keyspace = |version, needed_journal| SyncedKeyspace {
             version,
             needed_journal,
         };
         SyncMark {
-            journals: [
-                (4, journal(Some(0), JournalEnd::Sealed(0x0100))),
-                (5, journal(Some(8), JournalEnd::Growing(Some(9)))),
-            ]
-            .into(),
+            last_seqno: Some(9),
+            journals: [(4, journal(Some(0), 0x0100, true)), (5, journal(Some(8), 10, false))].into(),
             keyspaces: [(1, keyspace(3, Some(4))), (2, keyspace(6, None))].into(),
         }
     }
@@ -162,7 +160,7 @@ mod tests {
     #[test]
     fn a_mark_keeps_its_bytes_and_any_flipped_bit_is_noticed() {
         let bytes = example().encode();
-        let golden = "4846535901 02 02 04000000 0100000000000000 01 0001000000000000 \
+        let golden = "4846535901 0a00000000000000 02 02 04000000 0100000000000000 01 0001000000000000 \
                       05000000 0900000000000000 00 0a00000000000000 \
                       0100 0300000000000000 05000000 0200 0600000000000000 00000000";
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -14,8 +14,8 @@
 mod files;
 mod generation;
 
+use std::fs;
 use std::hash::{BuildHasher, RandomState};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ use crate::old_copy::{ROWS_PER_BATCH, ensure_dir, set_rows_aside};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataPlace, MetadataRepair, Options};
 use crate::rows::{KeyspaceId, RowStore};
-use crate::rows_link::{LINK_FILE, RowsLink};
+use crate::rows_link::{RowsLink, is_link_lost};
 pub(crate) use generation::Generation;
 use generation::MetadataDir;
 
@@ -46,10 +46,7 @@ pub(crate) fn place_rows(
     loss: &LossMarker,
 ) -> Result<Option<Arc<Generation>>, OpenError> {
     let root = data_dir.root().to_owned();
-    let link = RowsLink::read(&root).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => OpenError::damaged(&root.join(LINK_FILE), "it names no directory"),
-        _ => OpenError::from_io(&root, error),
-    })?;
+    let link = read_link(disk, data_dir, options)?;
     let mut placer = RowsPlacer {
         disk,
         data_dir,
@@ -75,6 +72,34 @@ pub(crate) fn place_rows(
         .map_err(failed)?;
     let start = |rows| Generation::start(disk, &root, rows, placer.link.generation);
     placer.locked.map(start).transpose().map_err(failed)
+}
+
+/// Reads where the rows lie. A link that is lost or damaged is written again from their file `OWNER`.
+fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsLink, OpenError> {
+    let root = data_dir.root();
+    let failed = |error| OpenError::from_io(root, error);
+    if !is_link_lost(root, data_dir.is_split()) {
+        return RowsLink::read(root).map_err(failed);
+    }
+    let lost = || MetadataFault::Unlinked.at(root);
+    let Some(MetadataPlace::Device(device)) = &options.metadata.place else {
+        return Err(lost());
+    };
+    let mut homes = Vec::new();
+    for entry in fs::read_dir(device).map_err(|error| OpenError::from_io(device, error))? {
+        let entry = entry.map_err(failed)?;
+        if (entry.file_name().to_string_lossy()).starts_with(&format!("{}-", options.metadata.member)) {
+            homes.extend(MetadataDir::open(&entry.path())?);
+        }
+    }
+    let [home] = homes.as_slice() else { return Err(lost()) };
+    warn!(path = %home.path.display(), "the file METADATA was lost or damaged, and now names these rows again");
+    let link = RowsLink {
+        generation: home.generation.next_multiple_of(2),
+        home: home.path.clone(),
+        discard: None,
+    };
+    link.write(disk, root).map(|()| link).map_err(failed)
 }
 
 struct RowsPlacer<'a> {

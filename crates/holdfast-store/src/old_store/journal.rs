@@ -82,8 +82,8 @@ impl OldJournal {
 impl Reader<'_> {
     fn read_file(&mut self, path: &Arc<Path>, bytes: &[u8], number: u64, mark: Option<&SyncMark>, is_last: bool) {
         let bytes = &bytes[..used_length(bytes)];
-        let (mut at, mut last_seqno) = (0, None);
-        let is_short = |at: usize, last_seqno| mark.is_some_and(|mark| mark.is_short(number, at as u64, last_seqno));
+        let (mut at, before_file) = (0, self.last_record.clone());
+        let is_short = |at: usize| mark.is_some_and(|mark| mark.is_short(number, at as u64));
         while at < bytes.len() {
             let (rest, mut items) = (&bytes[at..], Vec::new());
             let parsed = batch::parse(rest, |item| items.push(item));
@@ -94,10 +94,10 @@ impl Reader<'_> {
                     self.findings.note(path, OUT_OF_ORDER, Loss::None);
                 }
                 self.add(rest, items, seqno, &in_file);
-                (at, last_seqno) = (at + length, last_seqno.max(Some(seqno)));
+                at += length;
                 continue;
             }
-            if !is_short(at, last_seqno) && mark.is_some_and(|mark| is_last || mark.is_sealed(number)) {
+            if !is_short(at) && mark.is_some_and(|mark| is_last || mark.is_sealed(number)) {
                 // A crash has torn this batch, and nothing from here on was acknowledged.
                 return;
             }
@@ -113,7 +113,6 @@ impl Reader<'_> {
                 self.add(&corrected, items, seqno, &|value| {
                     StoredValue::Inline(corrected.slice(value))
                 });
-                last_seqno = last_seqno.max(Some(seqno));
             } else {
                 // Each value has a checksum of its own. A removal has none, so it is left out.
                 items.retain(|item| keyspace_of(rest, item).is_some());
@@ -124,8 +123,14 @@ impl Reader<'_> {
             }
             at += length;
         }
-        if is_short(at, last_seqno) && self.open_gaps.is_empty() {
-            self.open_gap(path, format!("its synced writes after byte {at} are missing"));
+        if is_short(at) && self.open_gaps.is_empty() {
+            let synced_seqno = mark.and_then(|mark| mark.last_seqno);
+            if is_last && self.last_seqno < synced_seqno {
+                return self.open_gap(path, format!("its synced writes after byte {at} are missing"));
+            }
+            // The file may have gone back while the store was appending to it, so the gap can lie anywhere.
+            self.last_record = before_file;
+            self.open_gap(path, "some of its synced writes are missing".to_owned());
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -34,6 +35,8 @@ pub(super) struct OldKeyspace {
     tables: Vec<LazyTable>,
     /// Whether all tables are known.
     is_listed: bool,
+    /// Whether the value of a row has failed a read or its checksum.
+    has_lost_value: AtomicBool,
     pub journal: BTreeMap<Bytes, JournalRow>,
 }
 
@@ -83,6 +86,7 @@ impl OldKeyspace {
             version,
             tables: tables.into_iter().map(lazy).collect(),
             is_listed,
+            has_lost_value: AtomicBool::new(false),
             journal: BTreeMap::new(),
         }
     }
@@ -96,13 +100,13 @@ impl OldKeyspace {
 
     /// Whether no table has lost rows. Reads all of them.
     fn has_whole_tables(&self, context: &Context) -> bool {
-        self.tables(context).filter(|table| !table.is_whole).count() == 0 && self.is_listed
+        self.tables(context).filter(|table| !table.is_whole()).count() == 0 && self.is_listed
     }
 
-    /// Whether no table has lost rows, and every row matches its checksum.
+    /// Reads all rows, and returns whether neither this read nor an earlier one has missed any.
     pub(super) fn has_only_intact_rows(&self, id: KeyspaceId, context: &Context) -> bool {
-        let is_intact = |change: StoredRow| change.value.is_none() || self.verified(id, change, context).is_some();
-        self.has_whole_tables(context) && self.last_changes(&[], context).all(is_intact)
+        self.rows(id, &[], context).for_each(drop);
+        self.has_whole_tables(context) && !self.has_lost_value.load(Ordering::Relaxed)
     }
 
     /// Which of our keyspaces this is. The checksum of any row tells that, so fjall's list of names is not needed.
@@ -164,6 +168,7 @@ impl OldKeyspace {
         };
         let stored = stored.filter(|stored| is_sound(stored));
         if stored.is_none() {
+            self.has_lost_value.store(true, Ordering::Relaxed);
             findings.note(&self.directory, "a row does not match its checksum", Loss::Rows);
         }
         stored

@@ -79,10 +79,12 @@ impl OldStore {
     /// The rows for a new index over the same segments. The next start computes the extents, and scans the segments
     /// whose seals are left out.
     pub(crate) fn index_rows(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
-        let seals = (self.trusted_seals().into_iter()).map(|number| (index::seal_key(number).into(), Bytes::new()));
         let extents = index::extent_range().0;
         let entries = self.rows_in(KeyspaceId::Chunks, &index::seal_range().1);
-        seals.chain(entries.take_while(move |(key, _)| *key < extents))
+        // The seals come last, because a failing disk may lose entries while they are being copied.
+        let seals = std::iter::once(()).flat_map(|()| self.trusted_seals());
+        (entries.take_while(move |(key, _)| *key < extents))
+            .chain(seals.map(|number| (index::seal_key(number).into(), Bytes::new())))
     }
 
     fn entries<'a>(&'a self, from: &[u8]) -> impl Iterator<Item = ChunkLocation> + use<'a> {

@@ -5,6 +5,7 @@
 //! the header's xxh3) and its contents. The blocks of rows come first in the file, in the order of their keys.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use lsm_tree::table::block::decoder::ParsedItem;
@@ -26,8 +27,8 @@ pub(super) struct OldTable {
     path: PathBuf,
     blocks: Vec<BlockPlace>,
     pub seqno_max: Option<u64>,
-    /// Whether no block of rows is lost.
-    pub is_whole: bool,
+    /// Whether a block of rows is lost, or has failed a read.
+    has_lost_rows: AtomicBool,
 }
 
 struct BlockPlace {
@@ -45,7 +46,7 @@ impl OldTable {
             path: path.to_owned(),
             blocks: Vec::new(),
             seqno_max: None,
-            is_whole: true,
+            has_lost_rows: AtomicBool::new(false),
         };
         let file = match read_file(path) {
             Ok(file) => file,
@@ -81,18 +82,29 @@ impl OldTable {
             }
             at += length;
         }
-        if !has_ended && table.is_whole {
+        if !has_ended && table.is_whole() {
             table.lose(format!("it ends after {} bytes", file.len()), findings);
         }
-        let is_explained = !table.is_whole || table.blocks.iter().any(|block| block.corrected.is_some());
+        let is_explained = !table.is_whole() || table.blocks.iter().any(|block| block.corrected.is_some());
         if !is_explained && checksum.is_some_and(|checksum| checksum != xxh3_128(&file)) {
-            findings.note(path, "its index is damaged, but its rows are intact", Loss::None);
+            if rows.is_some_and(|rows| has_sound_index(&file, rows.end)) {
+                table.lose(
+                    "it is a sound table, but not the one that was written".to_owned(),
+                    findings,
+                );
+            } else {
+                findings.note(path, "its index is damaged, but its rows are intact", Loss::None);
+            }
         }
         table
     }
 
-    fn lose(&mut self, what: String, findings: &Findings) {
-        self.is_whole = false;
+    pub(super) fn is_whole(&self) -> bool {
+        !self.has_lost_rows.load(Ordering::Relaxed)
+    }
+
+    fn lose(&self, what: String, findings: &Findings) {
+        self.has_lost_rows.store(true, Ordering::Relaxed);
         findings.note(&self.path, what, Loss::Rows);
     }
 
@@ -113,13 +125,25 @@ impl OldTable {
         let rows = self.blocks[first..].iter().flat_map(move |block| {
             let bytes = (block.corrected.clone()).or_else(|| read_range(&self.path, block.offset, block.length));
             bytes.and_then(|bytes| decode(&bytes)).unwrap_or_else(|| {
-                let what = format!("the block at byte {} has become unreadable", block.offset);
-                findings.note(&self.path, what, Loss::Rows);
+                self.lose(
+                    format!("the block at byte {} has become unreadable", block.offset),
+                    findings,
+                );
                 Vec::new()
             })
         });
         rows.skip_while(move |row| row.key < from)
     }
+}
+
+/// Whether all blocks behind those of the rows are sound.
+fn has_sound_index(file: &[u8], mut at: usize) -> bool {
+    while let Some(length) = block_length(&file[at..]) {
+        at += length;
+    }
+    let unchecked = section(file, "linked_blob_files").or_else(|| section(file, "table_version"));
+    let meta = section(file, "meta");
+    unchecked.is_some_and(|it| it.start == at) && meta.is_some_and(|meta| block_length(&file[meta]).is_some())
 }
 
 /// The kind, the whole length and the checksum of the block that begins with these bytes, if its header is sound.

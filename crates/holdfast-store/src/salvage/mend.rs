@@ -6,8 +6,8 @@
 //! 2. `rows` moves into `old-copy-N`. *Crash: `rows` is missing, so a start refuses, and the next attempt undoes this.*
 //! 3. The new rows take its place.
 //!
-//! **Invariant**: no file of the source is changed or removed. Only step 2 renames one directory, if the source is the
-//! store being mended.
+//! **Invariant**: with a target, nothing is written to the source. In place, the source is first opened as a start would
+//! open it, which changes no damaged file.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,7 +32,7 @@ use crate::old_store::{Damage, Loss, OldStore};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataOptions, MetadataPlace, Options};
 use crate::rows::KeyspaceId;
-use crate::rows_link::rows_home;
+use crate::rows_link::{is_link_lost, rows_home};
 
 const STAGING_DIRECTORY: &str = "mending";
 
@@ -71,6 +71,10 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
     let root = options.target.unwrap_or(source);
     let failed = |error| OpenError::from_io(root, error);
     (options.progress)(MendProgress::Checking);
+    let found_format = read_known_format(source).ok().flatten();
+    if is_link_lost(source, found_format.is_some_and(|(_, is_split)| is_split)) {
+        return Err(MetadataFault::Unlinked.at(source));
+    }
     let source_home = rows_home(source).map_err(|error| OpenError::from_io(source, error))?;
     if !source.exists() {
         return Err(OpenError::NotADirectory {
@@ -95,7 +99,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         .then(|| refusal(source, &home))
         .transpose()?
         .flatten();
-    let format = read_known_format(source).ok().flatten().map(|(format, _)| format);
+    let format = found_format.map_or(StoreFormat::NEWEST, |(format, _)| format);
     let sources = open_sources(source)?;
     let staging = home.join(STAGING_DIRECTORY);
     let MendOptions {
@@ -125,12 +129,12 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         let copied = ensure_dir(&disk, &to).and_then(|()| copy_segments(&disk, &from, &to, &mut report));
         damage.extend(copied.map_err(failed)?);
         put_in_place(&disk, &home).map_err(failed)?;
-        write_format(&disk, root, format.unwrap_or(StoreFormat::NEWEST), false).map_err(failed)?;
+        write_format(&disk, root, format, false).map_err(failed)?;
         disk.sync_dir(WhichSync::Root, root).map_err(failed)?;
     } else if keeps_rows {
         fs::remove_dir_all(&staging).map_err(failed)?;
     } else {
-        aside = Some(move_rows(&disk, &home, format.unwrap_or(StoreFormat::NEWEST)).map_err(failed)?);
+        aside = Some(move_rows(&disk, &home, format).map_err(failed)?);
         put_in_place(&disk, &home).map_err(failed)?;
     }
     Ok(Mended { damage, cut_off, aside })

@@ -291,6 +291,34 @@ fn an_earlier_journal_may_be_missing_or_short_only_once_it_is_flushed() {
     assert_eq!(subject.get(Space::Meta, "unflushed").as_deref(), Some("1"));
 }
 
+/// After a restart fjall appends to its journal, so later batches hid that the file had gone back.
+#[test]
+fn a_journal_that_loses_batches_while_the_store_runs_is_found_short() {
+    let mut subject = OnDisk::new("gone-back");
+    subject.put(Space::Rows, "first", "1");
+    subject.reopen();
+    let journal = subject.directory.join("rows/0.jnl");
+    let earlier = fs::read(&journal).expect("readable");
+    subject.put(Space::Rows, "lost", "1");
+    subject.sync();
+    fs::write(&journal, earlier).expect("written");
+    subject.put(Space::Rows, "later", "1");
+    subject.close();
+    assert!(matches!(
+        try_open(&subject.directory, false),
+        Err(OpenError::Damaged { .. })
+    ));
+    let report = mended(&subject.directory, None);
+    let at_any_time = Loss::Writes {
+        before: None,
+        after: None,
+    };
+    assert!(
+        report.damage.iter().any(|damage| damage.loss == at_any_time),
+        "{report:?}"
+    );
+}
+
 /// fjall would remove the tables of the later version as left over from a crash.
 #[test]
 fn an_outdated_pointer_to_the_version_loses_no_table() {

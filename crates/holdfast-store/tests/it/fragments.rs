@@ -11,7 +11,9 @@ use holdfast_store::{Observer, Options, SharedObserver, StoreFormat, piece_body_
 
 use crate::damage::{find, flip, forget_entries, segment};
 use crate::remove::taken_bytes;
-use crate::subject::{copy_tree, BLOCK, OnDisk, Subject, TempDir, chunk, cut, fragment, next_token, other_parity, piece_id};
+use crate::subject::{
+    BLOCK, OnDisk, Subject, TempDir, chunk, copy_tree, cut, fragment, next_token, other_parity, piece_id,
+};
 
 fn format_file(subject: &OnDisk) -> String {
     fs::read_to_string(subject.directory.join("FORMAT")).expect("readable")

@@ -255,3 +255,15 @@ fn rows_go_aside_on_the_device_and_move_along() {
         assert!(OnDisk::at(&aside, Options::default()).get(Space::Rows, "key").is_some());
     }
 }
+
+/// Without its link the store counted as one without rows, although they were intact on the device.
+#[test]
+fn a_lost_or_damaged_link_is_written_again() {
+    let devices = Devices::new("a");
+    let link = devices.path("data/METADATA");
+    for damage in [fs::remove_file as fn(PathBuf) -> _, |link| fs::write(link, "")] {
+        damage(link.clone()).expect("damaged");
+        assert_eq!(devices.refusal(""), MetadataFault::Unlinked);
+        devices.assert_opens_at("a");
+    }
+}

@@ -65,7 +65,10 @@ pub fn copy_tree(from: &Path, to: &Path) {
             copy_tree(&path, &target);
             continue;
         }
-        let (source, mut copy) = (fs::File::open(&path).expect("there"), fs::File::create(target).expect("made"));
+        let (source, mut copy) = (
+            fs::File::open(&path).expect("there"),
+            fs::File::create(target).expect("made"),
+        );
         let (length, mut end) = (source.metadata().expect("there").len(), 0);
         while let Ok(hole) = seek(&source, SeekFrom::Data(end)).and_then(|data| seek(&source, SeekFrom::Hole(data))) {
             end = hole;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 use holdfast_core::node::{Reconciled, reconcile};
@@ -39,6 +40,9 @@ pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool
         progress: &mut |progress| show(&spinner, progress),
     });
     drop(spinner);
+    if to.is_none() {
+        give_to_owner(data, data)?;
+    }
     let mended = mended.map_err(|error| {
         let advice = match error {
             holdfast_store::OpenError::NotADirectory { .. } => "mount the disk that has the store".to_owned(),
@@ -54,6 +58,7 @@ pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool
         // The identity comes last, so that no server takes an unfinished copy for this node.
         let copied = copy_identity(data, new);
         copied.map_err(|error| Failure::io(format!("the identity cannot be copied to {}", new.display()), &error))?;
+        give_to_owner(new, data)?;
     }
     MendReport::new(to.unwrap_or(data), &mended, &reconciled, is_last_copy).print(json)
 }
@@ -82,6 +87,52 @@ fn open_new(new: &Path) -> Result<DataDir, Failure> {
         return Err(Failure::usage(what, "give --to an empty or new directory"));
     }
     DataDir::open(new)
+}
+
+/// Gives what root has created to the user who owns the node's identity, or the server could not start on it.
+fn give_to_owner(directory: &Path, data: &Path) -> Result<(), Failure> {
+    fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
+        let found = fs::symlink_metadata(path)?;
+        if found.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), owner))?;
+        }
+        if found.uid() == 0 {
+            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        Ok(())
+    }
+    let give_all = || {
+        let owner = fs::metadata(data.join("identity"))?;
+        if owner.uid() == 0 || !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        let directory = directory.canonicalize()?;
+        if fs::metadata(&directory)?.uid() == 0 {
+            lchown(&directory, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        let mut paths = Vec::from_iter(
+            holdfast_store::rows_home(&directory.join("store"))
+                .ok()
+                .filter(|it| it.exists()),
+        );
+        for entry in fs::read_dir(&directory)? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            paths.extend(
+                (data_dir::is_known_name(&name) && !data_dir::belongs_to_volume(&name)).then(|| directory.join(name)),
+            );
+        }
+        paths.iter().try_for_each(|path| give(path, &owner))
+    };
+    give_all().map_err(|error| {
+        Failure::io(
+            format!(
+                "the files in {} cannot be given to the server's user",
+                directory.display()
+            ),
+            &error,
+        )
+        .changes(Changes::Unknown)
+    })
 }
 
 /// Copies the identity, and the files for the operator beside it.
