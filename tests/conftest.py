@@ -20,8 +20,9 @@ collect_ignore += ["kubernetes"]
 
 def pytest_addoption(parser):
     group = parser.getgroup("holdfast")
-    group.addoption("--binary", metavar="FILE", help="the program to test, instead of target/checked/holdfast")
-    group.addoption("--old-binary", metavar="FILE", help="a build of release 0.3.0, instead of the one that the gauntlet has made")
+    group.addoption("--binary", metavar="FILE", help="the program to test, instead of the last build in target/debug or target/checked")
+    group.addoption("--old-binary", metavar="FILE", help="a build of the last release, instead of the one in target/releases")
+    group.addoption("--binary-0-3", metavar="FILE", help="the same for release 0.3.0")
     group.addoption("--only", metavar="NAME", action="append", help="run the script of this name, or the tests of test_NAME.py")
     group.addoption("--long", action="store_true", help="use as many keys and as much time as a test can")
     group.addoption("--pictures", metavar="DIR", help="keep pictures of what the browser saw")
@@ -52,8 +53,8 @@ def is_script(item):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     for item in items:
-        if "old_binary" in item.fixturenames:
-            item.add_marker("last_release")
+        if {"old_binary", "binary_0_3"} & set(item.fixturenames):
+            item.add_marker("old_release")
     if only := config.getoption("only"):
         names = {short_name(item) for item in items}
         if unknown := set(only) - names:

@@ -122,12 +122,12 @@ def test_a_key_is_copied_only_to_a_user_with_the_same_rights(site: Site, new_sit
     assert cat_refusal(second, "robot") == UNKNOWN
 
 
-def test_the_last_release_refuses_what_it_would_misread(site: Site, old_binary: Path, work: Path) -> None:
+def test_release_0_3_refuses_what_it_would_misread(site: Site, binary_0_3: Path, work: Path) -> None:
     fill(site)
     directory = work.parent / "old"
     directory.mkdir()
-    with running(old_binary, directory, 1) as cluster:
-        old = Site(old_binary, cluster, work)
+    with running(binary_0_3, directory, 1) as cluster:
+        old = Site(binary_0_3, cluster, work)
         body = json.dumps({"access": site.rest("GET", "/v1/backup/settings")["access"]}).encode()
         with old.request("POST", "/v1/restore/access", body, **{"Content-Type": "application/json"}) as answer:
             assert answer.status == 400 and b"unknown field" in answer.read()

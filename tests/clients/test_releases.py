@@ -1,7 +1,7 @@
 """What earlier releases stored opens, whole: every archive in tests/releases is started with today's program and read back.
 
-The archives say which ports their nodes had, from 8200 on, so they are opened one after another. The cluster that each script
-gets receives the backup.
+The archives say which ports their nodes had, from 8200 on, so they are opened one after another. Each backup is restored into a new node
+on the same ports.
 """
 
 import hashlib
@@ -34,6 +34,10 @@ if IS_SHORT:
     ARCHIVES = [archive for archive in ARCHIVES if archive.name not in UNRELEASED]
 
 
+def read_environment(file):
+    return dict(re.findall(r"export (\w+)=(\S+)", file.read_text()))
+
+
 class Release:
     """The data of an archive, and the program that opens it."""
 
@@ -44,11 +48,12 @@ class Release:
         self.data = self.directory / "c"
         for config in self.data.glob("*/config.toml"):
             config.write_text(config.read_text().replace("@DIR@", str(self.data)))
-        self.environment = dict(re.findall(r"export (\w+)=(\S+)", (self.directory / "env").read_text()))
+        self.environment = read_environment(self.directory / "env")
         self.expected = json.loads((self.directory / "expected.json").read_text())
 
-    def start(self):
-        harness.run(nodes.BINARY, "dev", "--port-base", "8200", "--detach", "--data", self.data, "--env-file", self.directory / "new-env")
+    def start(self, *flags):
+        places = ("--port-base", "8200", "--data", self.data, "--env-file", self.directory / "new-env")
+        harness.run(nodes.BINARY, "dev", "--detach", *places, *flags)
 
     def accept_clock(self) -> None:
         """An archive that is older than three days looks like a jump of the clock."""
@@ -84,31 +89,38 @@ class Release:
                 if step.get("only", number % len(through) if is_once else turn) == turn:
                     node.assert_same_answer(step, turn)
 
-    def restore_into_own_cluster(self):
-        """From then on, calls go to that cluster."""
-        harness.run(nodes.BINARY, "restore", self.directory / "backup", "--key-file", self.directory / "backup-key", "--yes")
-        self.environment = os.environ
+    def restore_into_new_node(self):
+        """From then on, calls go to that node, and `stop` ends it."""
+        self.data = self.directory / "restored"
+        self.start("--nodes", "1")
+        self.environment = read_environment(self.directory / "new-env")
+        backup = (self.directory / "backup", "--key-file", self.directory / "backup-key")
+        harness.run(nodes.BINARY, "restore", *backup, "--yes", **self.environment)
         self.clients()
 
-    def status_of(self, path):
+    def sibling_etags(self, path):
         bucket, key = path.split("/", 1)
         url = self.environment["HOLDFAST_REST_ENDPOINTS"].split(",")[0] + f"/v1/buckets/{bucket}/objects/{key}"
         request = urllib.request.Request(url, headers={"Authorization": "Bearer " + self.environment["HOLDFAST_ADMIN_TOKEN"]})
         try:
-            with urllib.request.urlopen(request) as answer:
-                return answer.status
+            urllib.request.urlopen(request).close()
         except urllib.error.HTTPError as error:
-            return error.code
+            assert error.code == 300, error
+            return sorted(version["etag"] for version in json.load(error)["versions"])
+        raise AssertionError(f"{path} has only one value")
 
 
 def read_all(release, s3, unread=()):
     objects = release.expected["objects"]
     buckets = {path.split("/", 1)[0] for path in [*objects, *release.expected["siblings"]]} | {"empty"}
     assert {bucket["Name"] for bucket in s3.list_buckets()["Buckets"]} == set(release.expected.get("buckets", buckets))
-    pages = s3.get_paginator("list_objects_v2").paginate(Bucket="plain")
-    listed = {"plain/" + found["Key"] for page in pages for found in page.get("Contents", [])} - {"plain/" + KEPT, "plain/still-open"}
-    plain = {path for path in objects if path.startswith("plain/")}
-    assert listed == plain, sorted(listed ^ plain)[:5]
+    listed = set()
+    for bucket in {path.split("/", 1)[0] for path in objects}:
+        pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
+        found = (entry for page in pages for entry in page.get("Contents", []) if entry["Key"] not in (KEPT, "still-open"))
+        listed |= {(f"{bucket}/{entry['Key']}", entry["Size"]) for entry in found}
+    stored = {(path, size) for path, (size, _) in objects.items()}
+    assert listed == stored, sorted(listed ^ stored)[:5]
     read_objects(release, s3, unread=unread)
 
 
@@ -121,8 +133,8 @@ def read_objects(release, s3, prefix="", unread=()):
         assert (len(body), hashlib.sha256(body).hexdigest()) == (size, digest), path
 
 
-for archive in ARCHIVES:
-    release = Release(archive)
+RELEASES = {archive: Release(archive) for archive in ARCHIVES}
+for archive, release in RELEASES.items():
     release.start()
     try:
         clients = release.clients()
@@ -144,11 +156,11 @@ for archive in ARCHIVES:
                     raise AssertionError(f"many/{number:04} is back")
         with check(f"{archive.name}: concurrent values are both kept"):
             for path, values in release.expected["siblings"].items():
-                status = release.status_of(path)
-                assert status == 300 and len(values) > 1, status
+                assert release.sibling_etags(path) == sorted(hashlib.md5(value.encode()).hexdigest() for value in values), path
         with check(f"{archive.name}: an upload that was open can be completed"):
             upload = release.expected["open_upload"]
             part = {"PartNumber": 1, "ETag": upload["part_etag"]}
+            assert contains(s3.list_parts(Bucket="plain", Key=upload["key"], UploadId=upload["id"])["Parts"], [part])
             # An upload expires a week after its last part, and the archive is older.
             s3.upload_part(Bucket="plain", Key=upload["key"], UploadId=upload["id"], PartNumber=2, Body=b"not used")
             s3.complete_multipart_upload(Bucket="plain", Key=upload["key"], UploadId=upload["id"], MultipartUpload={"Parts": [part]})
@@ -181,10 +193,6 @@ for archive in ARCHIVES:
             receiver.stop()
             # One of its buckets has four copies, so this cluster cannot shrink to one node.
             continue
-        if "restored" in release.expected:
-            with check(f"{archive.name}: its backup restores versions, locks and keys"):
-                release.restore_into_own_cluster()
-                release.repeat_recorded_calls("restored")
         # With many disks, the code needs more of them than one node has.
         if IS_SHORT or has_many_disks:
             continue
@@ -204,6 +212,15 @@ for archive in ARCHIVES:
                 release.repeat_recorded_calls()
     finally:
         release.stop()
+
+for archive, release in RELEASES.items():
+    if "restored" in release.expected:
+        try:
+            with check(f"{archive.name}: its backup restores versions, locks and keys"):
+                release.restore_into_new_node()
+                release.repeat_recorded_calls("restored")
+        finally:
+            release.stop()
 
 with check("there is an archive to open"):
     assert ARCHIVES

@@ -26,7 +26,7 @@ from fixtures.machine import ACCESS_KEY, SECRET_KEY
 from fixtures.programs import TARGET
 
 from gauntlet import conditions, ending
-from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES, WEIGHTS, WITH_LIFECYCLE, WITH_PARTS, Client
+from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES, WEIGHTS, WITH_LIFECYCLE, Client
 from gauntlet.nemesis import AT_ONCE, CHANGES, CODES, OUTAGES, Nemesis
 from gauntlet.oracle import Oracle, Violation
 from gauntlet.s3 import NAMED_KEY, Unknown
@@ -60,7 +60,7 @@ class Run:
         self.cluster.store.is_upgraded = not options.old
         # The second site is also the source of the import.
         self.replica = Deployment(self.tally, [self.new_server(OFFSITE, "replica")])
-        self.buckets, self.excluded = [bucket for bucket in BUCKETS if bucket != "imported"], set(WITH_PARTS)
+        self.buckets = [bucket for bucket in BUCKETS if bucket != "imported"]
         self.clients = [self.new_client(f"client{number}", self.replica, ["imported"]) for number in range(CLIENTS)]
 
     def new_server(self, slot, name=None, binary=None, **options):
@@ -102,9 +102,8 @@ class Run:
         self.replicate("plain", "strict")
         command("backup", "key", "backup-key")
         # No client changes this multipart object, so the final checks read parts that the last release has stored.
-        # It replaces no part, because that release gives a replaced part eight days before a sweep may free it.
         early = self.new_client("early", self.cluster, self.buckets)
-        patiently("an upload", partial(early.upload, is_large=True, may_replace=False))
+        patiently("an upload", partial(early.upload, is_large=True))
 
     def fill_source(self):
         """Each client first writes to the source of the import, so that it later overwrites imported keys in the cluster."""
@@ -124,8 +123,7 @@ class Run:
             self.cluster.command("bucket", "set", bucket, f"--replicate-to=offsite/{bucket}-replica", "--replicate-removals", "--yes")
 
     def use_remaining_features(self):
-        """These start after the upgrade, because 0.3.0 expires objects by stale reads, and replicates locks and removals wrongly."""
-        self.excluded -= WITH_PARTS
+        """These start under load, so that they meet objects that exist already."""
         self.replicate("versioned", "locked")
         for bucket in WITH_LIFECYCLE:
             patiently("a lifecycle rule", partial(self.cluster.store.send, "PUT", bucket, LIFECYCLE, lifecycle=""))
@@ -158,7 +156,7 @@ class Run:
                 while not is_over.wait(pause_s):
                     action()
 
-        work = [(partial(client.step, self.excluded), CLIENT_PAUSE_S) for client in self.clients] + [(self.back_up, BACKUP_PAUSE_S)]
+        work = [(client.step, CLIENT_PAUSE_S) for client in self.clients] + [(self.back_up, BACKUP_PAUSE_S)]
         threads = [threading.Thread(target=repeat, args=arguments, daemon=True) for arguments in work]
         for thread in threads:
             thread.start()
@@ -179,9 +177,9 @@ class Run:
                 nemesis.play_round()
 
         with self.under_load():
+            self.use_remaining_features()
             if self.options.old:
                 nemesis.upgrade(self.options.binary)
-            self.use_remaining_features()
             nemesis.play_round()
             self.finish_import()
             play_rounds(1 / 2, lambda: len(tally.missing(CHANGES)) > len(CHANGES) / 2)

@@ -31,8 +31,6 @@ WEIGHTS = {
     **{"conditional_put": 4, "conditional_delete": 2, "unmet_condition": 2, "race": 1},
     **{"get": 12, "get_version": 4, "get_tag": 3, "list_versions": 2, "list_objects": 2},
 }
-# Release 0.3.0 keeps the chunks of an interrupted part for eight days, so these operations wait for the end of the upgrade.
-WITH_PARTS = {"upload", "abort_upload", "delete_bucket"}
 
 
 class Inapplicable(Exception):
@@ -66,7 +64,7 @@ class Client:
         self.random, self.numbers, self.keys = random.Random(f"{seed}/{name}"), count(), []
         self.scratch_bucket = self.new_name()
 
-    def step(self, excluded):
+    def step(self, excluded=()):
         tally, kinds = self.store.tally, [kind for kind in WEIGHTS if kind not in excluded]
         [kind] = self.random.choices(kinds, [WEIGHTS[kind] for kind in kinds])
         try:
@@ -183,11 +181,9 @@ class Client:
         listed = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in etags.items())
         return upload, f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>"
 
-    def upload(self, is_large=False, may_replace=True):
+    def upload(self, is_large=False):
         """Some uploads replace their last part. Few have two parts, because the first must then be large."""
         key, parts = self.target(), [(2, self.body()) for _ in range(self.random.choice([1, 1, 2]))]
-        if not may_replace:
-            del parts[1:]
         if is_large or self.random.random() < 0.05:
             parts.insert(0, (1, self.random.randbytes(PART_BYTES_MIN)))
         version = self.new_version(key, digest(b"".join(dict(parts).values())))

@@ -35,9 +35,9 @@ CHANGES = [
 
 
 @pytest.fixture
-def site(old_binary, work):
-    with running(old_binary, work.parent, NODES) as cluster:
-        yield Site(old_binary, cluster, work)
+def site(binary_0_3, work):
+    with running(binary_0_3, work.parent, NODES) as cluster:
+        yield Site(binary_0_3, cluster, work)
 
 
 @pytest.fixture
@@ -155,7 +155,7 @@ def test_keys_keep_their_answers_and_an_old_gateway_refuses_what_it_cannot_judge
 
 
 @pytest.mark.parametrize("change", ["role", "reused name", "provider"])
-def test_an_old_gateway_refuses_roles_and_providers_with_named_policies(new_site, old_binary, provider, change):
+def test_an_old_gateway_refuses_roles_and_providers_with_named_policies(new_site, binary_0_3, provider, change):
     """docs/operate/upgrade.md states these answers."""
     site = new_site()
     fill_photos(site)
@@ -175,7 +175,7 @@ def test_an_old_gateway_refuses_roles_and_providers_with_named_policies(new_site
         gets = [status_at(gateway, key, "GET", "/photos/cat") for key in keys]
         return gets, [sign_in(gateway), sign_in(gateway, RoleArn="arn:aws:iam:::role/other", RoleSessionName="test")]
 
-    with Site(old_binary, site.cluster, site.work).gateway() as gateway:
+    with Site(binary_0_3, site.cluster, site.work).gateway() as gateway:
         assert outcomes(gateway) == ([200, 200, 200], [200, 200])
         if change == "provider":
             site.rest("PUT", "/v1/oidc/second", second | {"groups_name_policies": True})

@@ -269,12 +269,12 @@ def test_an_import_that_stopped_before_the_keys_is_completed(minio, cluster, hol
 
 
 @pytest.mark.soak
-def test_an_import_during_an_upgrade_stores_only_what_the_old_member_can_read(minio, binary, old_binary, work):
+def test_an_import_during_an_upgrade_stores_only_what_the_old_member_can_read(minio, binary, binary_0_3, work):
     add_team(minio, work)
     statements = [statement("Allow", "PutObject", "plain/*"), *POLICIES["get-by-tag"]]
     minio.mc("admin", "policy", "create", "old", "team", write_policy(work, "team", statements))
-    with running(old_binary, work.parent) as cluster:
-        site = Site(old_binary, cluster, work)
+    with running(binary_0_3, work.parent) as cluster:
+        site = Site(binary_0_3, cluster, work)
         site.kill(0)
         site.binary = binary
         site.restart_nodes()

@@ -1,4 +1,4 @@
-"""One release of the chart goes through all that docs/operate/helm.md describes, from 0.3.0 on, while an application uses it."""
+"""One release of the chart goes through all that docs/operate/helm.md describes, from the last release on, while an application uses it."""
 
 import shutil
 from datetime import datetime
@@ -11,11 +11,11 @@ from containers.chart import example
 from fixtures.manual import blocks_by_heading
 from fixtures.programs import ROOT
 from fixtures.stores import run
-from kubelets import LONG_NAME, ZONES
+from kubelets import ZONES
 from namespace import OLD_VERSION, VERSION
 
 pytestmark = [pytest.mark.soak, pytest.mark.heavy, pytest.mark.alone, pytest.mark.timeout(2400)]
-OLD_COMMIT = "76c31b5"
+OLD_COMMIT = "4244b1a"
 MANUAL = blocks_by_heading("operate/helm.md")
 # CoreDNS may answer with a pod's old address for this long.
 DNS_CACHE_S = 30
@@ -33,13 +33,7 @@ def install_the_old_release(storage, values):
     # Under sudo, the checkout belongs to another user.
     run(["git", "-c", f"safe.directory={ROOT}", "archive", "--output", storage.work / "old.tar", OLD_COMMIT, "deploy"], ROOT)
     run(["tar", "-xf", "old.tar"], storage.work)
-    # That release refuses a machine with a long name, and a volume with `.snapshot`.
-    storage.kubernetes.add_volumes(2, values["persistence"]["storageClass"], entries="lost+found")
-    storage.kubectl("cordon", LONG_NAME)
-    try:
-        assert "cluster add" not in install_as_printed(storage, values)
-    finally:
-        storage.kubectl("uncordon", LONG_NAME)
+    assert "cluster add" not in install_as_printed(storage, values)
     shutil.rmtree(deploy)
     shutil.copytree(ROOT / "deploy", deploy)
     storage.wait_until_green(3)
@@ -65,7 +59,7 @@ def pauses_of_the_rollout(storage):
 
 def test_a_release_is_upgraded_repaired_resized_and_installed_again(new_namespace):
     storage = new_namespace("storage")
-    values = {name: example()[name] for name in ("buckets", "keys")} | {"persistence": {"storageClass": "plain-disks"}}
+    values = {name: example()[name] for name in ("buckets", "keys")}
     install_the_old_release(storage, values)
     secrets = {name: storage.secret(name) for name in ("holdfast", "holdfast-key-gallery")}
     assert len(set(secrets["holdfast"].values())) == 4

@@ -1,4 +1,4 @@
-"""Every key in the archives of releases gets the same answers from today's program as from release 0.3.0.
+"""Every key in the archives of releases gets the same answers from today's program as from the last release.
 
 The archives' own steps ask each key only a few times. Here each asks about every bucket, and about the routes that manage.
 """
@@ -61,7 +61,7 @@ def all_answers(site):
     return answers
 
 
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0"])
 def test_every_stored_key_gets_its_earlier_answers(binary, old_binary, work, release):
     archive = Path(__file__).with_name(f"{release}.tar.xz")
     with opened(old_binary, archive, work / "old") as site:

@@ -68,10 +68,10 @@ def quorums(machine, bucket):
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)
-def test_an_upgraded_cluster_survives_two_lost_disks_after_auto(new_machine, work, binary, old_binary, shape):
+def test_an_upgraded_cluster_survives_two_lost_disks_after_auto(new_machine, work, binary, binary_0_3, shape):
     def old_machine(host):
         machine = new_machine(host)
-        machine.binary = old_binary
+        machine.binary = binary_0_3
         return machine
 
     rack = Rack(old_machine, work, shape)

@@ -1,6 +1,6 @@
 """Upgrades three nodes and a gateway one after the other, under load, as docs/operate/upgrade.md says.
 
-`cargo xtask upgrade` runs it. The old program is a release: commit 76c31b5, 636796c or a876baf.
+`cargo xtask upgrade` runs it. The old program is a release: commit 4244b1a, 76c31b5, 636796c or a876baf.
 What it has must work at every stage, and what it lacks must be refused until the last node is upgraded.
 """
 

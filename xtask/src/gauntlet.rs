@@ -7,8 +7,10 @@ use crate::step::{Outcome, StepFailure};
 use crate::{faults, setup};
 use std::path::PathBuf;
 
-/// The commit of release 0.3.0.
-const LAST_RELEASE: &str = "76c31b5";
+/// The commit of release 0.4.0.
+const LAST_RELEASE: &str = "4244b1a";
+/// The commit of release 0.3.0, with which tests prove that features of 0.4.0 wait for the last member.
+pub const RELEASE_0_3: &str = "76c31b5";
 /// Options that are passed on as they are.
 const PASSED_ON: &[&str] = &["--minutes", "--seed", "--file-system", "--sector-bytes", "--memory-mib"];
 /// The runs of the step `file-systems`. Each combines conditions, because a run takes minutes.
@@ -58,18 +60,22 @@ pub fn on_file_systems() -> Outcome {
     Ok(())
 }
 
-/// Builds the last release from git's history, unless an earlier run has. Only the program is kept.
 pub fn last_release() -> Outcome<PathBuf> {
-    let directory = process::target_dir().join("releases").join(LAST_RELEASE);
+    released_program(LAST_RELEASE)
+}
+
+/// Builds a release from git's history, unless an earlier run has. Only the program is kept.
+pub fn released_program(commit: &str) -> Outcome<PathBuf> {
+    let directory = process::target_dir().join("releases").join(commit);
     let (program, source) = (directory.join("holdfast"), directory.join("source"));
     if program.exists() {
         return Ok(program);
     }
-    std::fs::create_dir_all(&source).map_err(StepFailure::because("cannot make a directory for the last release"))?;
+    std::fs::create_dir_all(&source).map_err(StepFailure::because("cannot make a directory for a release"))?;
     let archive = source.join("source.tar");
-    process::run(command("git").args(["archive", LAST_RELEASE, "--output"]).arg(&archive)).map_err(|failure| {
+    process::run(command("git").args(["archive", commit, "--output"]).arg(&archive)).map_err(|failure| {
         StepFailure::new(
-            format!("the last release cannot be built without its commit {LAST_RELEASE}: {failure}"),
+            format!("a release cannot be built without its commit {commit}: {failure}"),
             "fetch the history with `git fetch --unshallow`, or name a build of that release with `--from FILE`",
         )
     })?;
@@ -79,6 +85,6 @@ pub fn last_release() -> Outcome<PathBuf> {
     process::run(build.args(["--target-dir", "target"]).current_dir(&source))?;
     std::fs::rename(source.join("target").join(CHECKED).join("holdfast"), &program)
         .and_then(|()| std::fs::remove_dir_all(&source))
-        .map_err(StepFailure::because("cannot keep the program of the last release"))?;
+        .map_err(StepFailure::because("cannot keep the program of a release"))?;
     Ok(program)
 }

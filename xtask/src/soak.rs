@@ -18,8 +18,8 @@ use crate::{
 use std::ffi::OsStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Building the last release takes long, so the tests that need it share one step.
-const WITHOUT_UPGRADES: &str = "not last_release";
+/// Building a release takes long, so the tests that need one share one step.
+const WITHOUT_UPGRADES: &str = "not old_release";
 /// This test needs an optimised program, so it has a step of its own.
 const EIGHT_HOSTS: &str = "tests/clients/test_eight_hosts.py";
 
@@ -76,7 +76,7 @@ const SOAK: Sequence = Sequence {
                 pytest::soak(&[
                     "tests/clients",
                     "-m",
-                    "heavy and not last_release",
+                    "heavy and not old_release",
                     "--ignore",
                     EIGHT_HOSTS,
                 ])
@@ -132,7 +132,7 @@ const SOAK: Sequence = Sequence {
         },
         Step {
             name: "upgrades",
-            proves: "the tests of all directories that need the program of the last release",
+            proves: "the tests of all directories that need the program of an earlier release",
             is_beside: false,
             run: upgrades,
         },
@@ -276,7 +276,9 @@ fn eight_hosts() -> Outcome {
 
 fn upgrades() -> Outcome {
     let old_binary = format!("--old-binary={}", gauntlet::last_release()?.display());
-    pytest::soak(&["-m", "last_release", &old_binary])
+    let binary_0_3 = gauntlet::released_program(gauntlet::RELEASE_0_3)?;
+    let binary_0_3 = format!("--binary-0-3={}", binary_0_3.display());
+    pytest::soak(&["-m", "old_release", &old_binary, &binary_0_3])
 }
 
 fn install() -> Outcome {
