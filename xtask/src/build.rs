@@ -1,14 +1,16 @@
-//! What is built, and how. All that is tested comes from one profile, and in `ci` from one build:
-//! compiling is most of its time.
+//! What is built, and how. All that `ci` and `soak` test comes from one build, because compiling is most of their time.
+//! The commands that a developer runs after each edit build incrementally instead.
 
 use crate::process::{self, cargo};
-use crate::step::Outcome;
+use crate::step::{Outcome, StepFailure};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Optimised, with every assertion in place: what tests run.
 pub const CHECKED: &str = "checked";
+/// Has the same assertions, and is incremental: an edit recompiles only what it has changed.
+const DEV: &str = "dev";
 /// What `cargo install` builds.
 pub const RELEASE: &str = "release";
 
@@ -80,6 +82,24 @@ pub fn programs_alone() -> Outcome {
     )
 }
 
+/// Takes `--profile NAME` out of the arguments of a command that a developer runs after each edit. Without that option
+/// the profile is incremental, except within `ci` and `soak`.
+pub fn take_profile(arguments: &mut Vec<String>) -> Outcome<String> {
+    let Some(at) = arguments.iter().position(|argument| argument == "--profile") else {
+        return Ok(if IS_ONE_BUILD.load(Ordering::Relaxed) {
+            CHECKED
+        } else {
+            DEV
+        }
+        .to_owned());
+    };
+    arguments.remove(at);
+    if at == arguments.len() {
+        return Err(StepFailure::new("--profile needs a name", "write `--profile checked`"));
+    }
+    Ok(arguments.remove(at))
+}
+
 /// Builds a package's program, and says where it is.
 pub fn program(package: &str, profile: &str) -> Outcome<PathBuf> {
     if !IS_ONE_BUILD.load(Ordering::Relaxed) || profile != CHECKED {
@@ -92,5 +112,22 @@ pub fn program(package: &str, profile: &str) -> Outcome<PathBuf> {
 
 /// The profile for development has a directory of another name.
 pub fn directory(profile: &str) -> &str {
-    if profile == "dev" { "debug" } else { profile }
+    if profile == DEV { "debug" } else { profile }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_profile_is_incremental_unless_another_is_named() {
+        let take = |line: &str| {
+            let mut arguments = line.split(' ').map(str::to_owned).collect();
+            let profile = take_profile(&mut arguments).ok()?;
+            Some(format!("{profile}: {}", arguments.join(" ")))
+        };
+        assert_eq!(take("--seeds 9").unwrap(), "dev: --seeds 9");
+        assert_eq!(take("--profile checked --seeds 9").unwrap(), "checked: --seeds 9");
+        assert_eq!(take("--seeds 9 --profile"), None);
+    }
 }

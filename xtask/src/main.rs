@@ -59,7 +59,7 @@ usage: cargo xtask COMMAND
   tidy                                      the house rules that no compiler checks
   book                                      the manual as a searchable site, in target/book; needs mdbook or micromamba
   interface                                 prints the public interface of holdfast-client, which a release records
-  sim --seeds N [--from S]                  the simulator (also --seed S --trace, --planted)
+  sim --seeds N [--from S]                  the simulator (also --fail-fast, --seed S --trace, --planted)
   sim-jobs --seeds N [--workload NAME]      the real jobs on simulated clusters (the same modes)
   pytest [ARGUMENT]... [--binary FILE]      tests on real processes, such as -k boto3; see tests/README.md
   clients [--only NAME]... [--long] [--binary FILE]
@@ -84,6 +84,8 @@ usage: cargo xtask COMMAND
                                             the benchmarks, which write bench/README.md; --scale leaves out three-nodes
   bench --endpoint URL... | --step NAME... [--json FILE]
                                             only the load generator, against any S3 server or three nodes of its own
+
+sim, sim-jobs, pytest, clients and console build incrementally. With --profile checked they build longer, and run faster.
 ";
 
 fn main() -> ExitCode {

@@ -3,10 +3,9 @@
 //! This module only installs the tools and builds the program. pytest decides which tests exist,
 //! starts their clusters and runs them: see `tests/README.md`.
 
-use crate::build::{self, CHECKED};
 use crate::process::{self, command, option_values};
 use crate::step::{Outcome, StepFailure};
-use crate::{setup, skipped};
+use crate::{build, setup, skipped};
 
 /// The tests of `ci` wait for more than half of their time, so two cores serve four of them.
 const CI_WORKERS: &str = "--numprocesses=4";
@@ -73,13 +72,14 @@ pub fn run_with(own: &[&str], arguments: &[String]) -> Outcome {
     pytest.env("PYTHONPYCACHEPREFIX", process::target_dir().join("pycache"));
     pytest.arg(format!("--note-skips={}", skipped::file()?.display()));
     let mut arguments = arguments.to_vec();
+    let profile = build::take_profile(&mut arguments)?;
     // pytest would take the file in `--binary FILE` for the place of the tests.
     if let Some(at) = arguments.windows(2).position(|pair| pair[0] == "--binary") {
         let file = arguments.remove(at + 1);
         arguments[at] = format!("--binary={file}");
     }
     if !arguments.iter().any(|argument| argument.starts_with("--binary=")) {
-        arguments.push(format!("--binary={}", build::program("holdfast", CHECKED)?.display()));
+        arguments.push(format!("--binary={}", build::program("holdfast", &profile)?.display()));
     }
     process::run(pytest.args(own).args(arguments)).map_err(|failure| {
         StepFailure::new(

@@ -15,7 +15,9 @@ use std::process::Command;
 const SMOKE_SEEDS: u64 = 60;
 
 pub fn run(arguments: &[String]) -> Outcome {
-    process::run(simulator()?.args(arguments))
+    let mut arguments = arguments.to_vec();
+    let profile = build::take_profile(&mut arguments)?;
+    process::run(simulator(&profile)?.args(arguments))
 }
 
 pub fn smoke() -> Outcome {
@@ -28,7 +30,7 @@ pub fn soak(count: u64, from: u64) -> Outcome {
 }
 
 fn seeds(count: u64, from: u64, flags: &[&str]) -> Outcome {
-    let mut simulator = simulator()?;
+    let mut simulator = simulator(CHECKED)?;
     simulator
         .args(["--seeds", &count.to_string(), "--from", &from.to_string()])
         .args(flags);
@@ -39,11 +41,11 @@ fn seeds(count: u64, from: u64, flags: &[&str]) -> Outcome {
 }
 
 pub fn planted() -> Outcome {
-    process::run(&mut process::in_spare_time(simulator()?.arg("--planted")))
+    process::run(&mut process::in_spare_time(simulator(CHECKED)?.arg("--planted")))
 }
 
-fn simulator() -> Outcome<Command> {
-    Ok(command(build::program("holdfast-sim", CHECKED)?))
+fn simulator(profile: &str) -> Outcome<Command> {
+    Ok(command(build::program("holdfast-sim", profile)?))
 }
 
 /// The last line is `seeds=N simulated_hours=H times_real=X violations=V`.

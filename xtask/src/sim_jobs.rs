@@ -10,7 +10,9 @@ use std::process::Command;
 const SMOKE_SEEDS: u64 = 1;
 
 pub fn run(arguments: &[String]) -> Outcome {
-    process::run(simulator()?.args(arguments))
+    let mut arguments = arguments.to_vec();
+    let profile = build::take_profile(&mut arguments)?;
+    process::run(simulator(&profile)?.args(arguments))
 }
 
 pub fn smoke() -> Outcome {
@@ -22,15 +24,15 @@ pub fn soak(count: u64, from: u64) -> Outcome {
     if !cfg!(target_os = "linux") {
         return skipped::note("the jobs in simulation", "they need Linux");
     }
-    let mut seeds = simulator()?;
+    let mut seeds = simulator(CHECKED)?;
     seeds.args(["--seeds", &count.to_string(), "--from", &from.to_string()]);
     sim::judge(&process::run_for_last_line(&mut process::in_spare_time(&seeds))?, count)?;
     if count > SMOKE_SEEDS {
-        process::run(simulator()?.args(["--workload", "hard_disk_figure", "--seed", "0"]))?;
+        process::run(simulator(CHECKED)?.args(["--workload", "hard_disk_figure", "--seed", "0"]))?;
     }
-    process::run(&mut process::in_spare_time(simulator()?.arg("--planted")))
+    process::run(&mut process::in_spare_time(simulator(CHECKED)?.arg("--planted")))
 }
 
-fn simulator() -> Outcome<Command> {
-    Ok(command(build::program("holdfast-sim-jobs", CHECKED)?))
+fn simulator(profile: &str) -> Outcome<Command> {
+    Ok(command(build::program("holdfast-sim-jobs", profile)?))
 }

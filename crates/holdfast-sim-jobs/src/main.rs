@@ -38,7 +38,7 @@ use workloads::{FIGURES, JobWorkload, WORKLOADS};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str = "usage: holdfast-sim-jobs [--workload NAME] [--plant FAULT] MODE
-  --seeds N [--from S]                  run N seeds of each workload
+  --seeds N [--from S] [--fail-fast]    run N seeds of each workload, or stop at the first violation
   --seed S [--trace | --trace-cores]    replay one seed of one workload
   --planted                             check that the oracles catch every planted fault";
 
@@ -71,6 +71,7 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         return Err("this program needs Linux, where it can override libc's clock".to_owned());
     }
     let (mut options, mut mode, mut plant) = (SimulationOptions::default(), None, None);
+    let mut fails_fast = false;
     let mut workloads: Vec<&JobWorkload> = WORKLOADS.iter().collect();
     while let Some(flag) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{flag} needs a value"));
@@ -79,6 +80,7 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             "--seed" => (options.seed, mode) = (number(value()?)?, Some(Mode::One)),
             "--seeds" => mode = Some(Mode::Many(number(value()?)?)),
             "--from" => options.seed = number(value()?)?,
+            "--fail-fast" => fails_fast = true,
             "--planted" => mode = Some(Mode::Planted),
             "--plant" => plant = Some(value()?),
             "--trace" => options.traces = true,
@@ -108,7 +110,7 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         (Mode::One, _) => Err("--seed needs --workload".to_owned()),
         (Mode::Many(count), _) => {
             let seeds = options.seed..options.seed.saturating_add(count);
-            Ok(many_seeds::run_all(&workloads, seeds, options.planted))
+            Ok(many_seeds::run_all(&workloads, seeds, options.planted, fails_fast))
         }
         (Mode::Planted, _) => Ok(many_seeds::find_planted(&workloads)),
     }

@@ -1,7 +1,7 @@
 //! Runs many seeds, each in its own process, and sums up their reports.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc;
@@ -41,11 +41,12 @@ fn run(workload: &JobWorkload, seed: u64, planted: Option<Planted>) -> RunReport
 }
 
 /// Runs one seed on each core at a time, and passes the reports to `each` in the order in which they finish.
+/// Once `each` breaks, no further seed begins.
 fn run_in_parallel(
     workload: &JobWorkload,
     seeds: &Range<u64>,
     planted: Option<Planted>,
-    mut each: impl FnMut(u64, RunReport),
+    mut each: impl FnMut(u64, RunReport) -> ControlFlow<()>,
 ) {
     let next = &AtomicU64::new(seeds.start);
     let (sender, reports) = mpsc::channel();
@@ -63,14 +64,19 @@ fn run_in_parallel(
                 }
             });
         }
-        reports.iter().for_each(|(seed, report)| each(seed, report));
+        for (seed, report) in &reports {
+            if each(seed, report).is_break() {
+                next.fetch_max(seeds.end, Relaxed);
+            }
+        }
     });
 }
 
-/// Runs these seeds of each workload. Returns whether all promises held.
-pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Planted>) -> bool {
-    let (count, mut violations, mut simulated_ms) = (seeds.end - seeds.start, 0, 0);
+/// Runs these seeds of each workload, or with `fails_fast` only until one breaks a promise. Returns whether all promises held.
+pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Planted>, fails_fast: bool) -> bool {
+    let (mut count, mut violations, mut simulated_ms) = (0, 0, 0);
     for workload in workloads {
+        count = 0;
         let mut cases: BTreeMap<String, u64> = workload.cases.iter().map(|case| ((*case).to_owned(), 0)).collect();
         cases.extend(SITE_CASES.map(|(_, case)| (case.to_owned(), 0)));
         run_in_parallel(workload, &seeds, planted, |seed, report| {
@@ -81,11 +87,19 @@ pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Pl
                     arguments(workload, seed, planted)
                 );
             }
+            count += 1;
             simulated_ms += report.simulated_ms;
             for (case, times) in report.cases {
                 *cases.entry(case).or_default() += times;
             }
+            if fails_fast && violations > 0 {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
         });
+        if fails_fast && violations > 0 {
+            break;
+        }
         for (case, times) in cases {
             let is_missed = times == 0 && count >= COVERING_SEEDS;
             violations += u64::from(is_missed);

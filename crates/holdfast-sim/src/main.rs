@@ -6,6 +6,7 @@
 
 mod free_lists;
 
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use holdfast_core::layout::MEMBERS_MAX;
@@ -31,6 +32,7 @@ const USAGE: &str = "\
 usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seeds, beginning with seed S; --hashes prints
                                                                       the trace hash of each
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
+       cargo xtask sim ... [--fail-fast]                              stop at the first violation
        cargo xtask sim ... [--with A,B] [--without C,D]               force features or faults on or off; --rounds,
                                                                       --versions, --members, --erasure and --hosts are short
                                                                       for --with
@@ -69,7 +71,8 @@ const SHORTHANDS: [(&str, Feature); 5] = [
 ];
 
 /// The other options without a value, and those with one.
-const FLAGS: &str = "--both --chord --disks --every-pair --hashes --pairs --planted --record --trace --traffic";
+const FLAGS: &str =
+    "--both --chord --disks --every-pair --fail-fast --hashes --pairs --planted --record --trace --traffic";
 const OPTIONS: &str =
     "--from --jobs --nodes --only --planted-fault --seed --seeds --sizes --starts --storms --with --without";
 
@@ -144,6 +147,7 @@ impl Arguments {
         let forced = on.fold(planted.map(forced_for).unwrap_or_default(), Forced::with);
         Ok(RunOptions {
             planted,
+            stop_at_violation: self.flag("--fail-fast"),
             forced: self.factors("--without")?.iter().fold(forced, Forced::without),
             ..RunOptions::default()
         })
@@ -232,12 +236,17 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         stop_at_violation: true,
         ..arguments.run_options()?
     };
+    let fails_fast = arguments.flag("--fail-fast");
     let total = run_seeds(from, count, jobs(arguments)?, options, &|report| {
-        if !report.violations.is_empty() {
-            print_violations(report, options);
+        print_violations(report, options);
+        if fails_fast && !report.violations.is_empty() {
+            return ControlFlow::Break(());
         }
+        ControlFlow::Continue(())
     });
-    let is_covered = print_coverage(arguments, &total, options.forced);
+    // The coverage of an interrupted run means nothing, and its table would push the violation off the screen.
+    let is_interrupted = fails_fast && total.violations > 0;
+    let is_covered = !is_interrupted && print_coverage(arguments, &total, options.forced);
     for report in &total.failures {
         println!("violated: {}", replay_command(report.seed, options));
     }

@@ -2,6 +2,7 @@
 //! noticed.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -73,13 +74,13 @@ impl SoakReport {
     }
 }
 
-/// Runs the seeds `from .. from + count`, and calls `each` with every report.
+/// Runs the seeds `from .. from + count`, and calls `each` with every report. Once that breaks, no further seed begins.
 pub fn run_seeds(
     from: u64,
     count: u64,
     jobs: usize,
     options: RunOptions,
-    each: &(dyn Fn(&SeedReport) + Sync),
+    each: &(dyn Fn(&SeedReport) -> ControlFlow<()> + Sync),
 ) -> SoakReport {
     let next = AtomicU64::new(from);
     let soak = Mutex::new(SoakReport::default());
@@ -94,7 +95,9 @@ pub fn run_seeds(
                     let begun = Stopwatch::start();
                     let report = run(seed, options);
                     let busy = begun.stop();
-                    each(&report);
+                    if each(&report).is_break() {
+                        next.fetch_max(from + count, Ordering::Relaxed);
+                    }
                     soak.lock().add(report, busy);
                 }
             });

@@ -5,7 +5,8 @@ use super::Finding;
 use super::source::{OWN_ROOTS, RustCode};
 use super::tree::SourceTree;
 
-const CORE: &str = "crates/holdfast-core/src/";
+/// The core, and the crate of the values that it shares with the command line.
+const CORE: [&str; 2] = ["crates/holdfast-core/src/", "crates/holdfast-types/src/"];
 const PROGRAM: &str = "crates/holdfast/src/";
 
 /// `use crate::x::*` hides where a name comes from. Test modules may `use super::*`.
@@ -114,7 +115,7 @@ pub fn unsafe_without_a_reason(tree: &SourceTree) -> Vec<Finding> {
 
 fn core_files(tree: &SourceTree) -> impl Iterator<Item = (&str, &RustCode)> {
     tree.rust()
-        .filter(|(file, _)| file.path.starts_with(CORE))
+        .filter(|(file, _)| CORE.iter().any(|sources| file.path.starts_with(sources)))
         .map(|(file, source)| (file.path.as_str(), source))
 }
 
@@ -151,8 +152,9 @@ mod tests {
         let tree = SourceTree::planted(&[
             ("crates/holdfast-core/src/x.rs", text),
             ("crates/holdfast-node/src/x.rs", text),
+            ("crates/holdfast-types/src/x.rs", text),
         ]);
-        assert_eq!(lines(nondeterministic_maps_in_core(&tree)), [2]);
+        assert_eq!(lines(nondeterministic_maps_in_core(&tree)), [2, 2]);
     }
 
     #[test]

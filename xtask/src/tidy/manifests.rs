@@ -42,7 +42,7 @@ const CRATES: &[Crate] = &[
     Crate::new("holdfast-node", &["core", "erasure", "s3", "store", "text"], NO_HTTP),
     Crate::new("holdfast-remote", &["s3"], NO_FRONT_END),
     Crate::new("holdfast-minio-volume", &["digest", "s3"], NO_FRONT_END),
-    Crate::new("holdfast-client", &["core", "digest", "s3", "remote"], ANY),
+    Crate::new("holdfast-client", &["digest", "s3", "remote"], ANY),
     Crate::new("holdfast-backup", &["s3", "client"], ANY),
     Crate::new("holdfast-terminal", &["text", "s3", "client"], NO_FRONT_END),
     Crate::new(
@@ -307,14 +307,15 @@ mod tests {
             ("objects", "axum tonic tonic-prost utoipa holdfast-proto holdfast-api"),
             (
                 "client",
-                "holdfast-node holdfast-store holdfast-objects holdfast-api holdfast",
+                "holdfast-core holdfast-node holdfast-store holdfast-objects holdfast-api holdfast",
             ),
             (
                 "cli",
-                "holdfast-node holdfast-store holdfast-objects holdfast-status holdfast-api axum",
+                "holdfast-core holdfast-node holdfast-store holdfast-objects holdfast-status holdfast-api axum",
             ),
             ("status", "axum tonic hyper utoipa-axum holdfast-api holdfast-cli"),
             ("text", "bytes holdfast-core"),
+            ("types", "bytes holdfast-core"),
             ("core", "tokio"),
             ("sim", "tokio"),
             ("s3", "tokio"),

@@ -1,6 +1,8 @@
 //! Two runs of a seed give the same trace, down to the last byte of its readable lines. Another
 //! seed gives another trace.
 
+use std::ops::ControlFlow;
+
 use holdfast_sim::many_seeds::run_seeds;
 use holdfast_sim::run::run;
 use holdfast_sim::seed::RunOptions;
@@ -46,8 +48,14 @@ fn a_seed_does_the_same_whether_it_is_traced_or_not() {
 }
 
 #[test]
+fn no_seed_begins_after_a_break() {
+    let report = run_seeds(7, 3, 1, RunOptions::default(), &|_| ControlFlow::Break(()));
+    assert_eq!(Vec::from_iter(report.hashes.into_keys()), [7]);
+}
+
+#[test]
 fn the_hash_of_many_seeds_depends_on_the_seeds_and_not_on_the_threads() {
-    let on_threads = |jobs| run_seeds(0, 2, jobs, RunOptions::default(), &|_| {});
+    let on_threads = |jobs| run_seeds(0, 2, jobs, RunOptions::default(), &|_| ControlFlow::Continue(()));
     let mut report = on_threads(1);
     let hash = report.hash();
     assert_eq!(hash, on_threads(2).hash());
