@@ -8,7 +8,7 @@ use std::path::Path;
 use holdfast_core::types::ids::ClusterId;
 
 use super::rotation::{Rotation, RotationPhase};
-use super::{CERTIFICATE_TAG, ClusterSecret, IdentityError, KEY_TAG, NodeIdentity, directory, files, to_pem};
+use super::{CERTIFICATE_TAG, ClusterSecret, IdentityError, KEY_TAG, NodeIdentity, copies, directory, files, to_pem};
 use crate::encoding::{FieldReader, Malformed, put_bytes};
 use crate::random::random_bytes;
 use crate::tls::authority::{Authority, AuthorityError, generate_key, public_key};
@@ -117,20 +117,18 @@ impl Keyring {
     /// Reads the current keys of the node in this data directory.
     pub fn load(data: &Path, identity: &NodeIdentity) -> Result<Self, IdentityError> {
         let path = directory(data).join(FILE);
-        let Some(bytes) = files::read_file(&path).map_err(|error| IdentityError::io(&path, &error))? else {
+        let read = copies::read(&path, &is_as_new(identity.cluster));
+        let Some(bytes) = read.map_err(|error| IdentityError::io(&path, &error))? else {
             return Ok(Self::of(identity));
         };
-        Self::decode(&bytes, identity.cluster).map_err(|Malformed| IdentityError {
-            path,
-            problem: "it is damaged, or belongs to another cluster".into(),
-            remedy: COPY_KEYS,
-            is_disk_full: false,
+        Self::decode(&bytes, identity.cluster).map_err(|Malformed| {
+            IdentityError::damaged(&path, "it is damaged, or belongs to another cluster").with_remedy(COPY_KEYS)
         })
     }
 
     pub(crate) fn save(&self, data: &Path) -> Result<(), IdentityError> {
         let path = directory(data).join(FILE);
-        files::write_file(&path, &self.encode(), files::SECRET).map_err(|error| IdentityError::io(&path, &error))
+        copies::write(&path, &self.encode(), files::SECRET).map_err(|error| IdentityError::io(&path, &error))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -200,6 +198,16 @@ impl Keyring {
         chain.extend(self.used().link.first().cloned());
         Ok(pem_text(CERTIFICATE_TAG, &chain) + &pem_text(KEY_TAG, &[key]))
     }
+}
+
+/// The file counts unless it is damaged or behind its copy, because operators and earlier releases replace only the file.
+fn is_as_new(cluster: ClusterId) -> impl Fn(&[u8], &[u8]) -> bool {
+    let step = move |bytes: &[u8]| Keyring::decode(bytes, cluster).ok().map(|keyring| keyring.step);
+    move |file, copy| step(file) >= step(copy)
+}
+
+pub(crate) fn mend_file(data: &Path, cluster: ClusterId) {
+    copies::mend(&directory(data).join(FILE), files::SECRET, &is_as_new(cluster));
 }
 
 fn pem_text(tag: &str, blocks: &[Vec<u8>]) -> String {

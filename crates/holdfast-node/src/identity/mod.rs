@@ -23,13 +23,16 @@
 //! | `removed` | exists once this node is no longer a member (rule G4) |
 //! | `moved` | addresses that changed since the founding; see `runtime/members/address_book.rs` |
 //! | `stored` | whether this node has had a store: `kept`, or `put aside` if it was an old copy (rules S1, S2) |
+//! | `NAME.copy` | a second copy with a checksum, which detects and mends damage; see `copies.rs` |
 
+pub(crate) mod copies;
 pub(crate) mod files;
 pub mod keyring;
 pub mod rotation;
 
 use crate::encoding::{from_hex, to_hex};
 use crate::tls::TlsCredentials;
+use copies::COPY_WINS;
 use files::{PUBLIC, SECRET};
 use holdfast_core::types::ids::{ClusterId, NodeId};
 use std::io;
@@ -109,6 +112,7 @@ pub struct IdentityError {
 }
 
 const RESTORE: &str = "restore the identity directory from a backup; without one, join with an empty data directory, and replace this node";
+const MIXED: &str = "move the identity directory away, and restore the identity of one node as a whole";
 const PERMISSIONS: &str = "check that the directory belongs to the user that runs holdfast and that the disk is \
                            writable and not full";
 
@@ -141,6 +145,10 @@ impl IdentityError {
             is_disk_full: false,
         }
     }
+
+    pub(crate) fn with_remedy(self, remedy: &'static str) -> Self {
+        Self { remedy, ..self }
+    }
 }
 
 const NODE_HEADER: &str = "holdfast identity 1";
@@ -168,7 +176,7 @@ pub enum StoreHistory {
 /// Reads whether this node has had a store.
 pub fn store_history(data: &Path) -> Result<StoreHistory, IdentityError> {
     let path = directory(data).join(STORED);
-    let noted = files::read_file(&path).map_err(|error| IdentityError::io(&path, &error))?;
+    let noted = copies::read(&path, COPY_WINS).map_err(|error| IdentityError::io(&path, &error))?;
     Ok(match noted.as_deref() {
         None => StoreHistory::Never,
         Some(PUT_ASIDE) => StoreHistory::MovedAway,
@@ -187,19 +195,28 @@ pub fn record_store_history(data: &Path, now: StoreHistory) -> Result<(), Identi
         return Ok(());
     }
     let path = directory(data).join(STORED);
-    files::write_file(&path, note, PUBLIC).map_err(|error| IdentityError::io(&path, &error))
+    copies::write(&path, note, PUBLIC).map_err(|error| IdentityError::io(&path, &error))
 }
 
 /// Whether the node of this data directory has learnt that it is no longer a member.
 #[must_use]
 pub fn is_removed(data: &Path) -> bool {
-    directory(data).join(REMOVED).exists()
+    copies::exists(&directory(data).join(REMOVED))
 }
 
 pub(crate) fn record_removal(data: &Path) -> Result<(), IdentityError> {
     let path = directory(data).join(REMOVED);
-    files::write_file(&path, b"This node is no longer a member.\n", PUBLIC)
+    copies::write(&path, b"This node is no longer a member.\n", PUBLIC)
         .map_err(|error| IdentityError::io(&path, &error))
+}
+
+/// Mends the files that never change, or makes their first copies.
+pub(crate) fn mend_founding_files(data: &Path) {
+    let public = ["node", "node.pem", "authority.pem", STORED].map(|name| (name, PUBLIC));
+    let secret = ["node.key", "authority.key", "secret", "layout"].map(|name| (name, SECRET));
+    for (name, mode) in public.into_iter().chain(secret) {
+        copies::mend(&directory(data).join(name), mode, COPY_WINS);
+    }
 }
 
 /// The directory of the identity within a data directory.
@@ -217,23 +234,39 @@ impl NodeIdentity {
             Ok(false) => return Ok(None),
             Err(error) => return Err(IdentityError::io(&directory, &error)),
         }
-        let (cluster, node, name) = parse_node(&directory.join("node"))?;
+        let identity = Self::read(&directory, |path| copies::read(path, COPY_WINS))?;
+        // Damage cannot produce a valid certificate for another id, so an operator has put that node's files here.
+        if Self::read(&directory, files::read_file).is_ok_and(|of_files| of_files.node != identity.node) {
+            let problem = "its files belong to one node, and their second copies to another";
+            return Err(IdentityError::damaged(&directory, problem).with_remedy(MIXED));
+        }
+        Ok(Some(identity))
+    }
+
+    fn read(directory: &Path, read_file: fn(&Path) -> io::Result<Option<Vec<u8>>>) -> Result<Self, IdentityError> {
+        let read = |name: &str| {
+            let path = directory.join(name);
+            let bytes = read_file(&path).map_err(|error| IdentityError::io(&path, &error))?;
+            bytes.ok_or_else(|| IdentityError::damaged(&path, "the file is missing"))
+        };
+        let read_pem = |name: &str, tag| from_pem(&directory.join(name), tag, &read(name)?);
+        let (cluster, node, name) = parse_node(&directory.join("node"), read("node")?)?;
         let identity = Self {
             cluster,
             node,
             name,
-            authority: read_pem(&directory.join("authority.pem"), CERTIFICATE_TAG)?,
-            authority_key: match files::read_file(&directory.join("authority.key")) {
+            authority: read_pem("authority.pem", CERTIFICATE_TAG)?,
+            authority_key: match read_file(&directory.join("authority.key")) {
                 Ok(None) => None,
-                _ => Some(read_pem(&directory.join("authority.key"), KEY_TAG)?),
+                _ => Some(read_pem("authority.key", KEY_TAG)?),
             },
-            certificate: read_pem(&directory.join("node.pem"), CERTIFICATE_TAG)?,
-            key: read_pem(&directory.join("node.key"), KEY_TAG)?,
-            secret: read_secret(&directory.join("secret"))?,
-            layout: read(&directory.join("layout"))?,
+            certificate: read_pem("node.pem", CERTIFICATE_TAG)?,
+            key: read_pem("node.key", KEY_TAG)?,
+            secret: parse_secret(&directory.join("secret"), &read("secret")?)?,
+            layout: read("layout")?,
         };
-        identity.check(&directory)?;
-        Ok(Some(identity))
+        identity.check(directory)?;
+        Ok(identity)
     }
 
     /// Makes the identity durable, with further files beside it. The data directory must not have
@@ -289,16 +322,8 @@ impl NodeIdentity {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    match files::read_file(path) {
-        Ok(Some(bytes)) => Ok(bytes),
-        Ok(None) => Err(IdentityError::damaged(path, "the file is missing")),
-        Err(error) => Err(IdentityError::io(path, &error)),
-    }
-}
-
-pub(crate) fn parse_node(path: &Path) -> Result<(ClusterId, NodeId, String), IdentityError> {
-    let text = String::from_utf8(read(path)?).map_err(|_| IdentityError::damaged(path, "it is not text"))?;
+pub(crate) fn parse_node(path: &Path, bytes: Vec<u8>) -> Result<(ClusterId, NodeId, String), IdentityError> {
+    let text = String::from_utf8(bytes).map_err(|_| IdentityError::damaged(path, "it is not text"))?;
     let mut lines = text.lines();
     if lines.next() != Some(NODE_HEADER) {
         return Err(IdentityError::damaged(
@@ -322,10 +347,6 @@ pub(crate) fn parse_node(path: &Path) -> Result<(ClusterId, NodeId, String), Ide
     }
 }
 
-fn read_pem(path: &Path, tag: &str) -> Result<Vec<u8>, IdentityError> {
-    from_pem(path, tag, &read(path)?)
-}
-
 pub(crate) fn from_pem(path: &Path, tag: &str, bytes: &[u8]) -> Result<Vec<u8>, IdentityError> {
     let parsed = pem::parse(bytes).map_err(|error| IdentityError::damaged(path, error.to_string()))?;
     if parsed.tag() == tag {
@@ -340,9 +361,8 @@ pub(crate) fn to_pem(tag: &str, der: &[u8]) -> Vec<u8> {
     pem::encode(&pem::Pem::new(tag, der)).into_bytes()
 }
 
-fn read_secret(path: &Path) -> Result<ClusterSecret, IdentityError> {
-    let bytes = read(path)?;
-    let secret = std::str::from_utf8(&bytes)
+fn parse_secret(path: &Path, bytes: &[u8]) -> Result<ClusterSecret, IdentityError> {
+    let secret = std::str::from_utf8(bytes)
         .ok()
         .and_then(|text| from_hex(text.trim_end()));
     secret

@@ -21,6 +21,7 @@ mod direct_transfers;
 mod driver;
 mod events;
 mod gateways;
+mod identity_files;
 mod keys;
 mod layouts;
 mod leases;
@@ -75,7 +76,7 @@ use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 use crate::clock::unix_ms;
 use crate::cluster::{ClusterClient, ClusterClientConfig, WeakClusterClient};
 use crate::gossip::GossipSocket;
-use crate::identity::{NodeIdentity, StoreHistory, is_removed, record_removal, record_store_history, store_history};
+use crate::identity::{NodeIdentity, StoreHistory, is_removed, record_removal, store_history};
 use crate::peer::{self, PeerConnections};
 use crate::random::random_u64;
 use members::address_book::{AddressBook, peer_addresses};
@@ -209,7 +210,7 @@ impl RunningNode {
         completions.wait(first_write).await.map_err(StartError::Sync)?;
         // The core has recorded durably that the disk lost writes, so the store may forget it.
         engine.forget_loss();
-        record_store_history(&config.data, StoreHistory::Present).map_err(StartError::Identity)?;
+        identity_files::record_start(&config)?;
         let (actor, boot, entries_unreadable) = (node.actor(), node.boot(), node.entries_unreadable());
         let inner = Arc::new_cyclic(|itself| Inner {
             itself: itself.clone(),

@@ -11,8 +11,9 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::salvage::{SalvageOffer, SalvageOutcome};
 use tokio::sync::oneshot;
 
-use super::members::list::MemberList;
+use super::members::list::{MemberList, is_as_new};
 use super::{ClusterSpec, RunningNode};
+use crate::identity::copies::{self, COPY_WINS};
 use crate::identity::{MEMBERS_FILE, NodeIdentity, directory, parse_node};
 
 /// What is readable of the identity in an old data directory.
@@ -29,9 +30,10 @@ impl FormerMember {
     /// `None`: the file with the ids is missing or damaged.
     #[must_use]
     pub fn read(data: &Path) -> Option<Self> {
-        let (cluster, node, _) = parse_node(&directory(data).join("node")).ok()?;
-        let file = |name: &str| std::fs::read(directory(data).join(name)).ok();
-        let newest = file(MEMBERS_FILE).and_then(|bytes| MemberList::decode(&bytes).ok());
+        let file = |name: &str| copies::read(&directory(data).join(name), COPY_WINS).ok().flatten();
+        let (cluster, node, _) = parse_node(&directory(data).join("node"), file("node")?).ok()?;
+        let members = copies::read(&directory(data).join(MEMBERS_FILE), &is_as_new);
+        let newest = members.ok().flatten().and_then(|bytes| MemberList::decode(&bytes).ok());
         let first = file("layout").and_then(|bytes| ClusterSpec::decode(&bytes).ok());
         let layouts = [newest.map(|list| list.layout), first.map(|spec| Arc::new(spec.layout))];
         Some(Self {

@@ -13,7 +13,7 @@ use holdfast_terminal::local_node::is_loopback;
 use tracing::{info, warn};
 
 use crate::advice::AdvisedError;
-use crate::config::{BootstrapMode, ServerConfig};
+use crate::config::{BootstrapMode, LostDiskAction, ServerConfig};
 use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
@@ -30,6 +30,7 @@ pub async fn bootstrap(
     listener: NodeListener,
     worker: Option<&Worker>,
 ) -> Result<NodeIdentity, Failure> {
+    check_no_store(config)?;
     let description = describe(config, data_dir.disk_bytes());
     let data = data_dir.path().to_owned();
     if !matches!(
@@ -103,6 +104,29 @@ pub async fn bootstrap(
             Ok(join(joining).await.map_err(founding_failure)?.identity)
         }
     }
+}
+
+/// Refuses to found a cluster over a store whose identity is missing. The new cluster would serve one member's share of
+/// the objects as if it were all of them. Only the operator can know that the store was that of a single node.
+pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
+    let is_allowed = match config.bootstrap {
+        BootstrapMode::Alone | BootstrapMode::Found { members: 1, .. } => {
+            config.disk_lost == Some(LostDiskAction::GiveUp)
+        }
+        BootstrapMode::Found { .. } => false,
+        // Joining has a check of its own.
+        BootstrapMode::Join { .. } => true,
+    };
+    if is_allowed || !holdfast_store::store_exists(&config.data.join("store")) {
+        return Ok(());
+    }
+    let identity = holdfast_node::identity::directory(&config.data);
+    Err(Failure::new(
+        format!("{} is missing, though this node has a store", identity.display()),
+        "restore the identity directory from a backup; without one, move the data directory away, join with an empty \
+         one, and replace this node. Only if this was the cluster's only node, start it once with --disk-lost=give-up: \
+         it founds a new cluster with a new root key, which serves the store",
+    ))
 }
 
 /// Refuses to found a cluster of one node by default, if others can reach this node. Its data

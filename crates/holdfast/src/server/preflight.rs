@@ -97,6 +97,7 @@ impl Preflight {
     }
 
     fn try_bootstrap(&mut self, config: &ServerConfig) {
+        self.note(bootstrap::check_no_store(config));
         self.note(bootstrap::check_settings(config));
         if let BootstrapMode::Found {
             token_file: Some(path), ..

@@ -18,7 +18,8 @@ use holdfast_core::types::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::types::ids::NodeId;
 use parking_lot::Mutex;
 
-use crate::identity::files::{PUBLIC, read_file, write_file};
+use crate::identity::copies::{self, COPY_WINS};
+use crate::identity::files::PUBLIC;
 use crate::identity::{IdentityError, directory};
 use crate::peer::PeerAddress;
 use crate::runtime::Inner;
@@ -86,7 +87,8 @@ impl AddressBook {
             present,
             update_lock: Mutex::new(()),
         };
-        let kept = read_file(&address_book.path).map_err(|error| IdentityError::io(&address_book.path, &error))?;
+        let kept = copies::read(&address_book.path, COPY_WINS)
+            .map_err(|error| IdentityError::io(&address_book.path, &error))?;
         if let Some(Err(error)) = kept.map(|kept| decode(&kept).map(|moved| address_book.apply(moved))) {
             // Losing the file is harmless, because the other members announce their moves again.
             tracing::warn!(
@@ -200,7 +202,7 @@ impl AddressBook {
 
     fn save(&self) -> std::io::Result<()> {
         self.moves_message()
-            .map_or(Ok(()), |moved| write_file(&self.path, &moved, PUBLIC))
+            .map_or(Ok(()), |moved| copies::write(&self.path, &moved, PUBLIC))
     }
 }
 
@@ -272,6 +274,10 @@ impl Inner {
         }
         self.lock_core().node.set_addresses(Arc::new(now));
     }
+}
+
+pub(in crate::runtime) fn mend_file(data: &Path) {
+    copies::mend(&directory(data).join(FILE), PUBLIC, COPY_WINS);
 }
 
 /// The members in the form that [`PeerConnections`] takes.

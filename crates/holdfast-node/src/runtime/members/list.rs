@@ -12,10 +12,12 @@ use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 
 use crate::encoding::{FieldReader, Malformed, put_bytes};
-use crate::identity::files::{PUBLIC, read_file, write_file};
-use crate::identity::{IdentityError, MEMBERS_FILE, directory};
+use crate::identity::files::PUBLIC;
+use crate::identity::{IdentityError, MEMBERS_FILE, copies, directory};
 
 const VERSION: u8 = 1;
+const REPLACE_LIST: &str = "copy identity/members from another member into this node's data directory; or remove the \
+                            file, because the store has the layout, too. Then start this node";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::runtime) struct MemberList {
@@ -39,13 +41,9 @@ impl MemberList {
     /// The stored list, or that of the layout in which this node began.
     pub(in crate::runtime) fn load(data: &Path, first: &Layout) -> Result<Self, IdentityError> {
         let path = directory(data).join(MEMBERS_FILE);
-        match read_file(&path).map_err(|error| IdentityError::io(&path, &error))? {
-            Some(bytes) => Self::decode(&bytes).map_err(|Malformed| {
-                IdentityError::damaged(
-                    &path,
-                    "it is damaged; a copy of this file from another member works, too",
-                )
-            }),
+        match copies::read(&path, &is_as_new).map_err(|error| IdentityError::io(&path, &error))? {
+            Some(bytes) => Self::decode(&bytes)
+                .map_err(|Malformed| IdentityError::damaged(&path, "it is damaged").with_remedy(REPLACE_LIST)),
             None => Ok(Self {
                 layout: Arc::new(first.clone()),
                 former: BTreeSet::new(),
@@ -56,7 +54,7 @@ impl MemberList {
 
     pub(in crate::runtime) fn save(&self, data: &Path) -> Result<(), IdentityError> {
         let path = directory(data).join(MEMBERS_FILE);
-        write_file(&path, &self.encode(), PUBLIC).map_err(|error| IdentityError::io(&path, &error))
+        copies::write(&path, &self.encode(), PUBLIC).map_err(|error| IdentityError::io(&path, &error))
     }
 
     /// Takes a layout if it is newer, and returns whether it was.
@@ -95,6 +93,16 @@ impl MemberList {
         };
         fields.end().map(|()| list)
     }
+}
+
+/// The file counts unless it is damaged or behind its copy, because operators and earlier releases replace only the file.
+pub(in crate::runtime) fn is_as_new(file: &[u8], copy: &[u8]) -> bool {
+    let stamp = |bytes| MemberList::decode(bytes).ok().map(|list| list.layout.stamp());
+    stamp(file) >= stamp(copy)
+}
+
+pub(in crate::runtime) fn mend_file(data: &Path) {
+    copies::mend(&directory(data).join(MEMBERS_FILE), PUBLIC, &is_as_new);
 }
 
 /// The host of a data directory's member, which may have been renamed since the layout in which it began.
