@@ -291,7 +291,8 @@ fn runtime_config(
             cache_bytes: limits.store.cache_bytes,
             table_files_max: limits.store.table_files_max,
             operation_time_max: worker.map(|_| config.disk_timeout),
-            distrusts_page_cache: worker.is_some(),
+            // A file system that was mounted again has lost its unsynced writes, although the kernel is the same (rule D2).
+            distrusts_page_cache: true,
             metadata,
             ..Options::default()
         },
