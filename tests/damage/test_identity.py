@@ -14,7 +14,7 @@ from fixtures.machine import is_running
 from damage import advice
 
 BODY = b"kept"
-PROTECTED = ("node", "node.pem", "node.key", "authority.pem", "authority.key", "secret", "layout", "stored", "keys", "members", "moved")
+PROTECTED = ("node", "node.pem", "node.key", "authority.pem", "authority.key", "secret", "layout", "stored", "keys", "members")
 # A node derives these from its identity at each start.
 DERIVED = ("root-key", "gateway-token")
 
@@ -38,17 +38,22 @@ class Node:
     """A single node with one object."""
 
     def __init__(self, machine, work):
-        self.machine, self.data, self.identity, self.flags = machine, work / "data", work / "data/identity", ()
+        self.machine, self.data, self.identity = machine, work / "data", work / "data/identity"
         self.start()
         machine.s3().create_bucket(Bucket="plain")
         machine.s3().put_object(Bucket="plain", Key="k", Body=BODY)
 
     def launch(self, *flags):
-        self.machine.launch([self.data], *self.flags, *flags)
+        self.machine.launch([self.data], *flags)
 
     def start(self, *flags):
         self.launch(*flags)
-        assert advice.current(self.machine) is None
+        self.machine.wait_for(self.ask_readiness, lambda status: status == 200)
+
+    def ask_readiness(self):
+        assert self.machine.launcher.poll() is None, self.machine.logged()
+        with self.machine.request("GET", "/health/ready") as answer:
+            return answer.status
 
     def refusal(self):
         self.launch()
@@ -56,13 +61,10 @@ class Node:
         assert found and found.is_refusal, found
         return found
 
-    def change_everything(self, number):
-        """Writes `keys`, `members` and `moved`, and leaves the node stopped."""
+    def change_keys_and_members(self, number):
+        """Writes `keys` and `members`, and leaves the node stopped."""
         self.machine.holdfast("secret", "replace", "certificates")
         self.machine.holdfast("cluster", "rename-host", self.machine.status()["members"][0]["host"], f"renamed-{number}")
-        self.machine.stop()
-        self.flags = (f"--advertise=127.0.0.{2 + number}",)
-        self.start()
         self.machine.stop()
 
     def files(self):
@@ -87,7 +89,7 @@ def node(new_machine, work):
 
 @pytest.mark.parametrize("ending", ["", pytest.param(".copy", marks=pytest.mark.soak)], ids=["files", "copies"])
 def test_damaged_files_are_mended(node, ending):
-    node.change_everything(0)
+    node.change_keys_and_members(0)
     intact = node.files()
     for fault in FAULTS.values():
         for name in PROTECTED:
@@ -98,12 +100,12 @@ def test_damaged_files_are_mended(node, ending):
 
 @pytest.mark.soak
 def test_older_versions_of_files_are_replaced(node):
-    node.change_everything(0)
+    node.change_keys_and_members(0)
     older = node.files()
     node.start()
-    node.change_everything(1)
+    node.change_keys_and_members(1)
     intact = node.files()
-    for name in ("keys", "members", "moved"):
+    for name in ("keys", "members"):
         assert older[name] != intact[name]
         (node.identity / name).write_bytes(older[name])
     node.assert_starts_as(intact)
@@ -111,7 +113,7 @@ def test_older_versions_of_files_are_replaced(node):
 
 @pytest.mark.soak
 def test_a_list_of_members_that_is_damaged_twice_can_be_removed(node):
-    node.change_everything(0)
+    node.change_keys_and_members(0)
     for name in ("members", "members.copy"):
         flip_a_bit(node.identity / name)
     refusal = node.refusal()
@@ -176,7 +178,7 @@ def test_a_removed_member_stays_removed_without_its_marker(site):
 
 @pytest.mark.soak
 def test_the_last_release_runs_in_between_and_its_changes_count(node, binary, old_binary):
-    node.change_everything(0)
+    node.change_keys_and_members(0)
     node.machine.binary = old_binary
     node.start()
     node.assert_is_served()

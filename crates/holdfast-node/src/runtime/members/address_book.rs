@@ -466,6 +466,20 @@ mod tests {
         );
     }
 
+    /// A flipped bit once changed an address but not its time, so the member's next announcement was ignored.
+    #[test]
+    fn a_flipped_bit_changes_no_address() {
+        let scratch = Scratch::new("flipped");
+        let written = open(&scratch, None, 1);
+        written.note_joiner(at(2, 200));
+        written.save().expect("saved");
+        let path = directory(&scratch.0).join(FILE);
+        let mut bytes = std::fs::read(&path).expect("read");
+        *bytes.last_mut().expect("not empty") ^= 1;
+        std::fs::write(&path, bytes).expect("written");
+        assert_eq!(open(&scratch, None, 1).list()[1], at(2, 200));
+    }
+
     #[test]
     fn announcements_keep_their_format() {
         let record = AddressRecord {
