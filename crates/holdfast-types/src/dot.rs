@@ -1,7 +1,5 @@
 //! Dots, which name the writes of a key (rules D1, D2), and their parts.
 
-use crate::id;
-
 id!(
     /// One life of a node's disk: new whenever the data directory is new, restored or found damaged (rule S1).
     ActorId(u64), "{:016x}"

@@ -12,6 +12,7 @@ pub mod code;
 pub mod levels;
 pub mod limits;
 pub mod lock;
+#[macro_use]
 mod newtype;
 
 // Layer: values that are built from those.
