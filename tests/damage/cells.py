@@ -159,9 +159,10 @@ class Trial:
         if any(report["objects_without_bucket"] for report in reports):
             self.create_lost_buckets()
         self.reported = {subject for subject in self.at_risk if any(is_reported(subject, ledger, report) for report in reports)}
-        left = self.check()
-        wrong = {subject: why for subject, why in left.items() if subject not in self.at_risk or subject not in {*failures, *self.reported}}
-        assert not wrong, f"after {self.damage} and {ending.steps}, these are intact or were served before, and fail: {wrong}"
+        is_salvaged = any("salvage" in done.args for done in ending.commands)
+        excused = self.reported if is_salvaged else self.at_risk.intersection(failures)
+        wrong = {subject: why for subject, why in self.check().items() if subject not in excused}
+        assert not wrong, f"after {self.damage} and {ending.steps}, these fail, and are intact or were not reported: {wrong}"
         ledger.failed_writes = None
         ledger.set_bucket("afterwards", True)
 
