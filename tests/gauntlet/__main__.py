@@ -38,7 +38,7 @@ CLIENTS, CLIENT_PAUSE_S = 4, 0.5
 BACKUP_PAUSE_S = 40
 ARCHIVE = ("archive", "--key-file", "backup-key")
 # A run of this length must cover every kind of operation and fault. It is extended until it has, by at most this factor.
-FULL_MINUTES, OVERTIME_FACTOR = 5, 3
+FULL_MINUTES, OVERTIME_FACTOR = 5, 4
 KINDS = (*WEIGHTS, *CHANGES, *OUTAGES, "import", "backup")
 # The final checks have this overall timeout, in addition to the timeout of each wait.
 ENDING_S_MAX = 900 + ending.QUEUE_WAIT_S

@@ -3,6 +3,7 @@
 Both are dealt from shuffled decks, so every kind comes up before any is repeated. The seed alone decides kinds, targets and durations.
 
 **Invariants**: only one machine loses disks between two green statuses (P1, K6), and at most two machines are impaired at once.
+A damaged file counts as the loss of its disk.
 """
 
 import os
@@ -11,13 +12,17 @@ import shutil
 import signal
 import time
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import product
+
+from damage import files
 
 from gauntlet.sites import FOUNDERS, OFFSITE, wait_for
 
-CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert")
+DAMAGES = ("damage_journal", "damage_table", "damage_segment")
+CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert", *DAMAGES)
 NODE_OUTAGES = ("kill_node", "pause_node", "cut_node")
 OUTAGES = (*NODE_OUTAGES, "kill_disk", "pause_disk", "cut_link", "kill_replica")
-LOSSES = ("wipe_node", "wipe_disk", "swap_disk")
+LOSSES = ("wipe_node", "wipe_disk", "swap_disk", *DAMAGES)
 DRAINS = ("drain_node", "drain_disk")
 CODES, MEMBERS_MIN = ("2+2", "3+2", "off"), 5
 # The shortest outage ends before gossip declares a member down, and the longest after it.
@@ -212,6 +217,34 @@ class Nemesis:
         server.power_on("--disk-lost=fill")
         # An outage restarts the machine without that flag, which a member without a store would refuse.
         wait_for("the new stores", lambda: [disk for disk in disks if not (disk / "store/FORMAT").exists()])
+        yield
+
+    def damage_journal(self, server):
+        return self.damaged(server, product(["journal"], ["flipped-bit", "shortened", "removed"]))
+
+    def damage_table(self, server):
+        """Damages a table, or one of the two files that say which tables a keyspace has."""
+        lists = product(["keyspace-version", "keyspace-current"], ["flipped-bit", "shortened"])
+        return self.damaged(server, [*lists, *product(["table"], ["shortened", "removed"])])
+
+    def damage_segment(self, server):
+        return self.damaged(server, product(["sealed-segment", "open-segment"], ["shortened", "removed"]))
+
+    @contextmanager
+    def damaged(self, server, kinds_and_faults):
+        """Damages one file of one disk while its machine is stopped or killed. The member must heal without a flag or a command."""
+        choices, seed = list(product(server.disks, kinds_and_faults)), self.random.getrandbits(32)
+        self.random.shuffle(choices)
+        end = self.random.choice([server.stop, server.power_off])
+        end()
+        for disk, (kind, fault) in choices:
+            # A young disk has no table and no sealed segment.
+            with suppress(files.NotApplicable):
+                self.tally.say(f"after {end.__name__}, {server.host}/{disk.name} has {files.damage(disk, kind, fault, seed)}")
+                break
+        else:
+            raise files.NotApplicable(f"{server.host} has no file for any of {choices}")
+        server.power_on()
         yield
 
     @contextmanager
