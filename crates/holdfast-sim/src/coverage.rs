@@ -280,6 +280,18 @@ listed_enum! {
         /// Disks that returned to snapshots together, and those whose refill an operator had to end (rule T7).
         DisksRolledBack,
         RefillsGivenUp,
+        /// A start found that synced rows were lost (rule R3).
+        RowsLost,
+        /// Pieces that went with a missing segment (rule R2), and lost pieces that a hint or the worklist of strays named.
+        PiecesLost,
+        ListedPiecesLost,
+        /// Such damage followed a sync at once, followed a clean stop, or struck a disk that was still refilling.
+        DamagedAfterSync,
+        DamagedAfterStop,
+        DamagedWhileRefilling,
+        /// A block of a table became unreadable, and a member set its rows aside for that (rule R3).
+        TablesDamaged,
+        DamagedTablesPutAside,
     }
 }
 
@@ -341,6 +353,9 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Fault(FaultKind::WrongCodec) => &[Situation::CodecErred],
         Factor::Fault(FaultKind::WrongParity) => &[Situation::ParityFalsified],
         Factor::Fault(FaultKind::TwoDisksLost) => &[Situation::DisksLostTogether],
+        Factor::Fault(FaultKind::RowsLost) => &[Situation::RowsLost],
+        Factor::Fault(FaultKind::PiecesLost) => &[Situation::PiecesLost],
+        Factor::Fault(FaultKind::TableDamaged) => &[Situation::TablesDamaged],
         Factor::Fault(_) => &[],
     }
 }

@@ -108,6 +108,12 @@ listed_enum! {
         TwoDisksLost,
         /// A minority of the members is killed at once. When they return, others may be killed in their place.
         ShiftingOutage,
+        /// A start finds that synced rows are lost. The store puts all rows aside, and keeps its pieces (rule R3).
+        RowsLost,
+        /// A start finds that a segment is missing. The store keeps its rows, and refills its pieces (rule R2).
+        PiecesLost,
+        /// A range of rows stays unreadable until the member sets its rows aside by itself (rule R3).
+        TableDamaged,
     }
 }
 
@@ -200,7 +206,7 @@ impl Factor {
             Self::Feature(Feature::Locks | Feature::DeletedBuckets | Feature::Hosts)
             | Self::Fault(Fault::DiskFull | Fault::Deaf | Fault::Rot | Fault::TwoDisksLost) => 220,
             Self::Fault(Fault::DiskHangs | Fault::DiskRefusesWrites) => 100,
-            Self::Fault(Fault::ShiftingOutage) => 150,
+            Self::Fault(Fault::ShiftingOutage | Fault::PiecesLost | Fault::TableDamaged) => 150,
             Self::Feature(_) => 280,
             Self::Fault(_) => 350,
         }
@@ -213,7 +219,9 @@ impl Factor {
         match self {
             Self::Feature(Feature::Copies | Feature::DeadMember) => none.with(Feature::Members),
             Self::Feature(Feature::DisksLostInTurn) => none.with(Feature::Collection).with(Fault::DiskLost),
-            Self::Fault(Fault::DiskLost | Fault::OldCopy | Fault::TwoDisksLost) => none.with(Feature::Collection),
+            Self::Fault(
+                Fault::DiskLost | Fault::OldCopy | Fault::TwoDisksLost | Fault::RowsLost | Fault::TableDamaged,
+            ) => none.with(Feature::Collection),
             Self::Fault(Fault::HostPowerCut | Fault::HostCutOff) => none.with(Feature::Hosts),
             Self::Fault(Fault::HostLost) => none.with(Feature::Hosts).with(Feature::Collection),
             Self::Feature(Feature::FiveCopies) | Self::Fault(Fault::WrongCodec | Fault::WrongParity) => {
@@ -260,6 +268,9 @@ impl FactorSet {
             FaultKind::DiskLost,
             FaultKind::OldCopy,
             FaultKind::HostLost,
+            FaultKind::RowsLost,
+            FaultKind::PiecesLost,
+            FaultKind::TableDamaged,
         ];
         if self.has(FaultKind::TwoDisksLost) {
             2

@@ -24,6 +24,7 @@ pub mod checkers;
 pub mod monitor;
 
 // Layer: the simulated machines, disks and network.
+pub mod damaged_store;
 pub mod hard_disk;
 pub mod world;
 

@@ -357,7 +357,7 @@ impl SeedPlan {
             has_autopilot,
             loss: *rng.pick(&[0, 0, 50, 200]),
             copies_min: self.uses(Feature::Copies).then_some(copies_min),
-            serving_min: if self.has(FaultKind::Rot) {
+            serving_min: if self.has(FaultKind::Rot) || self.has(FaultKind::TableDamaged) {
                 // With fewer homes, a read may need the rotten copy.
                 self.n_with_locks().into()
             } else if needs_all_copies {

@@ -8,7 +8,8 @@ use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
     self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, HostPowerCut, Kill, LateDelivery, Loss,
-    LostAnswers, Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec, WrongParity,
+    LostAnswers, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage, SlowDisk, WrongCodec,
+    WrongParity,
 };
 use crate::factors::Feature::{
     self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, Members, Plain,
@@ -81,6 +82,8 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 1),
+    (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 0),
+    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 0),
 ];
 
 #[must_use]

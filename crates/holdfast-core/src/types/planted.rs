@@ -502,6 +502,10 @@ pub enum Planted {
     CursorAdvancesEarly,
     /// D10: a collection removes only the piece that the layout wants on a member.
     CollectsWantedOnly,
+    /// R1: a store takes a damaged journal for a torn tail, and goes on without the batches behind the damage.
+    DamageTakenForCrash,
+    /// R2: a start does not notice that a segment is missing, so the index still names its pieces.
+    MissingSegmentUnnoticed,
 }
 
 impl Planted {

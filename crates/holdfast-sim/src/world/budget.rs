@@ -16,12 +16,13 @@ use crate::monitor::Monitor;
 
 impl World {
     /// The budget of a node that can know it: it has the newest layout and all buckets, and gossip has had the time to
-    /// tell it of every member that has returned with another disk.
+    /// tell it of every member that has returned with another disk, or without some pieces.
     pub(super) fn informed_budget(&self, reader: usize) -> Option<Budget> {
         let of = &self.members[reader];
         let node = of.running(self.now_us)?;
         let is_known = |other: usize| {
-            !self.members[other].is_disk_lost && !self.members[other].has_left
+            let peer = &self.members[other];
+            !peer.is_disk_lost && !peer.has_lost_pieces && !peer.has_left
                 || of.connected_to[other].is_none()
                 || self.has_long_reached(reader, other, self.now_us)
         };

@@ -34,8 +34,8 @@ pub struct RecordingDisk {
     drops: BTreeMap<ChunkToken, (Vec<ChunkId>, LayoutStamp)>,
     chunk_operations: Vec<ChunkToken>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
-    /// Chunks that the disk held when it was told to remove them.
-    removed: BTreeSet<(Partition, ChunkId)>,
+    /// Chunks that the disk held when it was told to remove them, or when a fault took them.
+    pub(super) removed: BTreeSet<(Partition, ChunkId)>,
     /// The keys of all hints for chunks that it has had.
     hinted: BTreeSet<Vec<u8>>,
 }
@@ -51,7 +51,7 @@ impl RecordingDisk {
             ..Self::default()
         };
         let has_rotten_piece = self.store.pieces().any(|piece| !self.store.has_piece(piece.id()));
-        self.reads.note_damage(has_rotten_piece);
+        self.reads.note_damage(has_rotten_piece || self.store.has_damaged_table);
     }
 
     #[must_use]
@@ -84,14 +84,15 @@ impl RecordingDisk {
     /// Whether the node took a chunk as a stand-in.
     #[must_use]
     pub fn was_hinted(&self, id: ChunkId) -> bool {
-        let name = [&id.part.0.to_be_bytes()[..], &id.index.to_be_bytes()].concat();
-        self.hinted.iter().any(|key| key.ends_with(&name))
+        self.hinted.iter().any(|key| names_chunk(key, id))
     }
 
-    /// Whether a row of this shard has rotted. That fails a listing of the shard, and may fail a get.
+    /// Whether a row of this shard has rotted, or lies in a damaged block. That fails a listing of the shard, and may fail a get.
     pub(super) fn has_rotted(&self, place: &Place) -> bool {
         let shard = shard_prefix(place.partition, place.bucket, place.shard);
-        self.rotted.iter().any(|row| row.starts_with(&shard))
+        let end = after_prefix(shard.clone());
+        let has_block = |space| self.store.damaged_block_in(space, &shard, &end).is_some();
+        self.rotted.iter().any(|row| row.starts_with(&shard)) || Space::ALL.into_iter().any(has_block)
     }
 
     /// Rows changed since the last call.
@@ -139,6 +140,12 @@ impl RecordingDisk {
     pub fn take_chunk_operations(&mut self) -> Vec<ChunkToken> {
         std::mem::take(&mut self.chunk_operations)
     }
+}
+
+/// Whether this key of a worklist is that of the chunk.
+pub(super) fn names_chunk(key: &[u8], id: ChunkId) -> bool {
+    key.strip_suffix(&id.index.to_be_bytes())
+        .is_some_and(|rest| rest.ends_with(&id.part.0.to_be_bytes()))
 }
 
 fn settled_homes(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<NodeId> {

@@ -277,7 +277,8 @@ impl World {
         };
         monitor.truth.copies[member].synced(synced);
         monitor.trace.mix([self.now_us, member as u64, 1, synced.0]);
-        match &of.process {
+        self.aim_damage(monitor, member);
+        match &self.members[member].process {
             Process::Up(_) => self.feed(monitor, member, Input::Synced(synced)),
             Process::Starting(_, until) if synced >= *until => self.serve(monitor, member, synced),
             Process::Stopping(_, until) if synced >= *until => self.stopped(monitor, member),

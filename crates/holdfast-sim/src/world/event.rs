@@ -7,7 +7,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::ClientRequest;
 
-use super::{ActiveFault, ClientEvent, ClientIx, codes, loads};
+use super::{ActiveFault, ClientEvent, ClientIx, codes, damaged_files, loads};
 
 pub(super) enum Event {
     Deliver {
@@ -76,6 +76,7 @@ pub(super) enum Event {
     VictimDies,
     VictimReturns,
     EndFault(Box<ActiveFault>),
+    DamageFiles(Box<damaged_files::PlannedDamage>),
     /// Takes or restores the backup of a disk, if that is possible now.
     AdvanceBackup,
     /// Moves a node's data aside, if the process is still the same.
@@ -124,6 +125,7 @@ pub(super) fn addressee(event: &Event) -> Option<usize> {
         | Event::VictimDies
         | Event::VictimReturns
         | Event::EndFault(_)
+        | Event::DamageFiles(_)
         | Event::AdvanceBackup
         | Event::MoveDataAside { .. }
         | Event::StartAgain { .. }

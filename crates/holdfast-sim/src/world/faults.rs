@@ -94,6 +94,8 @@ impl World {
                 None => return,
             },
             FaultKind::OldCopy => return self.advance_backup(monitor),
+            FaultKind::RowsLost | FaultKind::PiecesLost => return self.begin_damage(monitor, kind, lasts_us / 2),
+            FaultKind::TableDamaged => return self.damage_table(monitor),
             FaultKind::DiskHangs => return self.hang_disk(monitor, member, false),
             FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
             FaultKind::Pause => return self.pause(member, lasts_us),

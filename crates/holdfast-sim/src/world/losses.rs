@@ -44,7 +44,8 @@ impl World {
         let mut losses = if takes_hosts { of_hosts } else { of_disks };
         // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
         // was refilled, because it may have copied a damaged register as damaged (rule C6).
-        let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;
+        let has_rotted =
+            monitor.coverage.count(Situation::Rotted) + monitor.coverage.count(Situation::TablesDamaged) > 0;
         let has_spread = monitor.coverage.count(Situation::RegistersDamaged) > 0;
         let may_be_damaged =
             |disk: &usize| has_rotted && (*disk == self.victim() || has_spread && self.members[*disk].is_disk_lost);

@@ -104,11 +104,15 @@ impl World {
         });
     }
 
-    /// The node found that its data are an old copy, and continues with its pieces alone (rule T7).
+    /// The node found that its data are an old copy or have a damaged table, and continues with its pieces alone (rule T7).
     pub(super) fn move_data_aside(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32) {
         if self.members[member].incarnation == incarnation {
-            monitor.coverage.note(Situation::CopiesPutAside);
             let mut store = self.members[member].disk.store.clone();
+            monitor.coverage.note(if store.has_damaged_table {
+                Situation::DamagedTablesPutAside
+            } else {
+                Situation::CopiesPutAside
+            });
             let aside = store.set_rows_aside(KeptData::of_old_copy(self.planted));
             self.members[member].rows_aside.push(aside);
             self.replace_disk(monitor, member, store, None, 100_000);
@@ -177,12 +181,13 @@ impl World {
         view.and_then(|view| view.facts)
     }
 
-    /// Whether every node trusts its disk, and none is about to restart.
+    /// Whether every node trusts its disk, and none is about to restart or to set a damaged table aside.
     #[must_use]
     pub fn are_all_sound(&self) -> bool {
         self.members.iter().filter(|of| of.may_run()).all(|of| {
             let clock = of.clock.read(self.now_us);
             matches!(&of.process, Process::Up(node) if node.trust() == Trust::Sound && !node.must_restart(clock))
+                && !of.disk.store.has_damaged_table
         })
     }
 }

@@ -29,6 +29,8 @@ pub struct SimulatedMachine {
     pub disk: RecordingDisk,
     /// Whether it had another disk before.
     pub is_disk_lost: bool,
+    /// Whether a damaged file has ever taken some of its pieces.
+    pub has_lost_pieces: bool,
     /// Whether its disk is an old backup and the node has not noticed yet. What such a disk names
     /// may rightly be gone.
     pub is_old_copy: bool,
@@ -109,6 +111,7 @@ impl SimulatedMachine {
             clock: NodeClock::default(),
             disk: RecordingDisk::default(),
             is_disk_lost: false,
+            has_lost_pieces: false,
             is_old_copy: false,
             is_host_expendable: true,
             has_lost_batches: false,

@@ -9,6 +9,7 @@ mod budget;
 mod chunks;
 mod clock;
 mod codes;
+mod damaged_files;
 mod dead_disks;
 mod disk;
 mod effects;
@@ -166,6 +167,8 @@ pub struct World {
     faults_left: u64,
     /// A backup of the victim's disk, to be restored.
     old_copy: Option<lost_disk::DiskBackup>,
+    /// Damage that strikes right after the victim's next sync.
+    aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
     /// Two disks that have died together, until the operator has replaced them.
     dead_disks: Option<[NodeId; 2]>,
     last_budget: Option<Budget>,
@@ -222,6 +225,7 @@ impl World {
             healed_us: None,
             faults_left: plan.fault_count,
             old_copy: None,
+            aimed_damage: None,
             dead_disks: None,
             last_budget: None,
             loss: None,
@@ -427,6 +431,7 @@ impl World {
             Event::VictimDies => self.doom_victim(monitor),
             Event::VictimReturns => self.victim_returns(monitor),
             Event::EndFault(fault) => self.end_fault(monitor, &fault),
+            Event::DamageFiles(damage) => self.damage_files(monitor, damage),
             Event::AdvanceBackup => self.advance_backup(monitor),
             Event::MoveDataAside { member, incarnation } => self.move_data_aside(monitor, member, incarnation),
             Event::StartAgain { member, incarnation } => self.start_again(monitor, member, incarnation),

@@ -55,6 +55,28 @@ impl World {
         }
     }
 
+    /// Kills a member other than the victim, so that the victim becomes one of only W holders of the next writes.
+    /// Returns for how long. `None`: another outage is not over, or nobody else runs.
+    pub(super) fn begin_outage_beside_victim(&mut self, monitor: &mut Monitor) -> Option<u64> {
+        let mut others = self.entrances();
+        others.retain(|member| *member != self.victim() && self.members[*member].is_up());
+        if others.is_empty() || self.outage.backlog_ends_us > self.now_us {
+            return None;
+        }
+        let (member, lasts_us) = (
+            *self.fault_rng.pick(&others),
+            self.fault_rng.spread(AWAY_US.0, AWAY_US.1),
+        );
+        self.kill(monitor, member, false, lasts_us);
+        others.retain(|other| *other != member);
+        self.outage = Outage {
+            ends_us: self.now_us + lasts_us,
+            backlog_ends_us: self.now_us + lasts_us + BACKLOG_US_MAX,
+            busy: others,
+        };
+        Some(lasts_us)
+    }
+
     /// Kills the largest minority of the members, and returns for how long.
     fn kill_minority(&mut self, monitor: &mut Monitor) -> u64 {
         let (mut running, lasts_us) = (self.entrances(), self.fault_rng.between(AWAY_US.0, AWAY_US.1));

@@ -6,6 +6,7 @@ mod autopilot;
 mod busy_disks;
 mod chord;
 mod coverage;
+mod damaged_store;
 mod determinism;
 mod dynamo;
 mod erasure;

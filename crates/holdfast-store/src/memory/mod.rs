@@ -24,6 +24,7 @@ mod rows;
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -79,6 +80,8 @@ struct ReadCounts {
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     spaces: [BTreeMap<Vec<u8>, Row>; Space::ALL.len()],
+    /// Keys that no scan can pass, however often their rows are written again.
+    damaged_block: Option<(Space, Range<Vec<u8>>)>,
     /// An entry for each batch that is not synced. The first one belongs to batch `synced + 1`.
     undo: VecDeque<Undo>,
     /// The last batch of this run.

@@ -1,9 +1,10 @@
 //! Rows of the in-memory store, with an undo log, and a way to damage them.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use holdfast_core::types::place::after_key;
 use holdfast_core::types::storage::{Batch, ReadError, Space, Visit, WriteSeq};
 
 use super::{MemoryStore, Row, Undo};
@@ -28,26 +29,44 @@ impl MemoryStore {
         if from >= to {
             return Ok(());
         }
-        let space = self.space(space);
+        let block_after = |from: &[u8]| self.damaged_block_in(space, from, to).map(|block| &block.start);
+        let (space, mut block_start) = (self.space(space), block_after(from));
         let end = Bound::Excluded(to);
         let mut rows = space.range::<[u8], _>((Bound::Included(from), end));
         while let Some((key, row)) = rows.next() {
-            if row.corrupt {
+            if row.corrupt || block_start.is_some_and(|start| start <= key) {
                 return Err(ReadError::Corrupt);
             }
             match visit(key, &row.value) {
                 Visit::Next => {}
-                Visit::Stop => break,
+                Visit::Stop => return Ok(()),
                 Visit::SeekTo(target) => {
                     assert!(target.as_slice() > key.as_slice(), "a scan only moves forward");
                     if target.as_slice() >= to {
-                        break;
+                        return Ok(());
                     }
+                    block_start = block_after(&target);
                     rows = space.range::<[u8], _>((Bound::Included(target.as_slice()), end));
                 }
             }
         }
-        Ok(())
+        block_start.map_or(Ok(()), |_| Err(ReadError::Corrupt))
+    }
+
+    /// The keys of the damaged block, if it overlaps this range.
+    #[must_use]
+    pub fn damaged_block_in(&self, space: Space, from: &[u8], to: &[u8]) -> Option<&Range<Vec<u8>>> {
+        let (of, block) = self.damaged_block.as_ref()?;
+        (*of == space && from < block.end.as_slice() && block.start.as_slice() < to).then_some(block)
+    }
+
+    /// Damages a block of a table, and reports that as if a read had met it. Its rows can be read again once they are
+    /// written again, but scans of its keys fail until the rows are set aside.
+    pub fn corrupt_block(&mut self, space: Space, keys: Range<Vec<u8>>) {
+        for (_, row) in self.space_mut(space).range_mut(keys.clone()) {
+            row.corrupt = true;
+        }
+        (self.damaged_block, self.has_damaged_table) = (Some((space, keys)), true);
     }
 
     pub(super) fn damaged_row_in(&self, space: Space, from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
@@ -56,7 +75,9 @@ impl MemoryStore {
         }
         let range = (Bound::Included(from), Bound::Excluded(to));
         let (key, row) = self.space(space).range::<[u8], _>(range).next()?;
-        row.corrupt.then(|| key.clone())
+        // A damaged block hides its keys.
+        let is_hidden = self.damaged_block_in(space, from, &after_key(key)).is_some();
+        (row.corrupt && !is_hidden).then(|| key.clone())
     }
 
     pub(super) fn apply(&mut self, batch: Batch) -> WriteSeq {

@@ -9,6 +9,7 @@ mod five_copies;
 mod healing;
 mod known_damage;
 mod members;
+mod missing_segments;
 mod one_chunk;
 mod reads;
 mod rebuild_speed;
