@@ -12,8 +12,8 @@
 //! errors of fjall's syncs, and the reverse. The exception is a file that we opened after fjall had
 //! synced it; then we ask fjall.
 //!
-//! **Weak**: if only the sync of the directory fails, fjall has already moved on. The new file's
-//! name is then durable only because Linux file systems store it together with the file.
+//! If only fjall's sync of the directory fails, fjall has already moved on. Should the new file's name then be lost,
+//! the next start misses it, because the mark has its number (rule R1).
 
 pub(crate) mod batch;
 mod check;

@@ -9,9 +9,8 @@
 //! kernel needs it, and that kernel has the name in memory whatever happens on the disk. After a
 //! power cut, the new boot id of the kernel says the same.
 //!
-//! **Weak**: a file system that fails as a whole cannot store the marker. Then the next start sees
-//! the loss only if the journal has a gap (`journal/check.rs`). There is no gap if the batch never
-//! reached the kernel, or if the kernel dropped it because the file system was mounted again.
+//! A file system that fails as a whole cannot store the marker. So a server does not rely on it for rule D2
+//! (`Options::distrusts_page_cache`), and a missing marker only costs the scrub that follows a failure.
 
 use std::fs;
 use std::io;
