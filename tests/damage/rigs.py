@@ -22,6 +22,7 @@ from ledger import Ledger
 CLUSTERS = {"one-node": ("a", 1), "three-nodes": ("abc", 1), "six-disks": ("a", 6)}
 MOMENTS = ("stopped", "killed", "running")
 POLL_PAUSE_S = 0.2
+COMPARE_EVERY_S = 3
 # fjall begins a new journal file at the first flush after so many bytes, and keeps the old one for the keyspaces that it has not flushed.
 JOURNAL_BYTES = 64_000_000
 # About 1 MB of journal.
@@ -59,6 +60,9 @@ class Rig:
         return [self.home / name / disk.name for name in ("flushed", "second", "first", "founded")]
 
     def launch(self, host="a", *flags):
+        if self.cluster != "one-node":
+            # A refilled member is catching up until it has compared with every other one.
+            flags += (f"--compare-every-s={COMPARE_EVERY_S}",)
         if self.disk_count > 1:
             flags += ("--allow-shared-disk", "--unsafe-disk-timeout-s=36")
         if len(self.hosts) > 1:
