@@ -94,7 +94,7 @@ fn refused(
     let since_ms = |node| Some(members.iter().find(|member| member.id == node)?.since_ms);
     if let LayoutRefusal::WouldLoseData(_) = refusal
         && let Some(node) = backend.server.node().and_then(|node| node.running())
-        && let Some(risk) = what_is_at_risk(layout, buckets, change, &node.code_facts().refilling, since_ms)
+        && let Some(risk) = what_is_at_risk(layout, buckets, change, &node.code_facts(), since_ms)
     {
         explained.message = format!("{}. {risk}", explained.message);
     }

@@ -103,6 +103,10 @@ impl ClusterHealth<'_> {
         others.retain(|one| needs_action(one.kind));
         let NextStep { action, plan, is_ready } = outage.next_step();
         let mut problem = outage.problem();
+        problem.extend(
+            self.damage_beyond_budget()
+                .map(|names| format!(" There is also damage on {names}.")),
+        );
         // An unfinished rebuild lowers the failure budget. During a take-over, `problem` already names the lost disks.
         if has(Changing) && self.layout.taken_over_from().is_empty() {
             problem.push_str(" An earlier rebuild or layout change is unfinished.");
@@ -120,7 +124,13 @@ impl ClusterHealth<'_> {
 
     /// Which requests fail now, and how much more the cluster can lose.
     fn present_risk(&self) -> String {
-        let requests = (self.failing_requests()).unwrap_or_else(|| "All requests work.".to_owned());
+        let failing = [self.failing_requests(), self.unreadable_objects()]
+            .into_iter()
+            .flatten();
+        let requests = match Vec::from_iter(failing).join(" ") {
+            none if none.is_empty() => "All requests work.".to_owned(),
+            failing => failing,
+        };
         let is_stale = self.view.half.as_ref().is_some_and(|half| half.has_restarted);
         let stale = if is_stale {
             " Reads are stale if the missing half ran on alone."

@@ -374,9 +374,9 @@ impl FindingKind {
     // Long on purpose: it is one table, with a row for each kind.
     pub(super) const fn advice(self) -> &'static str {
         match self {
-            Self::DataLoss => {
-                "bring back every disk that may have a good copy and run `holdfast repair`; the server's log \
-                 names the keys"
+            Self::DataLoss | Self::ChunkShort => {
+                "bring back every disk that is out of service, and run `holdfast repair`. If you have a removed disk, \
+                 run `holdfast salvage OLD_DISK`. Otherwise `holdfast repair` lists the objects: restore them from a backup"
             }
             Self::Unavailable => "start what is down, check the network to it, and free space on full disks",
             Self::CertificateExpired | Self::CertificateExpiring => {
@@ -444,10 +444,6 @@ impl FindingKind {
             }
             Self::ImportStalled => {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
-            }
-            Self::ChunkShort => {
-                "bring back every disk that is out of service, and run `holdfast repair`; restore what it lists as \
-                 lost from a backup"
             }
             Self::ChecksumsDiffer => {
                 "remove no disk; the log of that machine names the chunks. Check its memory and disk, and write the \

@@ -87,9 +87,7 @@ impl ClusterHealth<'_> {
                 "{} listed but cannot be read: no running disk has the data, or their master key was given up.",
                 counted(condition.count, "object is", "objects are")
             ),
-            advice: "bring back every disk that is out of service, and run `holdfast repair`; restore what `holdfast \
-                     repair --lost` then lists from a backup"
-                .to_owned(),
+            advice: FindingKind::DataLoss.advice().to_owned(),
         });
         let is_any_down = self.members_up().count() < self.view.members.len();
         let blocked = self.raised(FindingKind::NodeDown).into_iter().find(|_| is_any_down);

@@ -135,7 +135,7 @@ impl ClusterHealth<'_> {
                     ..FindingKind::DiskStalled.says(text)
                 });
             }
-            if report.damaged > 0 {
+            if report.damaged > 0 && self.view.members.len() > 1 {
                 let count = counted(report.damaged, "damaged copy", "damaged copies");
                 findings.push(
                     FindingKind::Repairing.says(format!("{name} restores {count} from other {}.", self.members_noun())),

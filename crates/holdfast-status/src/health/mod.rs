@@ -14,6 +14,7 @@ mod backups;
 mod conditions;
 mod conversion;
 mod copies;
+mod damage;
 mod diagnosis;
 mod events;
 mod finding;
@@ -68,7 +69,7 @@ pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
 pub use recovery::RecoveryPlan;
-pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
+pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 
 /// Everything that the judgement depends on.
@@ -205,7 +206,8 @@ impl HealthSummary {
 impl ClusterHealth<'_> {
     pub(crate) fn judge(&self) -> HealthSummary {
         let idle_disks = self.idle_disks();
-        let mut findings = self.member_findings(&idle_disks);
+        let mut findings = self.damage_findings();
+        findings.extend(self.member_findings(&idle_disks));
         findings.extend(self.idle_disk_findings(idle_disks.iter()));
         findings.extend(self.spare_findings());
         findings.extend(self.copy_findings());
@@ -214,6 +216,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.backup_findings());
         let (change, of_change) = self.change_progress();
         findings.extend(of_change);
+        self.adapt_advice_on_losses(&mut findings);
         let members = &self.view.members;
         let nodes = self.nodes_text(&findings);
         let stalled = self.raised(FindingKind::DiskStalled);

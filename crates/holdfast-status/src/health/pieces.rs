@@ -32,7 +32,8 @@ impl ClusterHealth<'_> {
             .members_up()
             .filter(|member| piece_facts(member).is_refilling && !self.is_refilling(member));
         findings.extend(rebuilding.map(|member| self.chunk_refill_finding(member)));
-        findings.extend(self.unmade_pieces());
+        // `damage.rs` reports the damaged copies of a cluster without codes.
+        findings.extend(self.unmade_pieces().filter(|_| self.layout.has_codes()));
         findings.extend(self.strays());
         findings.extend(self.failed_checks());
         findings
@@ -43,7 +44,7 @@ impl ClusterHealth<'_> {
         self.is_refilling(member) || piece_facts(member).is_refilling
     }
 
-    /// What the core knows, beyond the layout, when it judges a removal (rule E8).
+    /// What the core knows, beyond the layout, when it judges a removal (rules E8, R5).
     pub(super) fn code_facts(&self) -> CodeFacts {
         let those = |is_meant: &dyn Fn(&MemberStatus) -> bool| {
             let meant = self.view.members.iter().filter(|member| is_meant(member));
@@ -57,6 +58,7 @@ impl ClusterHealth<'_> {
         CodeFacts {
             buckets: self.buckets.iter().map(|(_, row)| *row).collect(),
             refilling: those(&|member| self.lacks_fragments(member)),
+            damaged: self.damaged_members(),
             stray_holders: those(&|member| {
                 piece_facts(member).holds_strays || is_unknown(member) || is_non_voter_with_hints(member)
             }),

@@ -1,8 +1,8 @@
 //! Chooses the safest next step after a failure. The status names it, and `holdfast recover` carries it out
 //! (decision 71).
 //!
-//! **Invariants**: a step gives up writes only beyond the budget (rule T1) or without a majority, and then says so. No
-//! step removes a spare, a member that is up, or one in maintenance whose disk has not been swapped.
+//! **Invariants**: a step gives up writes only beyond the budget (rules T1, R5) or without a majority, and then says so.
+//! No step removes a spare, a member that is up, or one in maintenance whose disk has not been swapped.
 //!
 //! **Weak**: nobody can tell a lost machine from one that is switched off, so the operator must know.
 
@@ -342,10 +342,12 @@ impl Outage<'_> {
         }
     }
 
+    /// The alternatives go from harmless to final (rule R6).
     fn last_resort(&self, supply: &str) -> String {
         let supply = if supply.is_empty() { "and " } else { supply };
         format!(
-            "{} Otherwise make a backup, {supply}run `holdfast recover --give-up`. Erase nothing.",
+            "{} Otherwise copy each disk to a new one, or run `holdfast salvage OLD_DISK`. Otherwise make a backup, \
+             {supply}run `holdfast recover --give-up`. Erase nothing.",
             self.revival()
         )
     }
@@ -430,26 +432,30 @@ impl ClusterHealth<'_> {
 
     /// The fixed risks of a step. The REST route appends the warnings of the layout change's preview.
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
+        let is_removal = !matches!(step, RecoveryStep::Add | RecoveryStep::EndRefill);
+        let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {
+            format!(
+                "Other disks have damage, of which the missing ones may hold the last good copy: {names}. `holdfast \
+                 repair` lists the objects."
+            )
+        });
         let risks: &[&str] = match step {
             RecoveryStep::Add => &[],
-            RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if self.is_exceeded_with_damage() => {
-                &[
-                    "Other disks have damage, of which the missing ones may hold the last good copy.",
-                    "First run `holdfast repair`, and keep the old disks.",
-                ]
+            RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if damaged.is_some() => {
+                &["Keep the old disks: `holdfast salvage OLD_DISK` saves from them what `holdfast repair` finds lost."]
             }
             RecoveryStep::Replace | RecoveryStep::Remove => &[
                 "No acknowledged write is lost.",
-                "Keep the old disks until `holdfast repair` finds nothing lost.",
+                "Keep the old disks for `holdfast salvage OLD_DISK` until `holdfast repair` finds nothing lost.",
             ],
             RecoveryStep::TakeOver => &[
                 "No acknowledged write is lost, unless the missing disks have run without these, or these come from \
                  a snapshot.",
-                "Keep the old disks until you know that no object is missing.",
+                "Keep the old disks for `holdfast salvage OLD_DISK` until you know that no object is missing.",
             ],
             RecoveryStep::GiveUp => &[
-                "Writes that only the missing disks hold are lost for good, and nobody can list them.",
-                "Keep the old disks, which may hold the last copies.",
+                "Writes that only the missing disks hold are lost, and nobody can list them all.",
+                "Keep the old disks, which may hold the last copies: `holdfast salvage OLD_DISK` can still save those.",
             ],
             RecoveryStep::EndRefill => &[
                 "Writes that no running disk has are lost for good, even locked versions.",
@@ -460,7 +466,8 @@ impl ClusterHealth<'_> {
             let last = backup_text(self.backups, self.now_ms);
             format!("{last} First save what is left: `holdfast backup create ARCHIVE --key-file FILE`.")
         });
-        risks.iter().map(|risk| (*risk).to_owned()).chain(backup).collect()
+        let fixed = risks.iter().map(|risk| (*risk).to_owned());
+        damaged.into_iter().chain(fixed).chain(backup).collect()
     }
 
     /// The members that are down, and that nobody has removed. Spares are left out, because one that is still joining

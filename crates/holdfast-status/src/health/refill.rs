@@ -32,7 +32,8 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// The finding for a member that has its records back, but not all its chunks (rule E8).
+    /// The finding for a member that has its records back, but not all its chunks (rule E8). It may also have lost
+    /// only segment files (rule R2).
     pub(super) fn chunk_refill_finding(&self, member: &MemberStatus) -> HealthFinding {
         let (name, noun) = (&member.name, self.members_noun());
         let mut finding =
@@ -91,7 +92,7 @@ impl ClusterHealth<'_> {
 
     pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {
         let cause = if stuck.iter().all(|member| self.is_rolled_back(member)) {
-            "went back to an earlier state"
+            "went back to an earlier state or had damaged records"
         } else {
             "lost data"
         };

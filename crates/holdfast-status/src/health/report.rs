@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::types::drive::Drive;
-use holdfast_core::types::scrub::RegisterDamage;
+use holdfast_core::types::scrub::{DamageSummary, RegisterDamage};
 use holdfast_objects::encryption::key_report::MasterKeyReport;
 use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::conditions::RaisedCondition;
@@ -78,12 +78,15 @@ pub(crate) struct MemberReport {
     /// Absent while it knows of no damaged register.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) registers: Option<RegisterReport>,
+    /// Present while its disk counts as damaged (rule R5). Release 0.4.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) damage: Option<DamageReport>,
     /// The ids of the members for which it holds most hints, each with their number.
     pub(crate) hints: Vec<(u64, u64)>,
     /// The ids of the first few members with which it has not caught up.
     pub(crate) not_caught_up: Vec<u64>,
     pub(crate) moves: Option<MoveReport>,
-    /// Absent while nothing is wrong, and so in every cluster without codes.
+    /// Absent while nothing is wrong.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pieces: Option<PieceReport>,
     /// The conditions that its components have raised, by the name of their kind.
@@ -110,6 +113,27 @@ impl MemberReport {
             None => return self.hints.pop().is_some() || self.path.take().is_some(),
         }
         true
+    }
+}
+
+/// A [`DamageSummary`] as it travels in a report.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DamageReport {
+    pub(crate) rows: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_lasting: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unverified: bool,
+}
+
+impl DamageReport {
+    pub(crate) fn of(damage: DamageSummary) -> Option<Self> {
+        damage.is_damaged.then_some(Self {
+            rows: damage.rows,
+            is_lasting: damage.is_lasting,
+            is_unverified: damage.is_unverified,
+        })
     }
 }
 
@@ -151,7 +175,7 @@ pub struct MoveReport {
     pub(crate) waits_for: Option<u64>,
 }
 
-/// What a member knows to be wrong with coded chunks.
+/// What a member knows to be wrong with its pieces.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct PieceReport {

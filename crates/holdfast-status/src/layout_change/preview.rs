@@ -308,7 +308,8 @@ impl PlannedChange<'_> {
         let newly_removed = member_names(self.before, self.removed().into_iter().filter(is_new));
         if !newly_removed.is_empty() {
             warnings.push(format!(
-                "The data on {newly_removed} will never be read again. A removed {} can only return empty.",
+                "The cluster stops using the data on {newly_removed}; only `holdfast salvage OLD_DISK` still reads \
+                 them. A removed {} can only return empty.",
                 member_noun(self.next)
             ));
         }

@@ -1,8 +1,6 @@
 //! Why a change was refused, and what to do instead.
 
-use std::collections::BTreeSet;
-
-use holdfast_core::layout::{CodeMisfit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
+use holdfast_core::layout::{CodeFacts, CodeMisfit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_s3::encoding::time::iso_date;
@@ -78,8 +76,8 @@ pub fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[Name
                     ""
                 }
             ),
-            "start one of them and drain it; if they are lost for good, the same `remove` or `replace` with `--give-up` \
-             lists the partitions and does without those writes",
+            "start one of them and drain it, or run `holdfast salvage OLD_DISK`; if they are lost for good, the same \
+             `remove` or `replace` with `--give-up` lists the partitions and does without those writes",
         ),
         LayoutRefusal::TooFewMembers { code, serving } => too_few_members(layout, *code, *serving),
         LayoutRefusal::DrainBelowCode { code, left } => drain_below_code(layout, buckets, *code, *left),
@@ -142,7 +140,7 @@ pub(crate) fn what_is_at_risk(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
     change: &LayoutChange,
-    refilling: &BTreeSet<NodeId>,
+    facts: &CodeFacts,
     down_since_ms: impl Fn(NodeId) -> Option<u64>,
 ) -> Option<String> {
     let removed = change.edits.iter().filter_map(|edit| match edit {
@@ -153,14 +151,21 @@ pub(crate) fn what_is_at_risk(
     let lost = Vec::from_iter(
         removed
             .chain(layout.with_role(MemberRole::Gone))
-            .chain(refilling.iter().copied()),
+            .chain(facts.refilling.iter().copied()),
     );
     let destroyed = layout
         .partitions()
         .filter(|at| leaves_no_copy(layout, buckets, &lost, *at))
         .count();
+    let damaged = member_names(
+        layout,
+        facts.damaged.iter().copied().filter(|node| !lost.contains(node)),
+    );
+    let damaged = Some(damaged).filter(|names| !names.is_empty());
     Some(if destroyed > 0 {
         format!("Objects of any age are at risk: too few copies or fragments are left in {destroyed} partitions")
+    } else if let Some(damaged) = damaged {
+        format!("Objects of any age are at risk if they have damage on {damaged}. `holdfast repair` lists them")
     } else if layout.is_moving_chunks() {
         "Objects of any age are at risk if that change has not reached them".to_owned()
     } else {

@@ -20,8 +20,8 @@ use super::move_meter::MoveMeter;
 use super::piece_meter::PieceMeter;
 use crate::disk_reading::READ_WITHIN;
 use crate::health::{
-    ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses, raise_refused_deletions,
-    raise_stalled_disk,
+    ClusterHealth, DamageReport, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses,
+    raise_refused_deletions, raise_stalled_disk,
 };
 use crate::layout_change::named_buckets;
 use crate::stats::most_owed;
@@ -302,6 +302,7 @@ impl WatchState {
             damaged: if scrub.is_running { scrub.damaged } else { 0 },
             has_unreadable_chunks: view.checked.has_unreadable_chunks,
             registers: view.checked.registers.map(Into::into),
+            damage: DamageReport::of(view.checked.damage),
             hints: most_owed(view).map(|member| (member.id.0, member.hints_owed)).collect(),
             not_caught_up: view
                 .not_caught_up

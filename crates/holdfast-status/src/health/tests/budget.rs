@@ -4,9 +4,11 @@ use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::{Hinted, Trust};
 
+use super::disks::swapped;
 use super::{Story, facts};
+use crate::health::PieceReport;
 use crate::health::recovery::RecoveryStep;
-use crate::health::report::RegisterReport;
+use crate::health::report::{DamageReport, RegisterReport};
 
 fn promised_disks(story: &Story) -> u64 {
     story.judge().protection.unwrap().disks
@@ -66,4 +68,44 @@ fn the_flag_for_lost_registers_is_not_advised_beside_an_incomplete_disk() {
         story.report(1).registers = Some(RegisterReport::Lost);
         assert!(story.judge().findings[0].advice.starts_with("first bring back"));
     }
+}
+
+/// The status said "All requests work" while large reads failed, and `recover` asked for no `--give-up`.
+#[test]
+fn damage_beyond_the_budget_needs_giving_up_after_every_harmless_step() {
+    let mut story = swapped(&[2]);
+    assert_eq!(
+        story.judge().diagnosis.unwrap().plan.unwrap().step,
+        RecoveryStep::Replace
+    );
+    story.member(1).facts.insert(facts()).pieces.is_damaged = true;
+    let found = story.judge().diagnosis.unwrap();
+    assert!(
+        found.problem.ends_with("There is also damage on a-d1."),
+        "{}",
+        found.problem
+    );
+    assert!(found.risk.contains("`holdfast repair` lists") && !found.risk.contains("All requests work"));
+    let steps = ["back", "copy each disk", "`holdfast salvage OLD_DISK`", "--give-up"];
+    assert!(steps.map(|step| found.action.find(step).unwrap()).is_sorted());
+    let plan = found.plan.unwrap();
+    assert!(plan.step == RecoveryStep::GiveUp && plan.change.unwrap().give_up);
+    assert!(plan.risks.concat().contains("`holdfast salvage OLD_DISK`"));
+}
+
+#[test]
+fn damaged_copies_count_without_a_code_and_a_single_node_hears_the_truth() {
+    let action = |nodes, is_lasting| {
+        let mut story = Story::of(nodes);
+        let report = story.report(1);
+        report.path = Some("/srv/my data".to_owned());
+        report.pieces.insert(PieceReport::default()).missing = 2;
+        report.damage.insert(DamageReport::default()).is_lasting = is_lasting;
+        assert_eq!(promised_disks(&story), 0);
+        story.judge().diagnosis.unwrap().action
+    };
+    assert!(action(3, false).ends_with("run `holdfast repair`."));
+    assert!(action(3, true).starts_with("Keep everything running"));
+    assert!(action(1, false).contains("restore them from a backup"));
+    assert!(action(1, true).starts_with("Stop the server, run `holdfast salvage '/srv/my data'`"));
 }

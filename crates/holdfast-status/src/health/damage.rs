@@ -1,0 +1,132 @@
+//! Findings about the known damage of members, and what it means beside members that are down (rules R3, R5).
+//! `pieces.rs` counts damaged fragments, and `members.rs` reports what scrubs and repairs have met.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::shell_quote::quote;
+use holdfast_core::layout::LayoutStamp;
+use holdfast_core::types::ids::NodeId;
+use holdfast_objects::server::MemberStatus;
+
+use super::pieces::piece_facts;
+use super::{ClusterHealth, FindingKind, HealthFinding, MemberReport};
+use crate::layout_change::member_names;
+use crate::wording::counted;
+
+impl ClusterHealth<'_> {
+    /// The members whose damage prevents a removal. A report is more recent than gossip, and release 0.4.0 only reports.
+    pub(super) fn damaged_members(&self) -> BTreeSet<NodeId> {
+        let is_damaged = |report: &MemberReport| {
+            report.damage.is_some() || report.has_unreadable_chunks || report.registers.is_some()
+        };
+        let reported = self.reporting().filter(|(_, report)| is_damaged(report));
+        let gossiped = self.view.members.iter().filter(|member| piece_facts(member).is_damaged);
+        (reported.map(|(member, _)| member).chain(gossiped))
+            .map(|member| member.id)
+            .collect()
+    }
+
+    /// Whether this is a single node that never had a peer, so that no other disk has any of its data.
+    pub(super) fn was_always_alone(&self) -> bool {
+        self.view.members.len() == 1 && self.layout.stamp() == LayoutStamp::FOUNDING
+    }
+
+    pub(super) fn damage_findings(&self) -> Vec<HealthFinding> {
+        let findings = self.reporting().filter_map(|(member, report)| {
+            let damage = report.damage?;
+            if damage.is_lasting {
+                return Some(self.lasting_damage(member));
+            }
+            let is_counted_as_fragments = self.layout.has_codes() && self.view.members.len() > 1;
+            let pieces = report.pieces.filter(|_| !is_counted_as_fragments);
+            match damage.rows.saturating_add(pieces.map_or(0, |pieces| pieces.missing)) {
+                0 => damage.is_unverified.then(|| HealthFinding {
+                    kind: FindingKind::CopiesMissing,
+                    text: format!(
+                        "{} has had damage, and reads its whole disk to find the rest.",
+                        member.name
+                    ),
+                    advice: "keep everything running until that scrub has ended".to_owned(),
+                }),
+                count => Some(self.damaged_copies(member, count)),
+            }
+        });
+        findings.collect()
+    }
+
+    fn damaged_copies(&self, member: &MemberStatus, count: u64) -> HealthFinding {
+        let (name, copies) = (&member.name, counted(count, "damaged copy", "damaged copies"));
+        if self.view.members.len() == 1 {
+            return HealthFinding {
+                kind: FindingKind::DataLoss,
+                text: format!("{name} has at least {copies} of records or chunks, and no other copy to repair from."),
+                advice:
+                    "check the disk; `holdfast repair` lists the objects: restore them from a backup, or delete them"
+                        .to_owned(),
+            };
+        }
+        HealthFinding {
+            kind: FindingKind::CopiesMissing,
+            text: format!("{name} has at least {copies} of records or chunks, not repaired yet."),
+            advice: "stop nothing else until that is done; if it stays for some minutes, run `holdfast repair`"
+                .to_owned(),
+        }
+    }
+
+    fn lasting_damage(&self, member: &MemberStatus) -> HealthFinding {
+        let (name, noun) = (&member.name, self.members_noun());
+        let text = format!("A table of {name} has a damaged block, so some of its records cannot be read.");
+        if self.view.members.len() == 1 {
+            let path = self.path(member.id).map_or_else(|| "DIR".to_owned(), quote);
+            return HealthFinding {
+                kind: FindingKind::DataLoss,
+                text,
+                advice: format!("stop the server, run `holdfast salvage {path}`, and start it again"),
+            };
+        }
+        HealthFinding {
+            kind: FindingKind::CopiesMissing,
+            text,
+            advice: format!(
+                "keep everything running: {name} refills its records once it has room, all other {noun} are up and \
+                 undamaged, and no bucket has W=1. If this stays, make a backup, replace the disk, and run `holdfast \
+                 salvage OLD_DISK`"
+            ),
+        }
+    }
+
+    /// The names of the members with damage, if some objects may have no intact copy within reach.
+    pub(super) fn damage_beyond_budget(&self) -> Option<String> {
+        let mut losses = self.losses();
+        let damaged = std::mem::take(&mut losses.damaged);
+        losses.down.extend(&damaged);
+        let is_exceeded = !damaged.is_empty() && self.layout.budget(&self.code_facts(), &losses).is_exceeded;
+        // A member that merely lacks a piece is named only if none knows of damage, which is the usual cause.
+        let known = &damaged & &self.damaged_members();
+        is_exceeded.then(|| member_names(self.layout, if known.is_empty() { damaged } else { known }))
+    }
+
+    /// Says which reads fail although they have their quorum.
+    pub(super) fn unreadable_objects(&self) -> Option<String> {
+        if let Some(names) = self.damage_beyond_budget() {
+            return Some(format!(
+                "Objects with damage on {names} may be unreadable: `holdfast repair` lists them."
+            ));
+        }
+        let has_lost_objects = !self.raised(FindingKind::DataLoss).is_empty();
+        has_lost_objects.then(|| "Lost objects are unreadable: `holdfast repair --lost` lists them.".to_owned())
+    }
+
+    /// Replaces the advice on lost data where there is no other disk to bring back or to salvage.
+    pub(super) fn adapt_advice_on_losses(&self, findings: &mut [HealthFinding]) {
+        let is_general = |finding: &&mut HealthFinding| finding.advice == FindingKind::DataLoss.advice();
+        for finding in findings
+            .iter_mut()
+            .filter(is_general)
+            .filter(|_| self.was_always_alone())
+        {
+            "`holdfast repair` lists the objects: restore them from a backup, or delete them"
+                .clone_into(&mut finding.advice);
+        }
+    }
+}
