@@ -253,9 +253,9 @@ fn a_disk_that_cannot_read_what_a_refill_lacks_counts_as_damaged() {
                 cluster.failing_chunks.extend(index_error.is_none().then_some(a));
                 cluster.wipe(b, true);
                 cluster.pass_ms(MINUTE_MS);
-                let has_refilled = |cluster: &SmallCluster| cluster.nodes[a].0.budget().disks == 1;
+                let has_refilled = |cluster: &SmallCluster| cluster.nodes[a].0.code_facts().refilling.is_empty();
                 assert!(happens(cluster, 10 * MINUTE_MS, has_refilled), "{index_error:?}");
-                let has_counted = is_damaged(cluster);
+                let has_counted = is_damaged(cluster) && cluster.nodes[a].0.budget().disks == 0;
                 cluster.nodes[a].1.unreadable_entry = None;
                 cluster.failing_chunks.clear();
                 assert!(!survives(cluster, 1));
