@@ -82,7 +82,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 1),
-    (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 0),
+    (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 8),
     (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 0),
 ];
 

@@ -221,6 +221,10 @@ impl Storage for RecordingDisk {
         self.store.last_write()
     }
 
+    fn has_lasting_damage(&self) -> bool {
+        self.store.has_lasting_damage()
+    }
+
     fn is_full(&self) -> bool {
         self.store.is_full()
     }
