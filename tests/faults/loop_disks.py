@@ -132,6 +132,13 @@ class LoopDisk:
         with self.opened() as descriptor:
             fcntl.ioctl(descriptor, SHUTDOWN, WITHOUT_FLUSH)
 
+    def fail_to_read_only(self):
+        """Reports an error to ext4, which then refuses all writes, also to files that are open."""
+        with self.opened():
+            device = Path(Mount.of(self.path).source).name
+        sh("mount", "-o", "remount,errors=remount-ro", self.path)
+        Path("/sys/fs/ext4", device, "trigger_fs_error").write_text("a test")
+
     @contextmanager
     def frozen(self):
         with self.opened(), undone_by_process("fsfreeze --freeze .", "fsfreeze --unfreeze .", self.path):

@@ -122,7 +122,7 @@ impl Server for NodeServer {
             return Err(NotReady::Minority { reached, members });
         }
         // A node abstains from reads until its disk is confirmed (rule S1), and scripts read as soon as all nodes are ready.
-        if node.trust() == Trust::Unconfirmed && node.half().is_none() {
+        if node.trust() == Trust::Unconfirmed && (node.half().is_none() || node.is_awaiting_guarantors()) {
             return Err(NotReady::Unconfirmed);
         }
         let is_far = |distance_ms| distance_ms > SERVING_CLOCK_OFF_MS_MAX;

@@ -56,6 +56,11 @@ fn write_stats(page: &mut MetricsPage, stats: PieceStats) {
         stats.degraded_reads,
     );
     page.single(
+        "holdfast_read_only_disk_reads_total",
+        "Reads of copies and fragments from read-only or removed disks of this host, because the members had too few.",
+        stats.read_only_reads,
+    );
+    page.single(
         "holdfast_hedged_reads_total",
         "Reads of copies and fragments that were so late that this node asked other members.",
         stats.hedged_reads,

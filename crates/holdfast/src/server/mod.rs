@@ -196,6 +196,7 @@ pub async fn run_node(
     };
     if let Some(worker) = worker {
         worker.report(NodeProgress::Running(node.clone()));
+        tokio::spawn(worker.offer_idle_disks(node.clone()));
     }
     let failures = end.clone();
     let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));

@@ -1,13 +1,14 @@
 //! What a node gets from the launcher that started it, and what it reports back (rule K4).
 
 use std::net::UdpSocket;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_api::frontends::OwnMetrics;
 use holdfast_api::http::WorkerConfig;
 use holdfast_node::founding::JoinToken;
 use holdfast_node::runtime::RunningNode;
-use holdfast_status::host_disks::IdleDisk;
+use holdfast_status::host_disks::{IdleCause, IdleDisk};
 use holdfast_store::StoreFailure;
 use tokio::sync::{oneshot, watch};
 
@@ -37,6 +38,27 @@ pub enum NodeProgress {
 impl Worker {
     pub fn report(&self, progress: NodeProgress) {
         (self.on_progress)(progress);
+    }
+
+    /// Keeps the node informed of the idle directories that it may read (rule R6), until the launcher ends.
+    pub fn offer_idle_disks(&self, node: RunningNode) -> impl Future<Output = ()> + use<> {
+        // A read of a disk that hangs would keep this process from ending.
+        let may_be_read =
+            |disk: &&IdleDisk| !matches!(disk.cause, IdleCause::Hung | IdleCause::NotMounted | IdleCause::Waiting);
+        let mut idle = self.idle.clone();
+        idle.mark_changed();
+        async move {
+            while idle.changed().await.is_ok() {
+                let disks = idle.borrow_and_update().clone();
+                node.set_read_only_disks(
+                    disks
+                        .iter()
+                        .filter(may_be_read)
+                        .map(|disk| PathBuf::from(&disk.path))
+                        .collect(),
+                );
+            }
+        }
     }
 
     /// Waits until the launcher has stopped refusing clients, or it would close connections meant for this node.

@@ -101,7 +101,7 @@ async fn limited_page(
     };
     let (page, silent) = whole_page_of_versions(&backend.client, bucket, query).await?;
     let mut page = exported(backend, bucket, page, &silent).await?;
-    if backend.server.view().half.is_some_and(|half| half.has_restarted) {
+    if backend.server.view().half.is_some_and(|half| half.may_be_outdated()) {
         page.gaps.push(PageGap::RestartedHalf);
     }
     Ok(page)
