@@ -129,11 +129,13 @@ impl IdentityError {
     }
 
     pub(crate) fn io(path: &Path, error: &io::Error) -> Self {
+        use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+        let is_of_access = matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | StorageFull | QuotaExceeded);
         Self {
             path: path.to_owned(),
             problem: error.to_string(),
-            remedy: PERMISSIONS,
-            is_disk_full: matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded),
+            remedy: if is_of_access { PERMISSIONS } else { RESTORE },
+            is_disk_full: matches!(error.kind(), StorageFull | QuotaExceeded),
         }
     }
 

@@ -27,7 +27,7 @@ use super::write::{WriteJob, WriteStep};
 use super::{ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::completions::{Completions, StoreFailure};
 use crate::data_dir::StoreFormat;
-use crate::disk::Disk;
+use crate::disk::{Disk, WhichSync};
 use crate::disk_queue::{DiskTurn, Lane};
 use crate::piece::VerifiedPiece;
 use crate::read_pool::{ReadPool, unless_panicked};
@@ -468,6 +468,10 @@ impl ChunkAppender {
         let Some(open) = &mut tail.open else {
             return Err(AppendError::Refused(ChunkWriteError::Io));
         };
+        if group.written.is_empty() {
+            let failed = |error| AppendError::Failed(StoreFailure::of_io("appending to a segment", &error));
+            open.check_intact().map_err(failed)?;
+        }
         let location = ChunkLocation {
             segment: open.identity.number,
             offset: open.end,
@@ -501,7 +505,8 @@ impl ChunkAppender {
             return Ok(());
         };
         if let Some(open) = &tail.open {
-            let synced = open.sync(&self.disk, &self.files);
+            let path = self.files.path(open.identity.number);
+            let synced = self.disk.sync_data(WhichSync::SegmentData, &path, &open.file);
             synced.map_err(|error| StoreFailure::of_io("syncing a segment", &error))?;
         }
         drop(group.turns);

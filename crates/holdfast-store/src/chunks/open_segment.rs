@@ -25,11 +25,13 @@ pub(super) struct OpenSegment {
 }
 
 impl OpenSegment {
-    /// Makes the records durable. Fails if the file has lost its name, because they would vanish with this process.
-    pub(super) fn sync(&self, disk: &Disk, files: &SegmentFiles) -> io::Result<()> {
-        disk.sync_data(WhichSync::SegmentData, &files.path(self.identity.number), &self.file)?;
-        if self.file.metadata()?.nlink() == 0 {
-            return Err(io::Error::other("its file was removed or replaced"));
+    /// Fails if the file has lost its name or its end. New records would vanish with this process, or hide the loss
+    /// from the next start, which goes by the file's length (rule R2).
+    pub(super) fn check_intact(&self) -> io::Result<()> {
+        let found = self.file.metadata()?;
+        // The last record may lack its padding.
+        if found.nlink() == 0 || found.len().next_multiple_of(ALIGNMENT) < self.end {
+            return Err(io::Error::other("its file was removed, replaced or shortened"));
         }
         Ok(())
     }

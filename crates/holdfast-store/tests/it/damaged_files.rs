@@ -15,7 +15,7 @@ use holdfast_store::salvage::{Loss, MendOptions, Mended, OldStore, mend};
 use holdfast_store::{OpenError, Options, has_damaged_rows};
 
 use crate::damage::{files, find, flip, segment};
-use crate::subject::{OnDisk, Recorder, STARTS_A_PROCESS, Subject, TempDir, chunk, copy_tree, open_engine};
+use crate::subject::{OnDisk, Recorder, STARTS_A_PROCESS, Subject, TempDir, chunk, copy_tree, next_token, open_engine};
 
 const CHUNK_COUNT: u32 = 4;
 const CHUNK_BYTES: usize = 20_000;
@@ -317,6 +317,20 @@ fn a_journal_that_loses_batches_while_the_store_runs_is_found_short() {
         report.damage.iter().any(|damage| damage.loss == at_any_time),
         "{report:?}"
     );
+}
+
+/// The next record made the file long enough again, so no start missed the earlier ones.
+#[test]
+fn a_segment_that_is_emptied_while_the_store_runs_does_not_grow_again() {
+    let mut subject = OnDisk::new("emptied-segment");
+    let [(header, body), next] = [0, 1].map(|number| chunk(number, CHUNK_BYTES));
+    assert_eq!(subject.write_chunk(&header, &body), Ok(()));
+    fs::write(segment(&subject, 1), "").expect("emptied");
+    subject.storage().write_chunk(next_token(), next.0, next.1);
+    until("the store stops", || subject.recorder.failure().is_some());
+    subject.close();
+    let mut member = try_open(&subject.directory, true).expect("opens");
+    assert!(has_meta(&mut member, REFILLING_KEY));
 }
 
 /// fjall would remove the tables of the later version as left over from a crash.
