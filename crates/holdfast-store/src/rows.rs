@@ -95,6 +95,7 @@ pub(crate) struct RowStore {
     stalls: AtomicU64,
     /// Locked while a batch is written.
     written: Mutex<Written>,
+    has_peers: bool,
     has_damaged_table: AtomicBool,
     watchdog: Watchdog,
     /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
@@ -145,6 +146,7 @@ impl RowStore {
             cached: AtomicBool::new(true),
             stalls: AtomicU64::new(0),
             written: Mutex::default(),
+            has_peers: options.has_peers,
             has_damaged_table: AtomicBool::new(false),
             watchdog: disk.watchdog.clone(),
             directory_lock: None,
@@ -206,8 +208,9 @@ impl RowStore {
         {
             self.watchdog.count_failed_read((id, key), error);
         }
-        // A body is only ever read by its key, so writing it again hides the damage from all later reads.
-        if sorted == ReadError::Corrupt && !matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies)) {
+        // A body is only ever read by its key, so a peer's copy hides the damage from all later reads.
+        let is_repairable = self.has_peers && matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies));
+        if sorted == ReadError::Corrupt && !is_repairable {
             self.has_damaged_table.store(true, Ordering::Relaxed);
         }
         sorted

@@ -130,7 +130,10 @@ impl IdentityError {
 
     pub(crate) fn io(path: &Path, error: &io::Error) -> Self {
         use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-        let is_of_access = matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | StorageFull | QuotaExceeded);
+        let is_of_access = matches!(
+            error.kind(),
+            PermissionDenied | ReadOnlyFilesystem | StorageFull | QuotaExceeded
+        );
         Self {
             path: path.to_owned(),
             problem: error.to_string(),

@@ -132,7 +132,11 @@ impl Outage<'_> {
             return NextStep::manual(action);
         }
         if let Some(plan) = health.end_of_refills() {
-            return NextStep::proposed(self.last_resort(""), plan);
+            let action = (health.way_without_sound_member()).map_or_else(
+                || self.last_resort(""),
+                |way| format!("{} Otherwise: {way}", self.revival()),
+            );
+            return NextStep::proposed(action, plan);
         }
         let (has_majority, gives_up) = (health.has_majority(), self.may_lose_writes());
         if (gives_up || !has_majority) && health.members_up().any(|member| health.is_refilling(member)) {
@@ -360,8 +364,10 @@ impl ClusterHealth<'_> {
             return None;
         }
         if let Some(plan) = self.end_of_refills() {
-            let action = "Put the newer data back if they exist. Otherwise make a backup, and run `holdfast recover \
-                          --give-up`, or restart once with `--disk-lost=give-up`.";
+            let action = self.way_without_sound_member().unwrap_or(
+                "Put the newer data back if they exist. Otherwise make a backup, and run `holdfast recover --give-up`, \
+                 or restart once with `--disk-lost=give-up`.",
+            );
             return Some(NextStep::proposed(action, plan));
         }
         if let Some(plan) = self.end_of_stalled_removal() {

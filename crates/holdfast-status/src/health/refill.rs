@@ -90,6 +90,15 @@ impl ClusterHealth<'_> {
         (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
     }
 
+    /// The advice if all members that are up have set their rows aside. Giving up would then restore no bucket, because
+    /// old rows of the registry never return (rule T7).
+    pub(super) fn way_without_sound_member(&self) -> Option<&'static str> {
+        self.members_up().all(|member| self.is_rolled_back(member)).then_some(
+            "Stop every server, run `holdfast salvage DIR --as-last-copy` on each data directory, and start them \
+             again. Do not give up before that.",
+        )
+    }
+
     pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {
         let cause = if stuck.iter().all(|member| self.is_rolled_back(member)) {
             "went back to an earlier state or had damaged records"
