@@ -42,7 +42,7 @@ class LargeRack(Rack):
             status = machine.status()
             members = Counter((member["role"], member["up"]) for member in status["members"])
             phase = machine.get("/v1/layout/status")["progress"]["phase"]
-            return members, phase, status["verdict"], status["tolerance"].removesuffix(".")
+            return members, phase, status["verdict"], status["protection"]["sentence"].removesuffix(".")
 
         wanted = ({("serving", True): self.disk_count()}, "idle", "ok", self.shape.sentence)
         for machine in self.paths:

@@ -56,7 +56,10 @@ def serve_disks(page, hosts):
         "status": "success", "role": "node", "level": "watch", "epoch": 1, "members_are_disks": True, "node": members[0],
         "headline": f"1 of {len(members)} disks is down.", "findings": [], "idle_disks": [idle],
         "tolerance": "Can lose 1 disk.", "diagnosis": diagnosis(f"{failed['name']} has failed: {DISK_ERROR}"),
-        "protection": {"disks": 1, "writable_disks": 1, "hosts": 0, "healthy_disks": 2, "healthy_hosts": 1, "notes": []},
+        "protection": {
+            "sentence": "Can lose 1 disk.", "notes": [],
+            "disks": 1, "writable_disks": 1, "hosts": 0, "healthy_disks": 2, "healthy_hosts": 1,
+        },
         "drives": {member["id"]: {"device": f"/dev/sd{'abcdefghijkl'[number % 12]}", "model": "ST16000NM001G", "serial": f"ZL2K{number:04}",
                                   "is_remembered": member is failed} for number, member in enumerate(members)},
         "members": [dict(member, up=member is not failed, state="down" if member is failed else "up", role="serving", maintenance=False)

@@ -1624,7 +1624,8 @@ FindingKind: TypeAlias = Literal[
     "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting",
     "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
     "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
-    "repairing", "single_copy", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "repairing", "single_copy", "shared_drive", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed",
+    "fewer_nodes_than_copies",
 ]
 
 

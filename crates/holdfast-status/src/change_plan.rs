@@ -61,6 +61,7 @@ pub async fn plan_change(
         code_facts: &node.running().map(NodeRuntime::code_facts).unwrap_or_default(),
         up: &up,
         members: &space,
+        drives: &health.shared_drives,
         is_moving: health.change.phase == ChangePhase::Moving,
     };
     let mut preview = planned.preview();

@@ -15,6 +15,10 @@ pub struct HostDisks {
     /// This member's directory. `None` on a gateway.
     pub own_path: Option<PathBuf>,
     pub own_drive: Option<Drive>,
+    /// The kernel's names of all that this member's directory lies on. Members with a common one fail together.
+    pub own_devices: Vec<String>,
+    /// Whether the operator has allowed members to share a drive.
+    pub may_share_drive: bool,
     /// The directories that no worker serves, in the order of `--data`. `None` without a launcher.
     pub idle: Option<watch::Receiver<Vec<IdleDisk>>>,
 }

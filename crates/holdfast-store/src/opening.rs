@@ -75,6 +75,9 @@ pub(crate) fn open_watched(
     let open_error = |error| OpenError::from_io(directory, error);
     let owner = Watchdog::start(options.operation_time_max, move |failure| completions.failed(failure));
     let owner = owner.map_err(open_error)?;
+    if options.tolerates_failed_reads {
+        owner.0.tolerate_failed_reads();
+    }
     let disk = Disk {
         watchdog: owner.0.clone(),
         ..options.disk()

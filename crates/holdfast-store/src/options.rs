@@ -80,9 +80,11 @@ pub struct Options {
     /// loses acknowledged writes; a killed process still loses none. Only for comparisons with
     /// stores that do the same.
     pub unsafe_no_sync: bool,
-    /// The store fails when a disk operation has taken this long, or reads keep failing, and it probes an idle disk
-    /// (rule K3). `None`: it waits for its disk for ever.
+    /// The store fails when a disk operation has taken this long, and it probes an idle disk (rule K3). `None`: it waits
+    /// for its disk for ever.
     pub operation_time_max: Option<Duration>,
+    /// The store goes on although reads keep failing. Otherwise they fail it, if it has `operation_time_max`.
+    pub tolerates_failed_reads: bool,
     /// Takes every unclean end for a power cut (rule K3), because a disk that was mounted again has lost its
     /// unsynced writes although the kernel is the same.
     pub distrusts_page_cache: bool,
@@ -115,6 +117,7 @@ impl Default for Options {
             needs_versions_format: |_, _, _| false,
             unsafe_no_sync: false,
             operation_time_max: None,
+            tolerates_failed_reads: false,
             distrusts_page_cache: false,
             has_peers: false,
             metadata: MetadataOptions::default(),

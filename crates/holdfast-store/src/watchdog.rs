@@ -50,6 +50,7 @@ struct State {
     next_id: u64,
     /// For each chunk or row whose read has failed: a hash that identifies it, and the time of its first failure.
     unreadable: Vec<(u64, Instant)>,
+    tolerates_failed_reads: bool,
     failure: Option<StoreFailure>,
     reporter: Option<Reporter>,
     is_stopped: bool,
@@ -124,6 +125,13 @@ impl Watchdog {
         }
     }
 
+    /// From now on, failed reads do not stop the store.
+    pub(crate) fn tolerate_failed_reads(&self) {
+        if let Some(shared) = &self.0 {
+            shared.state.lock().tolerates_failed_reads = true;
+        }
+    }
+
     /// Registers a call that may wait for the disk, until the result is dropped.
     #[must_use]
     pub(crate) fn begin(&self, doing: &'static str) -> Option<WatchedCall<'_>> {
@@ -155,7 +163,7 @@ impl Watchdog {
         let mut hasher = DefaultHasher::new();
         place.hash(&mut hasher);
         let count = shared.state.lock().count_unreadable(hasher.finish(), Instant::now());
-        if count >= UNREADABLE_PLACES_MAX {
+        if count >= UNREADABLE_PLACES_MAX && !shared.state.lock().tolerates_failed_reads {
             let cause = format!("{count} different reads failed within an hour, the last with: {error}");
             self.fail(StoreFailure::once("reading", &cause));
         }

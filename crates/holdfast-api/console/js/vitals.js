@@ -31,14 +31,18 @@ function protectionOf({ protection, members_are_disks: areDisks }) {
   const noun = areDisks ? "disk" : "node";
   if (protection.is_exceeded) return ["alarm", "Exceeded", protection.sentence];
   const isReduced = disks < healthyDisks || hosts < healthyHosts;
+  // The first sentence gives the figures, and the others qualify them.
+  const [claim = "", ...limits] = protection.sentence.match(/[^. ][^.]*\./g) ?? [];
+  const endsReadOnly = claim.includes("then read-only");
   const detail = [
     areDisks && hosts > 0 && `Or ${counted(hosts, "whole host")}.`,
-    protection.writable_disks < disks && "It would then be read-only.",
+    endsReadOnly && "It would then be read-only.",
+    ...limits,
     isReduced && `When healthy: ${counted(healthyDisks, noun)}${areDisks && healthyHosts ? ` or ${counted(healthyHosts, "host")}` : ""}.`,
     ...protection.notes,
   ].filter(Boolean).join(" ");
   if (!disks) return [isReduced ? "alarm" : "watch", `Cannot afford to lose a ${noun}`, detail];
-  return [isReduced ? "watch" : "good", `Can lose ${counted(disks, noun)}`, detail || "Every object survives that, and requests go on."];
+  return [isReduced || (protection.writable_disks < disks && !endsReadOnly) ? "watch" : "good", `Can lose ${counted(disks, noun)}`, detail || "Every object survives that, and requests go on."];
 }
 
 /** @type {(overview: Overview) => string} */

@@ -8,6 +8,7 @@
 //! clients flood S3. REST leaves more to S3, the node's main purpose.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::connection::{self, Protocol};
+use super::disk_sentinel::{GuardedSocket, SentinelDuty};
 use super::shared_socket::{Rebalancer, SharedSocket, Unfit};
 use crate::http::client_io::{self, ConnectionPermit};
 use crate::http::tls::{Acceptor, TlsError};
@@ -149,6 +151,8 @@ impl ConnectionLimit {
 enum Socket {
     /// Only this process accepts from it.
     Own(TcpListener),
+    /// The same, but this process's sentinel accepts instead while the disk hangs.
+    Guarded(TcpListener, SentinelDuty),
     /// All workers accept from it. The backend tells whether this one is fit.
     Shared(SharedSocket, Arc<Backend>),
 }
@@ -162,6 +166,14 @@ impl Socket {
     ) -> std::io::Result<(TcpStream, SocketAddr)> {
         match self {
             Self::Own(socket) => socket.accept().await,
+            Self::Guarded(socket, duty) => loop {
+                duty.wait_until(false).await;
+                tokio::select! {
+                    biased;
+                    () = duty.wait_until(true) => {}
+                    accepted = socket.accept() => return accepted,
+                }
+            },
             Self::Shared(socket, backend) => {
                 let memory = || backend.is_short_of_body_memory().then_some(Unfit::ShortOfMemory);
                 socket
@@ -175,7 +187,7 @@ impl Socket {
     fn rebalancer(&self) -> Option<Rebalancer> {
         match self {
             Self::Shared(_, backend) if Unfit::of(backend).is_none() => Some(Rebalancer(Arc::clone(backend))),
-            Self::Shared(..) | Self::Own(_) => None,
+            Self::Shared(..) | Self::Own(_) | Self::Guarded(..) => None,
         }
     }
 }
@@ -219,11 +231,33 @@ impl Listener {
         Ok(Self { front_end, sockets })
     }
 
+    /// Duplicates the sockets for the sentinel, and leaves them to it while it is on duty.
+    pub(super) fn share_with(
+        &mut self,
+        duty: &SentinelDuty,
+        tls: Option<&Acceptor>,
+    ) -> std::io::Result<Vec<GuardedSocket>> {
+        let mut duplicates = Vec::new();
+        for socket in std::mem::take(&mut self.sockets) {
+            let Socket::Own(own) = socket else {
+                self.sockets.push(socket);
+                continue;
+            };
+            duplicates.push(GuardedSocket {
+                socket: own.as_fd().try_clone_to_owned()?.into(),
+                tls: tls.cloned(),
+                duty: duty.clone(),
+            });
+            self.sockets.push(Socket::Guarded(own, duty.clone()));
+        }
+        Ok(duplicates)
+    }
+
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.sockets
             .iter()
             .filter_map(|socket| match socket {
-                Socket::Own(socket) => socket.local_addr().ok(),
+                Socket::Own(socket) | Socket::Guarded(socket, _) => socket.local_addr().ok(),
                 Socket::Shared(socket, _) => socket.local_addr().ok(),
             })
             .collect()

@@ -3,17 +3,20 @@
 //! [`Frontends::bind`] opens both ports, so that a conflict is detected before anything else starts.
 //! [`Frontends::run`] serves until shutdown, and then gives running requests time to finish. `listen`
 //! accepts connections, and `connection` serves each in one task, which also runs the handlers. A worker opens no
-//! port, but shares those of its launcher with the other workers (`shared_socket`).
+//! port, but shares those of its launcher with the other workers (`shared_socket`). A node without a launcher
+//! has a `disk_sentinel`, which answers while its disk hangs.
 //!
 //! S3 uses HTTP/1.1 only, as AWS does: with HTTP/2, an SDK sends all parallel parts over one
 //! connection, which is slower. REST accepts both versions, and gRPC shares its port.
 
 mod connection;
+mod disk_sentinel;
 mod listen;
 mod rest_port;
 mod shared_socket;
 
 pub use crate::rest::{OwnMetrics, rest_routes};
+pub use disk_sentinel::DiskSentinel;
 pub use listen::BindError;
 
 use std::net::SocketAddr;
@@ -32,6 +35,7 @@ use crate::http::{ApiConfig, ApiLimits, RequestHold, ShutdownSignal, TlsReloader
 use crate::rest::RestApp;
 use crate::s3::S3App;
 use connection::Protocol;
+use disk_sentinel::SentinelDuty;
 use listen::{ConnectionLimit, Listener};
 use rest_port::RestPort;
 
@@ -199,6 +203,25 @@ impl Frontends {
     #[must_use]
     pub fn failure_reporter(&self) -> FailureReporter {
         FailureReporter(Arc::clone(&self.watch))
+    }
+
+    /// Starts the thread that answers at both ports while this node's disk hangs or has failed (rule K3). The ports stay
+    /// open until the result is dropped.
+    ///
+    /// # Errors
+    /// When the process has too many files or threads.
+    pub fn start_disk_sentinel(&mut self) -> std::io::Result<DiskSentinel> {
+        let (outages, mut sockets) = (tokio::sync::watch::Sender::new(None), Vec::new());
+        let tls = self.s3.tls.clone();
+        for (port, is_s3) in [(&mut self.s3, true), (&mut self.rest, false)] {
+            let outages = outages.subscribe();
+            // The sentinel speaks only HTTP/1.1, so it takes the acceptor of S3 for both ports.
+            sockets.extend(
+                port.listener
+                    .share_with(&SentinelDuty { outages, is_s3 }, tls.as_ref())?,
+            );
+        }
+        DiskSentinel::start(self.backend(), self.failure_reporter(), sockets, outages)
     }
 
     /// The signal by which a shutdown is announced before the ports close.

@@ -33,10 +33,11 @@ use axum::body::Body;
 use holdfast_objects::access::{Authenticator, Caller, RequestSource};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::names::request_id;
+use holdfast_objects::server::NotReady;
 use holdfast_s3::body::BodyKind;
 use holdfast_s3::configuration::cors;
 use holdfast_s3::encoding::headers;
-use holdfast_s3::error::{ErrorCode, S3Result};
+use holdfast_s3::error::{ErrorCode, S3Error, S3Result};
 use holdfast_s3::iam::is_signed_for_iam;
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::operation::S3Operation;
@@ -160,6 +161,7 @@ impl S3App {
             }
         };
         let mut response = answer.unwrap_or_else(|error| {
+            let error = self.blame_disk(error);
             log.note()
                 .audit(|record| error.code.name().clone_into(&mut record.error));
             let response = match website {
@@ -178,6 +180,18 @@ impl S3App {
                 .ask_unless_denied(response.status(), log.note());
         }
         log.into_response(response)
+    }
+
+    /// Names this node's disk in an error that it has probably caused, which otherwise speaks only of replicas or load.
+    fn blame_disk(&self, mut error: S3Error) -> S3Error {
+        if matches!(
+            error.code,
+            ErrorCode::InternalError | ErrorCode::ServiceUnavailable | ErrorCode::SlowDown
+        ) && let Some(trouble @ (NotReady::DiskHangs | NotReady::DiskFailed)) = self.backend.disk_trouble()
+        {
+            error.message = format!("{} The likely cause is that {trouble}.", error.message);
+        }
+        error
     }
 
     /// Whether the request names no bucket, like those of STS.

@@ -72,6 +72,7 @@ pub fn finding_kinds() -> Object {
         "versions_differ",
         "repairing",
         "single_copy",
+        "shared_drive",
         "converting",
         "strays",
         "disk_unused",

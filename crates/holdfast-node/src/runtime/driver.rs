@@ -444,7 +444,11 @@ impl StoreEvents {
 
     /// The failure of the store, if its disk hangs.
     pub(super) fn hang(&self) -> Option<StoreFailure> {
-        self.synced.borrow().clone().err().filter(|failure| failure.is_hung)
+        self.failure().filter(|failure| failure.is_hung)
+    }
+
+    pub(super) fn failure(&self) -> Option<StoreFailure> {
+        self.synced.borrow().clone().err()
     }
 
     pub(super) fn attach(&self, inner: &Arc<Inner>) {

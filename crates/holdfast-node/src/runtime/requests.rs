@@ -38,15 +38,19 @@ impl Drop for WaitingClient<'_> {
     }
 }
 
-/// The answer to a request that was in progress when the node failed.
-const fn interrupted(request: &Request) -> Answer {
-    if request.is_read() {
-        return Answer::ReadFailed(ReadFault::Overloaded);
+impl Inner {
+    /// The answer of a node that takes no further input. Slowing down would not help the client of a failed disk, so
+    /// that node counts as down.
+    fn interrupted(&self, is_read: bool, state: StateChange) -> Answer {
+        let (needed, reached, down) = (1, 0, vec![self.identity.node]);
+        let fault = match (is_read, self.engine.has_failed()) {
+            (true, true) => return Answer::ReadFailed(ReadFault::Unavailable { needed, reached, down }),
+            (true, false) => return Answer::ReadFailed(ReadFault::Overloaded),
+            (false, true) => WriteFault::Unavailable { needed, reached, down },
+            (false, false) => WriteFault::Overloaded,
+        };
+        Answer::WriteFailed(WriteError { state, fault })
     }
-    Answer::WriteFailed(WriteError {
-        state: StateChange::Unknown,
-        fault: WriteFault::Overloaded,
-    })
 }
 
 #[async_trait]
@@ -54,15 +58,15 @@ impl RequestHandler for Inner {
     async fn handle(&self, request: RequestId, deadline_ms: u32, what: Request) -> Option<Answer> {
         let (sender, answer) = oneshot::channel();
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
+        let is_read = what.is_read();
         {
             let mut waiting = self.waiting.lock();
             if waiting.len() >= REQUESTS_MAX || self.stopping.load(Ordering::Acquire) {
-                return None;
+                return (self.engine.has_failed()).then(|| self.interrupted(is_read, StateChange::Unchanged));
             }
             waiting.insert(token, sender);
         }
         let _client = WaitingClient { inner: self, token };
-        let interrupted = interrupted(&what);
         self.feed(Input::Client(
             ClientToken(token),
             ClientRequest {
@@ -71,7 +75,7 @@ impl RequestHandler for Inner {
                 what,
             },
         ));
-        Some(answer.await.unwrap_or(interrupted))
+        Some((answer.await).unwrap_or_else(|_| self.interrupted(is_read, StateChange::Unknown)))
     }
 
     fn registry(&self) -> Arc<Registry> {

@@ -27,6 +27,8 @@ const LAST_SYNC_MAX: Duration = Duration::from_secs(15);
 const END_MARK_MAX: Duration = Duration::from_secs(4);
 /// How often to retry the lock of the core. An input takes microseconds, unless the disk blocks.
 const LOCK_RETRY: Duration = Duration::from_millis(5);
+/// How often a node whose disk has hung checks whether it answers again.
+const THAW_POLL: Duration = Duration::from_millis(500);
 
 /// Why a shutdown was not clean. No acknowledged write is lost.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -79,6 +81,19 @@ impl RunningNode {
         // The end is clean without the mark, so a data disk that hangs must not hold it up.
         let _ = tokio::time::timeout(END_MARK_MAX, tokio::task::spawn_blocking(move || engine.mark_end())).await;
         Ok(())
+    }
+
+    /// Why the store has stopped, if it has. It does not lock the core, which a hung disk may block.
+    #[must_use]
+    pub fn store_failure(&self) -> Option<StoreFailure> {
+        self.inner.store_events.failure()
+    }
+
+    /// Waits until the disk operations that hang have returned (rule K3).
+    pub async fn outlast_hang(&self) {
+        while self.longest_disk_wait() >= THAW_POLL {
+            tokio::time::sleep(THAW_POLL).await;
+        }
     }
 }
 

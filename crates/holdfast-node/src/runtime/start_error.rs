@@ -76,10 +76,11 @@ impl StartError {
             }
             Self::Sync(failure) => failure.advice(),
             Self::Removed => {
-"disable its service. To use this machine again, move the data directory away and start with --join and \
-                 a token from `holdfast cluster token`"
-}
-Self::NodePort(_) => "start this node again",
+                "disable its service, and keep its data directory for `holdfast salvage OLD_DISK` until the cluster is \
+                 healthy. To use this machine again, move the data directory away and start with --join and a token \
+                 from `holdfast cluster token`"
+            }
+            Self::NodePort(_) => "start this node again",
             Self::Gossip { .. } => {
                 "stop what listens there (see `ss -lunp`), or choose another port with --node-bind: a node needs its \
                  node port for both TCP and UDP"

@@ -140,8 +140,16 @@ impl Backend {
         Some(PreferenceLists::of(&self.server.node()?.layout()))
     }
 
+    /// Whether this node's disk hangs or has failed. It never waits.
+    pub fn disk_trouble(&self) -> Option<NotReady> {
+        NotReady::of_disk(self.server.node()?.running()?)
+    }
+
     /// Whether the server can serve requests. The result is cached for a second.
     pub fn ready(&self) -> Result<(), NotReady> {
+        if let Some(reason) = self.disk_trouble() {
+            return Err(reason);
+        }
         self.readiness
             .get(|| self.server.ready().and_then(|()| self.ready_to_decrypt()))
     }

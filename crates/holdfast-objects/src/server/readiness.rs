@@ -5,7 +5,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::runtime::NodeRuntime;
+
 const READING_VALID_FOR: Duration = Duration::from_secs(1);
+/// The status reports a stalled disk after the same time.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 /// Caches the readiness for a second. Health checks need no credentials, and each evaluation locks the core once
 /// for each member.
@@ -37,6 +41,12 @@ pub enum NotReady {
     /// This node has only the reserve of its disk left, and refuses writes.
     #[error("this node has too little free disk space, and refuses writes")]
     DiskFull,
+    /// An operation of this node's disk has not returned for some seconds (rule K3).
+    #[error("this node's disk hangs")]
+    DiskHangs,
+    /// This node's store has stopped.
+    #[error("this node's disk has failed")]
+    DiskFailed,
     /// This node's clock is so far from those of most hosts that signatures seem to be outdated.
     #[error("this node's clock is so wrong that it refuses signed requests")]
     ClockOff,
@@ -52,6 +62,15 @@ pub enum NotReady {
 }
 
 impl NotReady {
+    /// Judges the disk without the core's lock, which a hung disk may block.
+    pub(crate) fn of_disk(node: NodeRuntime<'_>) -> Option<Self> {
+        match node.store_failure() {
+            Some(failure) if failure.is_disk_full => Some(Self::DiskFull),
+            Some(failure) if !failure.is_hung => Some(Self::DiskFailed),
+            hang => (hang.is_some() || node.longest_disk_wait() >= HANGS_AFTER).then_some(Self::DiskHangs),
+        }
+    }
+
     /// What the client or the operator should do about it.
     #[must_use]
     pub const fn advice(self) -> &'static str {
@@ -61,6 +80,7 @@ impl NotReady {
                 "use another node, or wait a few seconds; `holdfast cluster status` names slow members"
             }
             Self::DiskFull => "use another node; delete objects or give this node a larger disk",
+            Self::DiskHangs | Self::DiskFailed => "use another node; check this node's disk and the kernel's log",
             Self::ClockOff => "use another node; run `timedatectl set-ntp true` on this one",
             Self::NoMasterKey => "use another node; put the master key into this node's --master-key-file",
             Self::NoNode { .. } => "use another gateway or a node; check this gateway's network to the nodes",

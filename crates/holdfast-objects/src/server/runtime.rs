@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::node::{NodeLoad, RefillStatus, RefillWaits, SizeSample};
 use holdfast_node::runtime::RunningNode;
-use holdfast_store::Statistics;
+use holdfast_store::{Statistics, StoreFailure};
 
 use super::Operator;
 
@@ -54,6 +54,10 @@ impl<'a> NodeRuntime<'a> {
 
     pub fn longest_disk_wait(self) -> Duration {
         self.0.longest_disk_wait()
+    }
+
+    pub fn store_failure(self) -> Option<StoreFailure> {
+        self.0.store_failure()
     }
 
     pub fn refill_status(self) -> RefillStatus {

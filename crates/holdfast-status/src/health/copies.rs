@@ -5,14 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::DEFAULT_COPIES;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::{Hinted, Trust};
 use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
-use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::layout_change::{all_members_needed, settings_in};
+use super::{ClusterHealth, FindingKind, HealthFinding, ReportedDisk};
+use crate::host_disks::IdleCause;
+use crate::layout_change::{NamedBucket, all_members_needed, bucket_codes, settings_in};
 use crate::wording::{copies_text, counted, join_names};
 
 /// The settings of a bucket as they take effect: none exceeds the number of members (rule B2).
@@ -113,8 +115,15 @@ impl ClusterHealth<'_> {
         let has_majority = self.has_majority();
         // After a restart, members answer nothing until a majority has confirmed their disks (rule S1).
         reads |= !has_majority && self.view.half.is_none() && self.view.soundness == Trust::Unconfirmed;
+        let large = self.unreadable_large_objects();
+        let large = large.as_deref();
         let requests = match (reads, writes, rounds) {
-            (true, ..) if all_writes => return Some("Writes fail, and reads may fail.".to_owned()),
+            (true, ..) if all_writes => {
+                return Some(large.map_or_else(
+                    || "Writes fail, and reads may fail.".to_owned(),
+                    |large| format!("{large} Writes fail."),
+                ));
+            }
             _ if all_writes => return Some("Writes fail.".to_owned()),
             (true, true, _) => Some("Some reads and writes fail."),
             (false, true, _) => Some("Some writes fail."),
@@ -124,7 +133,53 @@ impl ClusterHealth<'_> {
             (false, false, false) => None,
         };
         let registry = (!has_majority).then_some("Buckets and keys cannot change.");
-        Some(Vec::from_iter(requests.into_iter().chain(registry)).join(" ")).filter(|text| !text.is_empty())
+        Some(Vec::from_iter(large.into_iter().chain(requests).chain(registry)).join(" "))
+            .filter(|text| !text.is_empty())
+    }
+
+    /// A sentence for the case that no stripe of any code has enough fragments on members that are up.
+    fn unreadable_large_objects(&self) -> Option<String> {
+        let (layout, up) = (self.layout, self.ids_up(|_| true));
+        let is_unreadable = |code: Code| {
+            layout.partitions().all(|partition| {
+                let homes = layout.slots(partition, code).iter().flatten();
+                homes.filter(|home| up.contains(*home)).count() < code.k().into()
+            })
+        };
+        let codes = bucket_codes(layout, self.buckets);
+        let used = Vec::from_iter(layout.codes_in_use().filter(|code| codes.contains_key(code)));
+        let is_coded = |(_, row): &NamedBucket<'_>| layout.target_code(row.copies()).is_some();
+        let which = if self.buckets.iter().all(is_coded) {
+            ""
+        } else {
+            " of erasure-coded buckets"
+        };
+        // The other workers of a host read a disk that has turned read-only (rule R6).
+        let may_be_read = |idle: &ReportedDisk| {
+            idle.has_launcher && matches!(idle.disk.cause, IdleCause::Failed | IdleCause::Retired)
+        };
+        let unless = if self.idle.iter().any(may_be_read) {
+            ", unless the failed disks still serve reads"
+        } else {
+            ""
+        };
+        (!used.is_empty() && used.into_iter().all(is_unreadable))
+            .then(|| format!("All large objects{which} are unreadable{unless}."))
+    }
+
+    /// How many more members may fail before some multipart upload or conditional write does, and before some plain
+    /// write does. `None`: such requests fail already.
+    pub(super) fn write_margins(&self) -> [Option<usize>; 2] {
+        let [mut rounds, mut plain] = [Some(usize::MAX); 2];
+        for set in self.home_sets() {
+            let kinds = self.replications(&set).into_keys();
+            for replication in kinds.chain([self.usual_replication(&set)]) {
+                let (Replication { n, w, sloppy, .. }, reach) = (replication, self.reach(replication, &set));
+                rounds = rounds.min(reach.fewest_writable.checked_sub(majority(n).max(w)));
+                plain = plain.min((if sloppy { reach.takers } else { reach.fewest_writable }).checked_sub(w));
+            }
+        }
+        [rounds, plain]
     }
 
     /// How many homes a read needs. On a single machine that can be fewer than R, because the read also asks the

@@ -84,6 +84,7 @@ pub enum FindingKind {
     VersionsDiffer,
     Repairing,
     SingleCopy,
+    SharedDrive,
     Converting,
     Strays,
     DiskUnused,
@@ -134,6 +135,7 @@ impl FindingKind {
         Self::VersionsDiffer,
         Self::Repairing,
         Self::SingleCopy,
+        Self::SharedDrive,
         Self::Converting,
         Self::Strays,
         Self::DiskUnused,
@@ -198,6 +200,7 @@ impl FindingKind {
             Self::Converting => "converting",
             Self::Strays => "strays",
             Self::SingleCopy => "single_copy",
+            Self::SharedDrive => "shared_drive",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
         }
     }
@@ -241,6 +244,7 @@ impl FindingKind {
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
             Self::SingleCopy => "Objects have no second copy.",
+            Self::SharedDrive => "Directories share a drive.",
             Self::NodeDown
             | Self::Strays
             | Self::DiskUnused
@@ -262,6 +266,7 @@ impl FindingKind {
                 | Self::GarbageBacklog
                 | Self::SpaceHeld
                 | Self::SingleCopy
+                | Self::SharedDrive
                 | Self::FewerNodesThanCopies
         )
     }
@@ -362,6 +367,7 @@ impl FindingKind {
             Self::VersionsDiffer => "members run different releases",
             Self::Repairing => "a repair is running, or damaged copies are being restored",
             Self::SingleCopy => "one lost disk loses everything",
+            Self::SharedDrive => "several directories [lie on one drive](disks.md#directories-on-one-drive)",
             Self::Converting => "objects are being converted to another code",
             Self::Strays => "extra copies take space until their fragments are in place",
             Self::DiskUnused => "a disk holds no objects",
@@ -391,11 +397,14 @@ impl FindingKind {
                  secret replace master-key`"
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
-            Self::DiskFailed => "check the disk and the kernel's log there; if the disk is broken, replace it",
+            Self::DiskFailed => {
+                "check the kernel's log there; copy what can be read to a new disk (`cp -a`) before you try fsck or \
+                 replace the disk"
+            }
             Self::DiskUnused => "`holdfast cluster add` gives a spare its share of the data",
             Self::DiskStalled => {
-                "check the disk and the kernel's log there; if the disk does not recover, take it out of service, keep it, \
-                 and run `holdfast recover`"
+                "check the disk and the kernel's log there; if the disk does not recover, take it out of service, keep it \
+                 for `holdfast salvage OLD_DISK`, and run `holdfast recover`"
             }
             Self::DiskFull => "enlarge the disk, or delete unneeded objects and run `holdfast cluster free-space`",
             Self::ChangeStuck => {
@@ -466,6 +475,10 @@ impl FindingKind {
             Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
             Self::Strays => "nothing: the extra copies go once every fragment is in place",
             Self::SingleCopy => "add two nodes (`holdfast cluster token`), or keep a backup",
+            Self::SharedDrive => {
+                "stop the server, copy each further directory to a drive of its own (`cp -a`), mount that at its path, \
+                 and start the server. If they are meant to share a drive, add --allow-shared-disk"
+            }
             Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",
         }
     }

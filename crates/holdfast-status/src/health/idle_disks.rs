@@ -20,8 +20,8 @@ use crate::wording::{duration_text, join_names};
 /// More idle disks of one host and one cause become one finding, because they probably share a fault.
 const NAMED_APART_MAX: usize = 2;
 
-const SECRETS_WARNING: &str = "Keep the old disk until you know that no object is missing, then erase it: it \
-                               holds the cluster's secrets";
+const SECRETS_WARNING: &str = "Keep the old disk for `holdfast salvage OLD_DISK` until the cluster is healthy and no \
+                               object is missing, then erase it: it holds the cluster's secrets";
 
 /// An idle directory as a member reported it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,10 +42,29 @@ pub(crate) struct IdleDiskHealth {
     /// That member is in maintenance, so nobody is alerted.
     pub(crate) is_planned: bool,
     pub(crate) advice: String,
-    has_launcher: bool,
+    pub(super) has_launcher: bool,
+    role: DiskRole,
+}
+
+/// What the cluster has of a directory's member, which decides the advice.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum DiskRole {
+    /// It holds data, or is unknown.
+    Serving,
+    Spare,
+    /// No repair brings it back.
+    Removed,
 }
 
 impl IdleDiskHealth {
+    /// The launcher's error for a removed disk only repeats the cause.
+    pub(super) fn error_text(&self) -> String {
+        match self.disk.error.trim_end_matches('.') {
+            error if error.is_empty() || self.disk.cause == IdleCause::Removed => String::new(),
+            error => format!(": {error}"),
+        }
+    }
+
     /// Whether it has the finding `disk_failed`.
     pub(super) fn is_failure(&self) -> bool {
         !self.is_planned && kind_of(self.disk.cause) == FindingKind::DiskFailed
@@ -70,6 +89,7 @@ impl ClusterHealth<'_> {
                     is_planned: member.is_some_and(|member| member.maintenance),
                     advice: String::new(),
                     has_launcher: reported.has_launcher,
+                    role: self.disk_role(&reported.disk, member),
                 };
                 judged.advice = self.next_step(&judged, member);
                 judged
@@ -85,10 +105,26 @@ impl ClusterHealth<'_> {
         })
     }
 
+    fn disk_role(&self, disk: &IdleDisk, member: Option<&MemberStatus>) -> DiskRole {
+        match (disk.cause, disk.member.map(NodeId).or(member.map(|member| member.id))) {
+            (IdleCause::Removed, _) => DiskRole::Removed,
+            // These causes describe a new disk at the member's path.
+            (IdleCause::Refused | IdleCause::Waiting, _) | (_, None) => DiskRole::Serving,
+            (_, Some(id)) => match self.layout.role(id) {
+                None | Some(MemberRole::Gone) => DiskRole::Removed,
+                Some(MemberRole::Spare) => DiskRole::Spare,
+                Some(_) => DiskRole::Serving,
+            },
+        }
+    }
+
     pub(super) fn idle_disk_findings<'i>(&self, idle: impl Iterator<Item = &'i IdleDiskHealth>) -> Vec<HealthFinding> {
         let mut groups: BTreeMap<_, Vec<&IdleDiskHealth>> = BTreeMap::new();
         for one in idle.filter(|one| !one.is_planned) {
-            groups.entry((&one.host, one.disk.cause.name())).or_default().push(one);
+            groups
+                .entry((&one.host, one.disk.cause.name(), one.role))
+                .or_default()
+                .push(one);
         }
         let mut findings = Vec::new();
         for group in groups.values() {
@@ -122,7 +158,7 @@ impl ClusterHealth<'_> {
             text: format!(
                 "The disk at {} on host {host}{name} {what}{}.{since}",
                 disk.path,
-                after_colon(&disk.error)
+                idle.error_text()
             ),
             advice: idle.advice.clone(),
         }
@@ -132,7 +168,7 @@ impl ClusterHealth<'_> {
         let IdleDiskHealth { host, disk, .. } = group[0];
         let paths = Vec::from_iter(group.iter().map(|one| one.disk.path.as_str()));
         let [_, what] = predicates(disk.cause);
-        let error = match after_colon(&disk.error) {
+        let error = match group[0].error_text() {
             none if none.is_empty() => none,
             error => format!(" The error of {}{error}.", disk.path),
         };
@@ -145,7 +181,9 @@ impl ClusterHealth<'_> {
                 join_names(&paths)
             ),
             advice: match disk.cause {
-                IdleCause::Failed | IdleCause::Hung | IdleCause::Retired | IdleCause::NotMounted => {
+                IdleCause::Failed | IdleCause::Hung | IdleCause::Retired | IdleCause::NotMounted
+                    if group[0].role != DiskRole::Removed =>
+                {
                     format!("first check what they share, such as a controller or a cable. Then, for each: {step}")
                 }
                 _ => format!("for each: {step}"),
@@ -178,10 +216,13 @@ impl ClusterHealth<'_> {
 
     pub(super) fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> String {
         let check = format!("check the disk and the kernel's log on {}", idle.host);
+        // The copy comes first, because fsck may drop the files that it cannot mend (rule R6).
+        let copy = format!("Copy what can be read to a new disk (`cp -a`), mount that at {path}");
         if !idle.has_launcher {
             return match idle.disk.cause {
                 IdleCause::Full => format!("enlarge the file system of {path}, or delete other files on it"),
-                _ => format!("{check}, and start the node again. {SECRETS_WARNING}"),
+                IdleCause::Hung => format!("{check}. Holdfast runs there, and serves again once the disk answers"),
+                _ => format!("{check}. {copy}, and start the node again. If that fails, try fsck. {SECRETS_WARNING}"),
             };
         }
         let then = if is_automatic {
@@ -190,12 +231,14 @@ impl ClusterHealth<'_> {
             "`holdfast recover` then gives it data"
         };
         let swap = format!("mount an empty disk at {path}: {then}. {SECRETS_WARNING}");
+        let retire = format!("take the path out of --data at the next restart, or {swap}");
         match idle.disk.cause {
-            IdleCause::Failed | IdleCause::Hung => format!("{check}. If it is broken, {swap}"),
-            IdleCause::Retired => {
-                format!("repair its file system (fsck) and restart the server, which takes it back. Or {swap}")
+            IdleCause::Removed => retire,
+            _ if idle.role == DiskRole::Removed => format!("its member was removed, so it is not taken back: {retire}"),
+            IdleCause::Failed | IdleCause::Retired if idle.role == DiskRole::Serving => {
+                format!("{check}. {copy}, and restart the server. If that fails, try fsck. Otherwise {swap}")
             }
-            IdleCause::Removed => format!("take the path out of --data at the next restart, or {swap}"),
+            IdleCause::Failed | IdleCause::Hung | IdleCause::Retired => format!("{check}. If it is broken, {swap}"),
             IdleCause::NotMounted => format!("mount the disk again. If it is broken, {swap}"),
             IdleCause::Full => {
                 format!("enlarge the file system of {path}, or delete other files on it; it is retried once a minute")
@@ -233,12 +276,5 @@ pub(super) const fn predicates(cause: IdleCause) -> [&'static str; 2] {
         ],
         IdleCause::Removed => ["was removed from the cluster", "were removed from the cluster"],
         IdleCause::Waiting => ["waits to join", "wait to join"],
-    }
-}
-
-pub(super) fn after_colon(error: &str) -> String {
-    match error.trim_end_matches('.') {
-        "" => String::new(),
-        error => format!(": {error}"),
     }
 }

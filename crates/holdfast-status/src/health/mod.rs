@@ -16,6 +16,7 @@ mod conversion;
 mod copies;
 mod damage;
 mod diagnosis;
+mod drives;
 mod events;
 mod finding;
 mod garbage;
@@ -58,7 +59,7 @@ use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_store::DiskBytes;
 
-use super::layout_change::NamedBucket;
+use super::layout_change::{NamedBucket, SharedDrives};
 use super::wording::join_names;
 
 pub(crate) use backups::backup_text;
@@ -102,6 +103,7 @@ pub struct HealthSummary {
     /// `None` at a gateway.
     pub protection: Option<Protection>,
     pub losses: Losses,
+    pub(crate) shared_drives: SharedDrives,
     pub members: BTreeMap<NodeId, MemberHealth>,
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
     pub members_are_disks: bool,
@@ -152,6 +154,7 @@ impl HealthSummary {
             findings,
             protection: None,
             losses: Losses::default(),
+            shared_drives: SharedDrives::default(),
             members: BTreeMap::new(),
             idle_disks: Vec::new(),
             members_are_disks: false,
@@ -210,6 +213,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.member_findings(&idle_disks));
         findings.extend(self.idle_disk_findings(idle_disks.iter()));
         findings.extend(self.spare_findings());
+        findings.extend(self.shared_drive_finding());
         findings.extend(self.copy_findings());
         findings.extend(self.piece_findings());
         findings.extend(self.condition_findings());
@@ -251,6 +255,7 @@ impl ClusterHealth<'_> {
         HealthSummary {
             protection: Some(self.protection().clone()),
             losses: self.losses(),
+            shared_drives: self.shared_drives(),
             diagnosis: self.diagnose(&summary.findings, &idle_disks),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,

@@ -2,7 +2,7 @@
 
 use holdfast_objects::server::MemberStatus;
 
-use super::idle_disks::{after_colon, predicates};
+use super::idle_disks::predicates;
 use super::{ClusterHealth, IdleDiskHealth};
 use crate::host_disks::IdleCause;
 use crate::wording::join_names;
@@ -73,8 +73,8 @@ impl<'a> Outage<'a> {
         let names = joined(dead.iter().map(described));
         match dead {
             [only] => {
-                let error = fault(only).filter(|_| !is_swapped(only));
-                let error = error.map_or_else(String::new, |disk| after_colon(&disk.error));
+                let error = self.idle_disk(only).filter(|_| !is_swapped(only));
+                let error = error.map_or_else(String::new, IdleDiskHealth::error_text);
                 format!("Disk {names} {one}{error}.")
             }
             _ => format!("{} disks {several}: {names}.", dead.len()),

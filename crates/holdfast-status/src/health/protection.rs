@@ -21,12 +21,9 @@ impl ClusterHealth<'_> {
 
     pub(super) fn protection(&self) -> &Protection {
         self.protection.get_or_init(|| {
-            self.with_metadata_devices(protection(
-                self.layout,
-                self.buckets,
-                &self.code_facts(),
-                &self.losses(),
-            ))
+            let (facts, drives) = (self.code_facts(), self.shared_drives());
+            let shown = protection(self.layout, self.buckets, &facts, &self.losses(), &drives);
+            self.with_full_disks(self.with_metadata_devices(shown))
         })
     }
 }

@@ -255,7 +255,10 @@ impl Outage<'_> {
         unswapped.retain(|dead| health.layout.is_serving(dead.id) && !self.has_empty_disk(dead));
         let is_half = health.view.half.is_some();
         let is_recent = |member: &MemberStatus| health.now_ms.saturating_sub(member.since_ms) < HALF_KNOWN_WITHIN_MS;
-        if health.is_one_machine() && !is_half && !gives_up && health.view.members.iter().any(is_recent) {
+        // After a restart the workers come up one by one, and the launcher has found no fault with the late ones.
+        let is_starting = |dead: &&MemberStatus| dead.state == MemberState::Unheard && self.idle_disk(dead).is_none();
+        let may_change = (!is_half && !gives_up) || (gives_up && self.dead.iter().any(is_starting));
+        if health.is_one_machine() && may_change && health.view.members.iter().any(is_recent) {
             return self.await_confirmation();
         }
         // Only an empty disk at its path shows that the old one is out, and is not just unmounted.
@@ -314,13 +317,24 @@ impl Outage<'_> {
         if let Some(idle) = idle.iter().find(is_mendable) {
             return sentence(&self.health.remedy(idle, &idle.disk.path, false));
         }
-        let is_retired = idle.iter().any(|idle| idle.disk.cause == IdleCause::Retired);
+        // A copy comes before fsck, which may drop the files that it cannot mend (rule R6).
+        let has_failed = |idle: &&&IdleDiskHealth| matches!(idle.disk.cause, IdleCause::Failed | IdleCause::Retired);
+        let failed_count = idle.iter().filter(has_failed).count();
+        let is_waiting = |idle: &&IdleDiskHealth| idle.disk.cause == IdleCause::Hung && !idle.has_launcher;
         let has_device = self.dead.iter().any(|dead| self.health.has_metadata_device(dead));
         match (self.is_of_single_disks(), self.dead.len()) {
             (false, _) if has_device => "Check the machine and its metadata device, and start Holdfast if you can.",
             (false, _) if idle.is_empty() => "Start Holdfast there if you can.",
+            _ if idle.len() == self.dead.len() && idle.iter().all(is_waiting) => {
+                "Check the disk and the kernel's log. Holdfast runs there, and serves again once the disk answers."
+            }
+            _ if failed_count == 1 => {
+                "Copy what is readable to a new disk (`cp -a`), mount that there, and restart. Else try fsck."
+            }
+            _ if failed_count > 1 => {
+                "Copy what is readable to new disks (`cp -a`), mount those there, and restart. Else try fsck."
+            }
             (false, _) => "Check the disk, and start Holdfast there if you can.",
-            _ if is_retired => "Try fsck, and restart the server.",
             (true, 1) => "Bring it back if you can.",
             (true, _) => "Bring them back if you can.",
         }
@@ -349,10 +363,15 @@ impl Outage<'_> {
     /// The alternatives go from harmless to final (rule R6).
     fn last_resort(&self, supply: &str) -> String {
         let supply = if supply.is_empty() { "and " } else { supply };
+        let revival = self.revival();
+        let lead = if revival.contains("`cp -a`") {
+            "Or"
+        } else {
+            "Otherwise copy each disk to a new one, or"
+        };
         format!(
-            "{} Otherwise copy each disk to a new one, or run `holdfast salvage OLD_DISK`. Otherwise make a backup, \
-             {supply}run `holdfast recover --give-up`. Erase nothing.",
-            self.revival()
+            "{revival} {lead} run `holdfast salvage OLD_DISK`. Otherwise make a backup, {supply}run `holdfast recover \
+             --give-up`. Erase nothing."
         )
     }
 }

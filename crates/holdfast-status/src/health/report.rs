@@ -31,6 +31,12 @@ pub(crate) struct MemberReport {
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) drive: Option<Drive>,
+    /// Equal for members on one drive. Release 0.4.0 sends none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) drive_ids: Vec<u32>,
+    /// It runs with `--allow-shared-disk`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_share_drive: bool,
     /// The member refills because its disk was rolled back to an older state, not lost (rule T7).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rolled_back: bool,

@@ -1,4 +1,4 @@
-//! The finding about a disk whose reads hang. Its node stays up (rule Q5), so no other finding shows it.
+//! The finding about a disk whose operations hang. Its node stays up until the timeout (rules Q5, K3), so no other finding shows it.
 
 use std::time::Duration;
 
@@ -33,12 +33,16 @@ impl ClusterHealth<'_> {
     pub(super) fn stalled_disks(&self) -> Option<HealthFinding> {
         let raised = self.raised(FindingKind::DiskStalled);
         let longest_ms = raised.iter().map(|(_, condition)| condition.count).max()?;
+        // Nodes are named without their paths, so the path of a single one follows.
+        let path = match raised[..] {
+            [(only, _)] if !self.has_disks() => self.path(only.id).map(|path| format!(" ({path})")),
+            _ => None,
+        };
         Some(FindingKind::DiskStalled.says(format!(
-            "Disk {} hang on {}: the oldest has waited for {}. Requests use the other copies, and fail if too few of \
-             those answer.",
-            // A worker also watches its writes and syncs (rule K3).
-            if self.has_disks() { "operations" } else { "reads" },
+            "Disk operations hang on {}{}: the oldest has waited for {}. Requests use the other copies, and fail if too \
+             few of those answer.",
             self.places(raised.iter().map(|(member, _)| *member)),
+            path.unwrap_or_default(),
             duration_text(longest_ms)
         )))
     }

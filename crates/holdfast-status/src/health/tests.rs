@@ -2,6 +2,7 @@
 
 mod budget;
 mod disks;
+mod drives;
 mod pieces;
 mod recovery;
 
@@ -487,7 +488,7 @@ fn a_disk_whose_reads_hang_is_a_finding_although_its_node_is_up() {
     story.says(
         Warning,
         Degraded,
-        "Disk reads hang on node-2: the oldest has waited for 12 s. Requests use the other copies, and fail if too \
+        "Disk operations hang on node-2: the oldest has waited for 12 s. Requests use the other copies, and fail if too \
          few of those answer. All 3 nodes up.",
     );
     report(&mut story, 0);

@@ -306,7 +306,7 @@ impl PlannedChange<'_> {
             ));
         }
         for (when, layout) in [("Now", self.before), ("Afterwards", self.next)] {
-            let sentence = failure_sentence(&layout.converted(), self.buckets, self.up);
+            let sentence = failure_sentence(&layout.converted(), self.buckets, self.up, self.drives);
             lines.push(format!("{when}: {sentence}"));
         }
         lines

@@ -10,7 +10,7 @@ use holdfast_core::types::ids::NodeId;
 
 use super::refusal::{member_noun, members_text};
 use super::tolerance::group_sizes;
-use super::{NamedBucket, member_names};
+use super::{NamedBucket, SharedDrives, member_names};
 use crate::wording::{counted, join_names};
 
 /// The budget as the status shows it.
@@ -19,20 +19,23 @@ pub(crate) fn protection(
     buckets: &[NamedBucket<'_>],
     facts: &CodeFacts,
     losses: &Losses,
+    drives: &SharedDrives,
 ) -> Protection {
-    let budget = layout.budget(facts, losses);
+    let of_members = layout.budget(facts, losses);
+    let budget = drives.lower(layout, of_members);
     let finished = (layout.is_changing() || layout.is_moving_chunks()).then(|| layout.converted());
     let at_rest = finished.as_ref().unwrap_or(layout);
     let is_healthy = finished.is_none() && facts.refilling.is_empty() && *losses == Losses::default();
     let healthy = if is_healthy {
         budget
     } else {
-        healthy_budget(at_rest, facts.buckets.clone())
+        drives.lower(at_rest, healthy_budget(at_rest, facts.buckets.clone()))
     };
     let weaker = weaker_buckets(at_rest, buckets);
 
     let mut shown = Protection::default();
     shown.sentence = budget_sentence(layout, budget);
+    shown.notes.extend(drives.note(layout, of_members));
     if budget.is_exceeded {
         shown
             .notes
@@ -76,14 +79,19 @@ pub(crate) fn protection_text(protection: &Protection) -> String {
 }
 
 /// What the status would say of a layout, for a preview.
-pub(super) fn failure_sentence(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> String {
+pub(super) fn failure_sentence(
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+    up: &BTreeSet<NodeId>,
+    drives: &SharedDrives,
+) -> String {
     let members = layout.members().iter().map(|member| member.id);
     let losses = Losses {
         down: members.filter(|node| !up.contains(node)).collect(),
         ..Losses::default()
     };
     let facts = facts_of(buckets.iter().map(|(_, row)| *row).collect());
-    protection_text(&protection(layout, buckets, &facts, &losses))
+    protection_text(&protection(layout, buckets, &facts, &losses, drives))
 }
 
 /// What stopping some members would break. `None`: the budget covers them, together with those that are `away`.
@@ -249,7 +257,7 @@ mod tests {
 
     fn sentence(layout: &Layout, buckets: &[NamedBucket<'_>], down_count: usize) -> String {
         let up = layout.members().iter().skip(down_count).map(|member| member.id);
-        failure_sentence(layout, buckets, &up.collect())
+        failure_sentence(layout, buckets, &up.collect(), &SharedDrives::default())
     }
 
     #[test]
@@ -296,7 +304,13 @@ mod tests {
             ..Losses::default()
         };
         assert_eq!(
-            protection_text(&protection(&layout, &[], &CodeFacts::default(), &losses)),
+            protection_text(&protection(
+                &layout,
+                &[],
+                &CodeFacts::default(),
+                &losses,
+                &SharedDrives::default()
+            )),
             "Cannot afford to lose a disk. The damage on b counts as a loss until it is repaired."
         );
     }

@@ -15,6 +15,7 @@ mod preview;
 mod refusal;
 mod replacement;
 mod request;
+mod shared_drives;
 pub(crate) mod shares;
 mod take_over;
 #[cfg(test)]
@@ -49,6 +50,7 @@ pub use refusal::explain_refusal;
 pub(crate) use refusal::what_is_at_risk;
 pub use request::pin_request;
 pub(crate) use request::resolve_request;
+pub(crate) use shared_drives::{DriveGroups, SharedDrives};
 pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
 

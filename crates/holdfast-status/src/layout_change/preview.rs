@@ -17,7 +17,8 @@ use super::failure_sentence::{failure_sentence, tolerance_text};
 use super::refusal::{leaves_no_copy, member_noun, members_text};
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
 use super::{
-    NamedBucket, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text, throttled_unit,
+    NamedBucket, SharedDrives, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text,
+    throttled_unit,
 };
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, counted, duration_text, join_names};
@@ -44,6 +45,7 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) code_facts: &'a CodeFacts,
     pub(crate) up: &'a BTreeSet<NodeId>,
     pub(crate) members: &'a BTreeMap<NodeId, MemberSpace>,
+    pub(crate) drives: &'a SharedDrives,
     /// Whether an earlier change is still moving data.
     pub(crate) is_moving: bool,
 }
@@ -76,7 +78,8 @@ impl PlannedChange<'_> {
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let takes_us = |(node, [sends, receives]): (&NodeId, &[u64; 2])| self.next.move_us(*node, *sends.max(receives));
         let longest_us = traffic.iter().map(takes_us).max().unwrap_or(0);
-        let [tolerates_meanwhile, tolerates_afterwards] = tolerances(self.next, self.buckets, self.up);
+        let [tolerates_meanwhile, tolerates_afterwards] = tolerances(self.next, self.buckets, self.up)
+            .map(|figures| Some(self.drives.lower_tolerance(self.next, figures?)));
         let [partitions_without_copy, partitions_outdated] = self.endangered_objects();
         let (buckets, of_buckets): (Vec<_>, Vec<_>) = self.edited_buckets().into_iter().unzip();
         let mut preview = ChangePreview {
@@ -221,7 +224,7 @@ impl PlannedChange<'_> {
             .map(|figures| tolerance_text(self.next, figures));
         lines.extend([format!("Meanwhile {meanwhile}."), format!("Afterwards {afterwards}.")]);
         if preview.members_are_disks || !bucket_codes(self.next, self.buckets).is_empty() {
-            let sentence = failure_sentence(&self.next.converted(), self.buckets, self.up);
+            let sentence = failure_sentence(&self.next.converted(), self.buckets, self.up, self.drives);
             lines.push(format!("Once all data have moved: {sentence}"));
         }
         if preview.members_are_disks {

@@ -96,6 +96,7 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
         code_facts: &CodeFacts::default(),
         up,
         members: &members,
+        drives: &super::SharedDrives::default(),
         is_moving: false,
     };
     let (mut preview, objects, bytes) = (planned.preview(), 100, 400 << 30);

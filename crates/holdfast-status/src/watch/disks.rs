@@ -28,6 +28,8 @@ const TEXT_BYTES_MAX: usize = 240;
 const DISK_BYTES_MAX: usize = FRONTEND_DATAGRAM_BYTES_MAX - 80;
 /// The reports of a host's workers arrive together, and should cause one request.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// A node repeats every second that its disk hangs. Once that ends, the disk has answered or the process is gone.
+const HANG_VALID_FOR: Duration = Duration::from_secs(10);
 
 /// The idle lists that the members' reports name, by their hash.
 #[derive(Default)]
@@ -82,7 +84,14 @@ impl IdleLists {
 pub(super) struct ReceivedFailure {
     /// The member's run when the report arrived. A later run makes the report obsolete.
     run: Option<u64>,
+    arrived: Instant,
     report: FailureReport,
+}
+
+impl ReceivedFailure {
+    fn is_current(&self, run: Option<u64>) -> bool {
+        self.run == run && (self.report.disk.cause != IdleCause::Hung || self.arrived.elapsed() < HANG_VALID_FOR)
+    }
 }
 
 /// Sends the other members a last status report, with the error of this member's failed disk.
@@ -112,7 +121,8 @@ impl FailureReporter {
 }
 
 impl WatchState {
-    pub(super) fn own_path(&self) -> Option<String> {
+    /// This member's data directory, as its reports name it.
+    pub fn own_path(&self) -> Option<String> {
         let path = self.disks.own_path.as_ref()?;
         Some(bounded_text(&path.to_string_lossy(), PATH_BYTES_MAX))
     }
@@ -142,7 +152,12 @@ impl WatchState {
         let run = members.iter().find(|member| member.id == from).and_then(run_of);
         let failures = &mut self.reports().failures;
         failures.retain(|failed, _| members.iter().any(|member| member.id == *failed));
-        failures.insert(from, ReceivedFailure { run, report });
+        let earlier = failures.get(&from).filter(|earlier| earlier.is_current(run));
+        if let Some(earlier) = earlier.filter(|earlier| earlier.report.disk.cause == report.disk.cause) {
+            report.disk.since_ms = earlier.report.disk.since_ms;
+        }
+        let arrived = Instant::now();
+        failures.insert(from, ReceivedFailure { run, arrived, report });
     }
 
     /// All that is known of idle directories, the most reliable first: this node's own list, the lists of the members
@@ -165,7 +180,7 @@ impl WatchState {
         for member in view.members.iter().filter(|member| !member.up) {
             let failure = reports.failures.get(&member.id);
             all.extend(
-                (failure.filter(|failure| failure.run == run_of(member))).map(|failure| ReportedDisk {
+                (failure.filter(|failure| failure.is_current(run_of(member)))).map(|failure| ReportedDisk {
                     by: member.id,
                     disk: failure.report.disk.clone(),
                     has_launcher: failure.report.has_launcher,

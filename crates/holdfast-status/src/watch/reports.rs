@@ -42,6 +42,12 @@ const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
 const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
 /// Limits the members that a report lists as not caught up, because it must fit into one datagram.
 const NOT_CAUGHT_UP_MAX: usize = 8;
+/// Limits the drives of one volume that a report lists, for the same reason.
+const DRIVE_IDS_MAX: usize = 6;
+
+/// Identifies the running kernel, which the containers of a machine share. Empty outside Linux.
+static BOOT_ID: LazyLock<Vec<u8>> =
+    LazyLock::new(|| std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default());
 
 #[derive(Default)]
 pub(super) struct MemberReports {
@@ -274,6 +280,8 @@ impl WatchState {
             version: VERSION.to_owned(),
             path: self.own_path(),
             drive: self.disks.own_drive.clone(),
+            drive_ids: drive_ids(&self.disks.own_devices),
+            may_share_drive: self.disks.may_share_drive,
             is_rolled_back: refill.is_rolled_back,
             is_refill_stuck: refill.is_stuck,
             refill_awaits: waits.awaited.map(|id| id.0),
@@ -338,14 +346,19 @@ impl WatchState {
     }
 }
 
-/// A hash of the device and of the running kernel, which the containers of a machine share. Without Linux's boot id,
+/// A hash of the device and of the running kernel. Without Linux's boot id,
 /// equal devices of two machines count as one, so the estimate of the room errs on the safe side.
 fn file_system_id(device: u64) -> Option<u32> {
-    static BOOT_ID: LazyLock<Vec<u8>> =
-        LazyLock::new(|| std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default());
-    let hash = blake3::Hasher::new()
-        .update(&BOOT_ID)
-        .update(&device.to_be_bytes())
-        .finalize();
+    device_id(&device.to_be_bytes())
+}
+
+/// Without the boot id there are none, because equal names on two machines would lower the failure budget.
+fn drive_ids(devices: &[String]) -> Vec<u32> {
+    let known = devices.iter().filter(|_| !BOOT_ID.is_empty()).take(DRIVE_IDS_MAX);
+    known.filter_map(|device| device_id(device.as_bytes())).collect()
+}
+
+fn device_id(device: &[u8]) -> Option<u32> {
+    let hash = blake3::Hasher::new().update(&BOOT_ID).update(device).finalize();
     hash.as_bytes().first_chunk().copied().map(u32::from_be_bytes)
 }

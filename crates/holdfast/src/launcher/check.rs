@@ -15,6 +15,7 @@ use crate::config::{ServerConfig, probe};
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, inspect, judge};
 use crate::launcher::entry::first_entries;
 use crate::launcher::origin::ExpectedOrigin;
+use crate::launcher::shared_drives;
 use crate::server::ports::open_failed;
 use crate::server::preflight::Preflight;
 use crate::server::{check, data_dir, master_key, warnings};
@@ -38,6 +39,9 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
 
     let mut found = Preflight::of_settings(config);
     found.warnings.extend(warnings::volatile_directories(config));
+    if !config.allow_shared_disk {
+        found.warnings.extend(shared_drives::warnings(&directories, &verdicts));
+    }
     found.try_metadata(config);
     let mut closed_ports = Vec::from_iter(try_tcp("S3", "--s3-bind", config.s3_bind));
     closed_ports.extend(try_tcp("REST", "--rest-bind", config.rest_bind));
@@ -59,6 +63,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
             DiskVerdict::Idle(refusal) => found.errors.push(refusal.failure(directory.path)),
             DiskVerdict::Member => {
                 worker.data = locate(&worker.data);
+                found.warnings.extend(data_dir::foreign_warning(&worker.data));
                 found.try_identity(&worker);
                 found.errors.extend(master_key::check(&worker).err());
             }

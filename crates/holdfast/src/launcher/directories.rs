@@ -17,11 +17,12 @@ use holdfast_terminal::failure::Failure;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
+use crate::config::volume::holds_node;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::forks::{CHOOSE_HISTORY, DiskLineage, describe_fork};
 use crate::launcher::origin::ExpectedOrigin;
 use crate::server::data_dir;
-use crate::server::drive::drive_of;
+use crate::server::drive::{devices_of, drive_of};
 use crate::server::file_system::FileSystem;
 
 /// What a directory holds.
@@ -73,7 +74,8 @@ impl DiskRefusal {
             ErrorKind::NotADirectory => (IdleCause::Refused, "correct --data"),
             ErrorKind::ReadOnlyFilesystem => (
                 IdleCause::Failed,
-                "check the kernel's log, and mount the disk writable; under systemd, list it in ReadWritePaths",
+                "if the kernel's log shows an error, copy the disk to a new one (`cp -a`) before you try fsck. Otherwise \
+                 mount the disk writable; under systemd, list it in ReadWritePaths",
             ),
             _ => (IdleCause::Failed, DiskFault::CHECK_DISK),
         };
@@ -93,6 +95,8 @@ pub struct Inspection {
     /// `None` only if the directory is unreadable.
     pub file_system: Option<FileSystem>,
     pub drive: Option<Drive>,
+    /// The names of all drives beneath it.
+    pub devices: Vec<String>,
     absolute_path: PathBuf,
     /// The path without links.
     real_path: PathBuf,
@@ -106,6 +110,7 @@ pub fn inspect(path: &Path) -> Inspection {
         content: DiskContent::Unusable(DiskRefusal::of_io(&error)),
         file_system: None,
         drive: None,
+        devices: Vec::new(),
         real_path: absolute.clone(),
         absolute_path: absolute,
         unwritable: None,
@@ -127,6 +132,7 @@ fn try_inspect(path: &Path) -> std::io::Result<Inspection> {
         },
         file_system: Some(FileSystem::of(existing)?),
         drive: drive_of(existing),
+        devices: devices_of(existing),
         absolute_path: path.to_owned(),
         real_path: existing.canonicalize()?.join(missing),
         unwritable: writable.err().map(|error| DiskRefusal::of_io(&error.into())),
@@ -139,7 +145,8 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
     for entry in std::fs::read_dir(path)? {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
-        if !data_dir::is_known_name(&name) {
+        // Other files matter only before the founding (rule R7).
+        if !data_dir::is_known_name(&name) && !holds_node(path) {
             let kind = if path.join(&*name).is_dir() {
                 "a directory"
             } else {
@@ -436,6 +443,7 @@ mod tests {
                 mount_point: format!("/disk{device}").into(),
             }),
             drive: None,
+            devices: Vec::new(),
             absolute_path: PathBuf::new(),
             real_path: PathBuf::new(),
             unwritable: None,

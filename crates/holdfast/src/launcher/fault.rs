@@ -16,10 +16,12 @@ pub struct DiskFault {
 }
 
 impl DiskFault {
-    pub const CHECK_DISK: &str = "check the kernel's log; if the disk is broken, mount an empty one there";
+    pub const CHECK_DISK: &str = "check the kernel's log; if the disk is broken, copy what can be read to a new one \
+                                  (`cp -a`), or mount an empty one there";
     /// A removal that gave up writes may have left their last copies on the removed disk.
-    pub const KEEP_DISK: &str = "mount an empty disk there. This one holds the cluster's keys, but erase it only once \
-                                 `holdfast cluster status` is green and no object is missing";
+    pub const KEEP_DISK: &str = "mount an empty disk there. Keep this one for `holdfast salvage OLD_DISK` until \
+                                 `holdfast cluster status` is green and no object is missing. Then erase it, because \
+                                 it holds the cluster's keys";
     const ERASE_DISK: &str = "erase the disk, which holds the cluster's keys, or mount an empty one there";
 
     pub const fn new(cause: IdleCause, failure: Failure) -> Self {
@@ -42,8 +44,8 @@ impl DiskFault {
     }
 
     pub fn retired(last_error: &str) -> Self {
-        let advice =
-            "it has failed three times in an hour: mount an empty disk there, or restart the server to try it again";
+        let advice = "it has failed three times in an hour, and is tried again only after a restart of the server. \
+             `holdfast cluster status` says whether to copy or to replace it";
         Self::new(IdleCause::Retired, Failure::new(last_error, advice))
     }
 

@@ -21,6 +21,7 @@ mod process;
 mod reporter;
 mod restarts;
 mod roster;
+mod shared_drives;
 mod sockets;
 mod supervisor;
 pub mod worker;

@@ -19,6 +19,7 @@ use crate::launcher::origin::ExpectedOrigin;
 use crate::launcher::process::{ProcessEvent, ProcessEventKind};
 use crate::launcher::restarts::{Due, RestartPolicy, TICKS_PER_TIMEOUT};
 use crate::launcher::roster::Roster;
+use crate::launcher::shared_drives;
 use crate::launcher::sockets::HeldPort;
 use crate::server::bootstrap::check_intended;
 use crate::server::file_system::mounts;
@@ -63,6 +64,8 @@ pub struct Supervisor<'a> {
     roster: Roster,
     /// What the workers were last told.
     idle: Vec<IdleDisk>,
+    /// The warnings on shared drives that were last logged.
+    shared_drives: Vec<String>,
     has_had_member: bool,
     has_served: bool,
     was_drained: bool,
@@ -93,6 +96,7 @@ impl<'a> Supervisor<'a> {
             shared,
             roster: Roster::default(),
             idle: Vec::new(),
+            shared_drives: Vec::new(),
             has_had_member: false,
             has_served: false,
             was_drained: false,
@@ -295,6 +299,13 @@ impl<'a> Supervisor<'a> {
         let predecessor = self.roster.predecessor(&self.disks[index].label);
         self.disks[index].send(&Order::Accept { predecessor });
         self.declare_disks();
+        if !self.config.allow_shared_disk {
+            let warnings = shared_drives::warnings(&self.directories(), &self.verdicts());
+            for warning in warnings.iter().filter(|one| !self.shared_drives.contains(one)) {
+                warn!("{warning}");
+            }
+            self.shared_drives = warnings;
+        }
         if let Some(host) = self.other_host(index) {
             warn!(
                 disk = self.disks[index].label,
@@ -379,10 +390,11 @@ impl<'a> Supervisor<'a> {
             let disk = &self.disks[index];
             match &verdicts[index] {
                 DiskVerdict::New => self.disks[index].note_swap(&self.roster),
-                DiskVerdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
-                DiskVerdict::Member if disk.member().is_some_and(|id| self.roster.is_removed(id)) => {
+                // No repair brings a removed member back, so its disk gets no other advice.
+                _ if disk.member().is_some_and(|id| self.roster.is_removed(id)) => {
                     self.end(index, Some(DiskFault::removed()));
                 }
+                DiskVerdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
                 // A new worker would fail on the lock, and that error would hide the hang.
                 DiskVerdict::Member if disk.is_held() => self.end(index, disk.fault.clone()),
                 DiskVerdict::Member if self.policy.is_retired(index) => {

@@ -15,7 +15,7 @@ use crate::config::DirectoryImport;
 use crate::config::volume::NESTED_DIRECTORY;
 use crate::minio::command_line::MinioArgs;
 use crate::minio::variables::is_on;
-use crate::minio::volumes::{MINIO_DIRECTORY, VolumeSet};
+use crate::minio::volumes::{MINIO_DIRECTORY, VolumeContent, VolumeSet};
 
 /// It lies in `identity/`, because older releases refuse a data directory with other names in it.
 const RECEIPT_FILE: &str = "identity/imported";
@@ -40,6 +40,12 @@ pub fn plan(
     };
     let (volume, shown) = (&volumes.paths[index], volumes.paths[index].display());
     if volumes.paths.len() > 1 || !volumes.is_nested() {
+        // No import can be under way here, so MinIO's files are strangers beside a founded node (rule R7).
+        let is_founded = |content: &VolumeContent| content.is_direct || content.is_nested;
+        if volumes.contents.iter().filter(|one| one.has_minio).all(is_founded) {
+            warnings.push(format!("{shown} holds MinIO's data. That is not served"));
+            return Ok(None);
+        }
         return Err(Failure::usage(
             format!("{shown} holds MinIO's data, which is imported only from a single volume that holds nothing else"),
             "start Holdfast on other directories, and copy the data from a running MinIO with `holdfast import`",

@@ -1,4 +1,4 @@
-//! The data directory of a node: one process at a time uses it, and it holds nothing else.
+//! The data directory of a node: one process at a time uses it. Other files in it prevent only a founding (rule R7).
 //!
 //! ```text
 //! DIR/lock            locked (flock) by the process that runs the node
@@ -22,6 +22,7 @@ use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
 use holdfast_terminal::failure::Failure;
 
+use crate::config::volume::holds_node;
 use crate::server::master_key::WRAPPED_KEYS_FILE;
 use crate::server::{GATEWAY_TOKEN_FILE, JOIN_TOKEN_FILE};
 use rustix::fs::{Access, FallocateFlags, access, fallocate};
@@ -55,6 +56,11 @@ const VOLUME_NAMES: [&str; 9] = [
 
 /// Former stores, set aside by a release before 0.4.0 or by an operator.
 const SET_ASIDE_PREFIX: &str = "store.";
+
+/// The copy comes first, because fsck may drop the files that it cannot mend (rule R6).
+const SAVE_FAILED_DISK: &str = "copy what can be read to a new disk (`cp -a`), and start there. Or, for a single node, \
+                                run `holdfast salvage DIR --to NEW`. If that fails, try fsck. If the kernel's log shows \
+                                no error, mount the disk writable";
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
@@ -199,14 +205,28 @@ fn create_directory(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Refuses a directory with other files in it, because --data may be mistyped.
-fn check_content(path: &Path) -> Result<(), Failure> {
-    let entries = std::fs::read_dir(path).map_err(|error| not_writable(path, &error))?;
-    let names = entries
+/// The first entry that is not Holdfast's.
+fn foreign_name(path: &Path) -> std::io::Result<Option<String>> {
+    let names = std::fs::read_dir(path)?
         .flatten()
         .map(|entry| entry.file_name().to_string_lossy().into_owned());
     // A name with a dot comes first, so MinIO's own directory is named before its buckets.
-    let Some(name) = names.filter(|name| !is_known_name(name)).min() else {
+    Ok(names.filter(|name| !is_known_name(name)).min())
+}
+
+/// The warning on other files beside a founded node, which starts all the same (rule R7).
+pub fn foreign_warning(path: &Path) -> Option<String> {
+    let name = foreign_name(path).ok()?.filter(|_| holds_node(path))?;
+    Some(format!(
+        "{} holds {name}, which is not Holdfast's and is ignored. Move it away to end this warning",
+        path.display()
+    ))
+}
+
+/// Refuses to found a node in a directory with other files in it, because --data may be mistyped.
+fn check_content(path: &Path) -> Result<(), Failure> {
+    let foreign = foreign_name(path).map_err(|error| not_writable(path, &error))?;
+    let Some(name) = foreign.filter(|_| !holds_node(path)) else {
         return Ok(());
     };
     let is_directory = path.join(&name).is_dir();
@@ -241,8 +261,13 @@ pub fn belongs_to_volume(name: &str) -> bool {
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
     let is_disk_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    let advice = match error.kind() {
-        ErrorKind::ReadOnlyFilesystem => "mount it writable, or choose another data directory",
+    // In another directory, a node that has data would found an empty cluster.
+    let advice = match (error.kind(), holds_node(path)) {
+        _ if Errno::from_io_error(error) == Some(Errno::IO) => SAVE_FAILED_DISK,
+        (ErrorKind::ReadOnlyFilesystem, true) => SAVE_FAILED_DISK,
+        (_, true) if is_disk_full => "free some space there",
+        (_, true) => "make it writable for this user (chown)",
+        (ErrorKind::ReadOnlyFilesystem, false) => "mount it writable, or choose another data directory",
         _ if is_disk_full => "free some space there, or choose another data directory",
         _ => "make it writable for this user (chown), or choose another data directory",
     };
@@ -313,6 +338,11 @@ mod tests {
         let failure = DataDir::open(&path).expect_err("foreign");
         assert!(failure.what.contains("thesis.tex"), "{failure}");
         assert!(!path.join("lock").exists());
+        assert_eq!(foreign_warning(&path), None);
+        std::fs::create_dir(path.join("identity")).expect("makes");
+        std::fs::write(path.join("identity/node.key"), "x").expect("writes");
+        DataDir::open(&path).expect("a founded node starts");
+        assert!(foreign_warning(&path).expect("a warning").contains("thesis.tex"));
         let file = path.join("thesis.tex");
         assert!(
             DataDir::open(&file)

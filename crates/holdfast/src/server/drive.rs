@@ -4,6 +4,7 @@
 //! have only sysfs. Neither needs privileges.
 //!
 //! **Weak:** ZFS and network file systems have no block device. Of a btrfs on several drives, only one is found.
+//! Loop devices, virtual disks and NVMe namespaces count as drives, whatever lies beneath them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_client::types::drive::Drive;
 
-use crate::server::file_system::mounted_device;
+use crate::server::file_system::{FileSystem, mounted_device};
 
 /// Limits each name, because a member's report must fit into a datagram. ATA and NVMe allow 40 bytes for a model.
 const NAME_BYTES_MAX: usize = 48;
@@ -22,11 +23,27 @@ pub fn drive_of(path: &Path) -> Option<Drive> {
     find_drive(Path::new("/"), &number, &source)
 }
 
+/// Names all drives beneath a directory, or else its file system. Directories with a common name fail together (rule R5).
+pub fn devices_of(path: &Path) -> Vec<String> {
+    let drives = mounted_device(path).and_then(|(number, source)| find_devices(Path::new("/"), &number, &source));
+    let file_system = || FileSystem::of(&std::path::absolute(path).ok()?).ok();
+    drives.unwrap_or_else(|| Vec::from_iter(file_system().map(|found| found.device)))
+}
+
+fn find_devices(root: &Path, number: &str, source: &str) -> Option<Vec<String>> {
+    let drives = drives_beneath(&find_mounted(root, number, source)?);
+    Some(drives.iter().map(|drive| device_path(drive)).collect())
+}
+
 /// `number` is `MAJOR:MINOR`. That of a btrfs belongs to no block device, so the mount's `source` is tried next.
-fn find_drive(root: &Path, number: &str, source: &str) -> Option<Drive> {
+fn find_mounted(root: &Path, number: &str, source: &str) -> Option<PathBuf> {
     let by_source = || children(&root.join("sys/dev/block")).find(|device| device_path(device) == source);
     let by_number = root.join("sys/dev/block").join(number).canonicalize().ok();
-    let mounted = by_number.or_else(by_source)?;
+    by_number.or_else(by_source)
+}
+
+fn find_drive(root: &Path, number: &str, source: &str) -> Option<Drive> {
+    let mounted = find_mounted(root, number, source)?;
     let drives = drives_beneath(&mounted);
     let drive = drives.first().filter(|_| drives.len() == 1).unwrap_or(&mounted);
     let udev = attribute(drive, "dev").and_then(|number| fs::read(root.join(format!("run/udev/data/b{number}"))).ok());
@@ -153,6 +170,13 @@ mod tests {
         ] {
             let found = find_drive(&root, number, source).map(|drive| drive.to_string());
             assert_eq!(found.unwrap_or_default(), expected, "{number}");
+        }
+        for (number, expected) in [
+            ("8:2", "/dev/sda"),
+            ("253:1", "/dev/sda"),
+            ("253:2", "/dev/sdb /dev/vda"),
+        ] {
+            assert_eq!(find_devices(&root, number, "").unwrap().join(" "), expected, "{number}");
         }
         fs::remove_dir_all(root).unwrap();
     }

@@ -9,7 +9,7 @@
 //! host's root file system. Docker and Kubernetes mount `/etc/hosts` from the host as well, so that
 //! file's file system also counts as the system's.
 //!
-//! **Weak:** partitions, logical volumes and loop devices on one disk count as different disks. The
+//! **Weak:** partitions and logical volumes on one drive are different file systems; `drive` finds what they share. The
 //! host's root file system is not recognised if the container runtime keeps its files elsewhere,
 //! and each directory is mounted by itself; a second directory on it is still refused as shared.
 

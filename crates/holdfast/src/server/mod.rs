@@ -12,6 +12,7 @@ pub mod bootstrap;
 pub mod check;
 pub mod client_limits;
 pub mod data_dir;
+mod disk_outage;
 pub mod drive;
 pub mod file_system;
 pub mod logging;
@@ -34,7 +35,7 @@ pub mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::frontends::Frontends;
+use holdfast_api::frontends::{DiskSentinel, Frontends};
 use holdfast_api::http::ApiConfig;
 use holdfast_core::node::EndCause;
 use holdfast_node::founding::{RegisteredWith, Seeds};
@@ -130,6 +131,8 @@ enum NodeEnd {
     ClockWasAhead,
     /// The store failed, probably for lack of space.
     DiskFull(StoreFailure),
+    /// The disk of a node without a launcher has hung for the whole timeout (rule K3).
+    DiskHung(StoreFailure),
     /// The node has handed over its data.
     Drained,
     /// The node is no longer a member (rule G4).
@@ -186,6 +189,8 @@ pub async fn run_node(
         None => RunningNode::start(node_config, listener).await,
     };
     let node = match started {
+        // The start has returned, so the disk answers again.
+        Err(_) if matches!(stop_reason(&end), Ok(NodeEnd::DiskHung(_))) => return Ok(NodeOutcome::Restart),
         Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
         Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
         Err(error @ StartError::Store(OpenError::Metadata { .. })) => {
@@ -198,24 +203,43 @@ pub async fn run_node(
         worker.report(NodeProgress::Running(node.clone()));
         tokio::spawn(worker.offer_idle_disks(node.clone()));
     }
-    let failures = end.clone();
     let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));
+    let mut sentinel = None;
     let served = tokio::select! {
-        () = node.wait_until_confirmed() => serve(setup, &node, signals, end).await,
+        () = node.wait_until_confirmed() => serve(setup, &node, signals, end, &mut sentinel).await,
         _ = end.changed() => stop_reason(&end),
         () = signals.stop_requested() => Ok(NodeEnd::Requested),
     };
     search.abort();
+    let served = match served {
+        Err(failure) if sentinel.is_some() => Err(disk_outage::linger_if_dead(config, failure, signals).await),
+        served => served,
+    };
+    end_node(data_dir, &node, served, signals).await
+}
+
+/// Stops a node that has served, and says what follows.
+async fn end_node(
+    data_dir: &DataDir,
+    node: &RunningNode,
+    served: Result<NodeEnd, Failure>,
+    signals: &mut Signals,
+) -> Result<NodeOutcome, Failure> {
     let cause = match served {
         Ok(NodeEnd::Requested | NodeEnd::Drained | NodeEnd::Removed | NodeEnd::ImportFailed(_)) => EndCause::Operator,
         // A node that restarts by itself may not come back either.
-        Ok(NodeEnd::OldCopy | NodeEnd::DamagedRows | NodeEnd::ClockWasAhead | NodeEnd::DiskFull(_)) | Err(_) => {
-            EndCause::Failure
-        }
+        Ok(
+            NodeEnd::OldCopy
+            | NodeEnd::DamagedRows
+            | NodeEnd::ClockWasAhead
+            | NodeEnd::DiskFull(_)
+            | NodeEnd::DiskHung(_),
+        )
+        | Err(_) => EndCause::Failure,
     };
     let stopped = node.stop_because(cause).await;
-    let is_merge_stuck = matches!(&*failures.borrow(), Some(StopReason::StoreFailed(failure)) if failure.comes_again);
-    if served.is_err() && is_merge_stuck && data_dir.condemn_damaged_rows(&own_identity) {
+    let is_merge_stuck = node.store_failure().is_some_and(|failure| failure.comes_again);
+    if served.is_err() && is_merge_stuck && data_dir.condemn_damaged_rows(node.identity()) {
         return Ok(NodeOutcome::Restart);
     }
     let reason = served?;
@@ -229,6 +253,9 @@ pub async fn run_node(
     });
     let next = match reason {
         NodeEnd::DiskFull(failure) => return Ok(NodeOutcome::DiskFull(failure.to_string())),
+        NodeEnd::DiskHung(failure) => {
+            return (disk_outage::outlast_hang(node, failure, signals).await).map(|()| NodeOutcome::Restart);
+        }
         NodeEnd::ImportFailed(failure) => return Err(failure),
         NodeEnd::Drained => return Ok(NodeOutcome::Left { was_drained: true }),
         NodeEnd::Removed => return Ok(NodeOutcome::Left { was_drained: false }),
@@ -291,7 +318,9 @@ fn runtime_config(
             ballast: true,
             cache_bytes: limits.store.cache_bytes,
             table_files_max: limits.store.table_files_max,
-            operation_time_max: worker.map(|_| config.disk_timeout),
+            operation_time_max: Some(config.disk_timeout),
+            // A node that ended for bad sectors would only be restarted, and may hold the only copy of its other objects.
+            tolerates_failed_reads: worker.is_none(),
             // A file system that was mounted again has lost its unsynced writes, although the kernel is the same (rule D2).
             distrusts_page_cache: true,
             metadata,
@@ -372,12 +401,13 @@ fn log_ready(config: &ServerConfig, node: &RunningNode, code: Option<&str>) {
     membership::log_other_host(node, &config.host);
 }
 
-/// Serves clients until the node must stop.
+/// Serves clients until the node must stop. If its store has failed, `sentinel` then keeps answering them.
 async fn serve(
     setup: NodeSetup<'_>,
     node: &RunningNode,
     signals: &mut Signals,
     mut end: watch::Receiver<Option<StopReason>>,
+    sentinel: &mut Option<DiskSentinel>,
 ) -> Result<NodeEnd, Failure> {
     let NodeSetup {
         config,
@@ -392,6 +422,9 @@ async fn serve(
     let code = node.layout().default_code().map(|code| code.to_string());
     if let Some(worker) = worker {
         worker.open(frontends.own_metrics(), code.clone()).await;
+    } else {
+        let started = frontends.start_disk_sentinel();
+        *sentinel = Some(started.map_err(|error| Failure::io("threads cannot be started", &error))?);
     }
     let last_report = frontends.failure_reporter();
     let frontends = RunningFrontends::start(frontends);
@@ -431,12 +464,18 @@ async fn serve(
         Ok(_) => {}
     }
     drop(last_report);
+    sentinel.take_if(|_| node.store_failure().is_none_or(|failure| failure.is_disk_full));
     if let Some(worker) = worker {
         worker.report(NodeProgress::Closed);
         // Requests on a failed node cannot finish. Their clients should try another worker at once.
         if matches!(reason, Err(_) | Ok(NodeEnd::DiskFull(_))) {
             return reason;
         }
+    }
+    if sentinel.is_some() {
+        // The process may stay for long, and a request to stop must then end it with the disk's failure.
+        frontends.close(|| node.end_event_streams()).await;
+        return reason;
     }
     frontends.drain(|| node.end_event_streams()).await;
     if !matches!(reason, Ok(NodeEnd::Drained)) {
@@ -463,6 +502,8 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
             // Without a slash at the end, as the launcher names an idle directory.
             own_path: (std::path::absolute(&config.data).ok()).map(|path| path.components().collect()),
             own_drive: drive::drive_of(&config.data),
+            own_devices: drive::devices_of(&config.data),
+            may_share_drive: config.allow_shared_disk,
             idle: worker.map(|worker| worker.idle.clone()),
         },
         worker: worker.map(|worker| worker.frontends.clone()),
@@ -488,6 +529,7 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
             "the core of this node panicked, which is a bug",
             "start this node again, and report the bug with the log",
         )),
+        Some(StopReason::StoreFailed(error)) if error.is_hung => Ok(NodeEnd::DiskHung(error)),
         Some(StopReason::StoreFailed(error)) if error.is_disk_full => Ok(NodeEnd::DiskFull(error)),
         Some(StopReason::StoreFailed(error)) => {
             // Supervisors do not restart a process that ends with this exit code (deploy/).

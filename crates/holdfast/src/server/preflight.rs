@@ -33,6 +33,7 @@ impl Preflight {
     pub async fn run(config: &ServerConfig) -> Self {
         let mut found = Self::of_settings(config);
         found.note(data_dir::check(&config.data));
+        found.warnings.extend(data_dir::foreign_warning(&config.data));
         found.warnings.extend(warnings::volatile_directories(config));
         found.try_metadata(config);
         let is_new = found.try_identity(config);

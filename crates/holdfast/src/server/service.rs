@@ -185,11 +185,16 @@ impl RunningFrontends {
     /// Accepts no new connections, and waits for running requests. `end_events` must end the
     /// streams of events, which would otherwise never finish.
     pub async fn drain(self, end_events: impl FnOnce()) {
+        signals::exit_on_next_stop();
+        self.close(end_events).await;
+    }
+
+    /// Like [`Self::drain`], but a further signal does not end the process.
+    pub async fn close(self, end_events: impl FnOnce()) {
         info!(
             drain_s = DRAIN.as_secs(),
             "stopping: no new connections are accepted, and running requests may finish"
         );
-        signals::exit_on_next_stop();
         end_events();
         let _ = self.stop.send(());
         let _ = self.task.await;

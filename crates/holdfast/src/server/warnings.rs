@@ -9,7 +9,7 @@ use holdfast_node::runtime::GcSettings;
 use tracing::warn;
 
 use crate::config::{ServerConfig, probe};
-use crate::server::data_dir::DataDir;
+use crate::server::data_dir::{DataDir, foreign_warning};
 use crate::server::{client_limits, file_system, metadata};
 
 pub fn log(config: &ServerConfig) {
@@ -40,7 +40,7 @@ pub fn log(config: &ServerConfig) {
 /// Warns of the file systems of one member. A launcher must not call this, because it touches no disk.
 pub fn log_file_systems(config: &ServerConfig, data_dir: &DataDir) {
     let directories = std::iter::once(data_dir.path()).chain(metadata::directory(config).map(PathBuf::as_path));
-    for warning in directories.filter_map(volatile_directory) {
+    for warning in (directories.filter_map(volatile_directory)).chain(foreign_warning(data_dir.path())) {
         warn!("{warning}");
     }
     if data_dir.refuses_holes() {

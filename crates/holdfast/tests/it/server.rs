@@ -170,7 +170,11 @@ fn a_node_starts_with_a_long_host_name_on_a_volume_with_snapshots() {
     }
     node.says(&format!("{line}h --check"), 2, &["1 to 253"]);
     std::fs::create_dir(node.scratch.path("data/.minio.sys")).expect("creates");
-    node.says("server --check", 2, &["not Holdfast's: .minio.sys"]);
+    node.says(
+        "server --check",
+        0,
+        &["warning: ", ".minio.sys, which is not Holdfast's"],
+    );
 }
 
 #[test]

@@ -60,7 +60,12 @@ pub(crate) async fn ready(
             } else {
                 "not_ready"
             },
-            reason.to_string(),
+            match reason {
+                NotReady::DiskHangs | NotReady::DiskFailed => {
+                    format!("{reason}: {}", app.watch.state().own_path().unwrap_or_default())
+                }
+                _ => reason.to_string(),
+            },
             reason.advice(),
         )
     })?;

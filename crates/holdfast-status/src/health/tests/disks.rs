@@ -28,7 +28,7 @@ impl Story {
     }
 
     /// The launcher of the first host reports one of its disks.
-    fn idle(mut self, number: u64, cause: IdleCause) -> Self {
+    pub(super) fn idle(mut self, number: u64, cause: IdleCause) -> Self {
         self.idle.push(ReportedDisk {
             by: NodeId(1),
             disk: IdleDisk {
@@ -55,7 +55,7 @@ impl Story {
     }
 
     #[track_caller]
-    fn advises(&self, kind: FindingKind, part: &str) {
+    pub(super) fn advises(&self, kind: FindingKind, part: &str) {
         let findings = self.judge().findings;
         let advice = &findings.iter().find(|finding| finding.kind == kind).unwrap().advice;
         assert!(advice.contains(part), "{advice}");

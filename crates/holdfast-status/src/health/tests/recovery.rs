@@ -15,7 +15,7 @@ use crate::health::{FindingKind, HealthDiagnosis};
 use crate::host_disks::IdleCause;
 
 impl Story {
-    fn diagnosis(&self) -> HealthDiagnosis {
+    pub(super) fn diagnosis(&self) -> HealthDiagnosis {
         self.judge().diagnosis.unwrap()
     }
 
@@ -42,7 +42,7 @@ impl Story {
     }
 }
 
-fn machine(disks: u64, k: u8, has_five_copies: bool) -> Story {
+pub(super) fn machine(disks: u64, k: u8, has_five_copies: bool) -> Story {
     let mut story = Story::of_disks(disks).with_photos();
     (story.code, story.has_raised_default) = (Code::new(k, 2), has_five_copies);
     story

@@ -1,0 +1,254 @@
+//! Answers for a node without a launcher while its disk hangs or has failed (rule K3).
+//!
+//! A write that hangs keeps the core's lock, and soon every thread of the node's runtime waits for that lock. So the
+//! sentinel has a thread and a runtime of its own, and accepts from duplicates of the node's sockets.
+//!
+//! **Invariant**: that thread never touches the disk or the core's lock.
+//!
+//! **Weak**: a request that the node had accepted before it was blocked waits for the disk.
+
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_objects::backend::Backend;
+use holdfast_objects::server::{NodeControl, NodeRuntime};
+use holdfast_status::host_disks::IdleCause;
+use holdfast_status::watch::FailureReporter;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::task::JoinHandle;
+
+use crate::http::client_io::{self, ClientSocket};
+use crate::http::tls::Acceptor;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The peers hear of a wait this long. They show it only once gossip holds this node down, which takes 6 s.
+const REPORTED_AFTER: Duration = Duration::from_secs(2);
+/// The node counts as blocked once it has ignored a ping for so many polls while the disk hangs. A slow disk alone
+/// does not block it (rule Q5).
+const BLOCKED_AFTER_POLLS: u32 = 2;
+/// Limits the connections that are being answered.
+const ANSWERS_MAX: usize = 64;
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// A restart would not help a node whose disk hangs, so these probes still succeed.
+const LIVENESS_PATHS: [&str; 2] = ["/health/live", "/minio/health/live"];
+
+const HANG_ADVICE: &str = "check that disk and the kernel's log. Holdfast runs, and serves again once the disk answers";
+const FAILURE_ADVICE: &str = "stop the node, and check the kernel's log. Copy what can be read to a new disk (`cp -a`), \
+                              mount that there, and start the node. If that fails, try fsck";
+
+/// Why the sentinel answers instead of the node.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct DiskOutage {
+    code: &'static str,
+    message: String,
+    advice: &'static str,
+    /// The store has stopped. Until then S3 clients wait, so that a snapshot of a frozen file system fails no request.
+    is_final: bool,
+}
+
+/// Tells the accept loop of one port when the sentinel has its socket.
+#[derive(Clone)]
+pub(super) struct SentinelDuty {
+    pub(super) outages: watch::Receiver<Option<DiskOutage>>,
+    pub(super) is_s3: bool,
+}
+
+impl SentinelDuty {
+    /// Waits until the sentinel answers at this port, or until it no longer does.
+    pub(super) async fn wait_until(&mut self, is_on_duty: bool) {
+        let is_s3 = self.is_s3;
+        let is_reached = move |outage: &Option<DiskOutage>| {
+            outage.as_ref().is_some_and(|outage| outage.is_final || !is_s3) == is_on_duty
+        };
+        // A sentinel that has ended is off duty for good.
+        if self.outages.wait_for(is_reached).await.is_err() && is_on_duty {
+            std::future::pending().await
+        }
+    }
+}
+
+/// A duplicate of one of the node's sockets.
+pub(super) struct GuardedSocket {
+    pub(super) socket: TcpListener,
+    pub(super) tls: Option<Acceptor>,
+    pub(super) duty: SentinelDuty,
+}
+
+/// Keeps the sentinel running, and the node's ports open.
+pub struct DiskSentinel {
+    _stop: oneshot::Sender<()>,
+}
+
+impl DiskSentinel {
+    /// Call it within the node's runtime.
+    pub(super) fn start(
+        backend: Arc<Backend>,
+        reporter: FailureReporter,
+        sockets: Vec<GuardedSocket>,
+        outages: watch::Sender<Option<DiskOutage>>,
+    ) -> io::Result<Self> {
+        let (node_runtime, (stop, stopped)) = (Handle::current(), oneshot::channel());
+        let (started, has_started) = std::sync::mpsc::channel();
+        let run = move || {
+            // The runtime is made here, because dropping one within another would panic.
+            let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(started.send(error)),
+            };
+            drop(started);
+            runtime.block_on(async {
+                for socket in sockets {
+                    tokio::spawn(guard(socket));
+                }
+                tokio::select! {
+                    _ = stopped => {}
+                    () = watch_disk(&backend, &node_runtime, &reporter, &outages) => {}
+                }
+            });
+            outages.send_replace(None);
+        };
+        std::thread::Builder::new().name("disk-sentinel".into()).spawn(run)?;
+        has_started.recv().map_or(Ok(Self { _stop: stop }), Err)
+    }
+}
+
+fn runtime_of(backend: &Backend) -> Option<NodeRuntime<'_>> {
+    backend.server.node().and_then(NodeControl::running)
+}
+
+async fn watch_disk(
+    backend: &Arc<Backend>,
+    node_runtime: &Handle,
+    reporter: &FailureReporter,
+    outages: &watch::Sender<Option<DiskOutage>>,
+) {
+    // The ping that is under way, and the polls that it has missed.
+    let mut ping: Option<(JoinHandle<()>, u32)> = None;
+    while let Some(node) = runtime_of(backend) {
+        let (wait, failure) = (node.longest_disk_wait(), node.store_failure());
+        ping.take_if(|(task, _)| task.is_finished());
+        match &mut ping {
+            Some((_, missed)) => *missed += 1,
+            None if wait >= POLL_INTERVAL / 2 => ping = Some((node_runtime.spawn(lock_core(Arc::clone(backend))), 0)),
+            None => {}
+        }
+        let is_blocked = ping.as_ref().is_some_and(|(_, missed)| *missed >= BLOCKED_AFTER_POLLS);
+        let path = reporter.0.own_path().unwrap_or_default();
+        let waited = format!("it has not answered for {} s", wait.as_secs());
+        if wait >= REPORTED_AFTER {
+            reporter.report(IdleCause::Hung, &waited);
+        }
+        let hang = |is_final| DiskOutage {
+            code: "disk_stalled",
+            message: format!("the disk at {path} hangs: {waited}"),
+            advice: HANG_ADVICE,
+            is_final,
+        };
+        let outage = match failure {
+            // The node restarts until it has room.
+            Some(failure) if failure.is_disk_full => None,
+            Some(failure) if failure.is_hung => Some(hang(true)),
+            Some(failure) => Some(DiskOutage {
+                code: "disk_failed",
+                message: format!(
+                    "the disk at {path} has failed while {}: {}",
+                    failure.doing, failure.cause
+                ),
+                advice: FAILURE_ADVICE,
+                is_final: true,
+            }),
+            None => (is_blocked && wait >= REPORTED_AFTER).then(|| hang(false)),
+        };
+        // An unchanged value must not wake the node's accept loops.
+        if *outages.borrow() != outage {
+            outages.send_replace(outage);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Ends only if the node's runtime has a free thread, and its core can be locked.
+async fn lock_core(backend: Arc<Backend>) {
+    let _ = tokio::task::spawn_blocking(move || runtime_of(&backend).map(NodeRuntime::load).is_some()).await;
+}
+
+async fn guard(GuardedSocket { socket, tls, mut duty }: GuardedSocket) {
+    let permits = Arc::new(Semaphore::new(ANSWERS_MAX));
+    loop {
+        duty.wait_until(true).await;
+        // The socket is registered only while on duty, or each of the node's connections would wake this thread.
+        let Ok(listener) = socket.try_clone().and_then(tokio::net::TcpListener::from_std) else {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        };
+        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+            let accepted = tokio::select! {
+                biased;
+                () = duty.wait_until(false) => break,
+                accepted = listener.accept() => accepted,
+            };
+            let outage = duty.outages.borrow().clone();
+            let (Ok((stream, _)), Some(outage)) = (accepted, outage) else {
+                tokio::time::sleep(POLL_INTERVAL / 10).await;
+                continue;
+            };
+            let answering = answer(stream, tls.clone(), outage, duty.is_s3);
+            tokio::spawn(async move {
+                let _ = tokio::time::timeout(ANSWER_WITHIN, answering).await;
+                drop(permit);
+            });
+        }
+    }
+}
+
+async fn answer(stream: TcpStream, tls: Option<Acceptor>, outage: DiskOutage, is_s3: bool) -> io::Result<()> {
+    let mut stream = match tls {
+        None => ClientSocket::Plain(stream),
+        Some(acceptor) => ClientSocket::Tls(Box::new(acceptor.accept(stream).await?)),
+    };
+    // The request line of a liveness probe fits, and no other request is told apart.
+    let mut start = [0; 64];
+    let length = stream.read(&mut start).await?;
+    let response = response(&String::from_utf8_lossy(&start[..length]), &outage, is_s3);
+    stream.write_all(response.as_bytes()).await?;
+    client_io::linger(&mut stream).await
+}
+
+fn response(
+    request: &str,
+    DiskOutage {
+        code, message, advice, ..
+    }: &DiskOutage,
+    is_s3: bool,
+) -> String {
+    const UNAVAILABLE: &str = "503 Service Unavailable\r\nretry-after: 5";
+    let mut words = request.split(' ');
+    let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let (status, kind, body) = if matches!(method, "GET" | "HEAD") && LIVENESS_PATHS.contains(&target) {
+        ("200 OK", "json", r#"{"status":"success"}"#.to_owned())
+    } else if is_s3 {
+        let text = format!("This node cannot serve: {message}. Use another node, and {advice}.");
+        let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let error = format!("<Error><Code>ServiceUnavailable</Code><Message>{text}</Message></Error>");
+        (
+            UNAVAILABLE,
+            "xml",
+            format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{error}"),
+        )
+    } else {
+        let problem = serde_json::json!({
+            "status": "failure", "error": code, "message": message, "what_to_do": advice, "state_changed": false,
+        });
+        (UNAVAILABLE, "json", problem.to_string())
+    };
+    format!(
+        "HTTP/1.1 {status}\r\ncontent-type: application/{kind}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{}",
+        body.len(),
+        if method == "HEAD" { "" } else { &body }
+    )
+}
