@@ -151,7 +151,7 @@ def test_a_read_only_disk_with_later_writes_proves_nothing(new_machine, work):
         with pytest.raises(ClientError, match="ServiceUnavailable"):
             machine.s3().list_objects_v2(Bucket=BUCKET)
         code, gaps = back_up(machine, work / "archive")
-        assert code == NOT_WHOLE and any("later writes" in gap for gap in gaps)
+        assert code == NOT_WHOLE and all(name in str(gaps) for name in ("a-d1", "a-d2", "a-d3")), gaps
         assert "stale" in machine.status()["diagnosis"]["risk"]
 
 
