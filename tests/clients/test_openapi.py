@@ -57,7 +57,7 @@ expected-statuses = [{usual}, "400"]
 include-operation-id = [
     "change_bucket_ownership", "replace_bucket_configuration", "preview_expirations",
     "create_encryption_key", "delete_encryption_key", "test_webhook", "delete_webhook",
-    "set_user_quota", "set_user_key_limit", "list_lost_objects", "delete_remote", "remote_key",
+    "set_user_quota", "set_user_key_limit", "list_lost_objects", "check_objects", "delete_remote", "remote_key",
     "start_import", "change_import", "import_keys", "finish_import", "enable_audit", "change_bucket_defaults",
 ]
 [operations.checks.positive_data_acceptance]
@@ -120,9 +120,9 @@ EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 EXCLUDED += ["--exclude-path", "/v1/layout/apply", "--exclude-operation-id", "recover"]
 # A demoted bucket would refuse all later writes.
 EXCLUDED += ["--exclude-operation-id", "demote_bucket"]
-# Schemathesis cannot make a stream of versions.
+# Schemathesis cannot make a stream of versions, nor the offers of a salvage.
 EXCLUDED += ["--exclude-operation-id", "export_bodies", "--exclude-operation-id", "restore_versions"]
-EXCLUDED += ["--exclude-operation-id", "return_versions"]
+EXCLUDED += ["--exclude-operation-id", "return_versions", "--exclude-operation-id", "salvage"]
 EXCLUDED += ["--exclude-checks", "object_level_authorization"]
 
 

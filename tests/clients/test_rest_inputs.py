@@ -639,6 +639,12 @@ def _(op: str, name: str) -> None:
     assert call(op, {name: "no position"}).status_code == 400 and ok(op, {name: "lost/a"})["objects"] == []
 
 
+@probe("check_objects", "after")
+def _(op: str, name: str) -> None:
+    assert call(op, {name: "no position"}).status_code == 400 and ok(op, {name: "~//"})["next"] is None
+    assert ok(op, {name: ""})["lost"] == []
+
+
 @probe("export_versions", "after")
 def _(op: str, name: str) -> None:
     rest = call(op, {name: "/list/a"}).content

@@ -4,6 +4,7 @@
 
 use clap::{Args, Command, Subcommand};
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::local_node::LocalNode;
 use holdfast_terminal::runtime::client_runtime;
 
 use crate::config::{ServerArgs, unknown_variables};
@@ -12,6 +13,7 @@ use crate::gateway::GatewayArgs;
 use crate::local_node::authority::{self, AuthorityArgs};
 use crate::local_node::env::{self, EnvArgs};
 use crate::local_node::health::{self, HealthArgs};
+use crate::local_node::in_environment;
 use crate::minio::MinioArgs;
 use crate::salvage::{self, SalvageArgs};
 use crate::{dev, gateway, launcher, minio};
@@ -68,7 +70,10 @@ impl ServerCommand {
             Self::Health(args) => client_runtime()?.block_on(health::run(args, json)),
             Self::Env(args) => client_runtime()?.block_on(env::run(args, json)),
             Self::Authority(args) => authority::run(args, json),
-            Self::Salvage(args) => salvage::run(&args, json),
+            Self::Salvage(args) => {
+                LocalNode::find_with(in_environment);
+                salvage::run(&args, json)
+            }
         }
     }
 }

@@ -1,22 +1,17 @@
 //! Lets an operator give up a stuck refill, and reads the old records that the core then asks for (rule T7).
 
 use std::path::Path;
-use std::sync::Arc;
 
-use bytes::Bytes;
 use holdfast_core::node::{Input, OldRecords, RefillStatus, RefillWaits};
 use holdfast_core::types::old_copy::OldRecordsCursor;
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
-use holdfast_store::{Completions, Engine, Options, StoreFailure, old_copies};
+use holdfast_store::old_copies;
+use holdfast_store::salvage::OldStore;
 use tracing::{error, warn};
 
 use super::{Inner, RunningNode};
 
-/// The old rows are read once and in order, so a small cache is enough.
-const CACHE_BYTES: u64 = 4 << 20;
-
 /// The old rows that stay open between two pages, with their index.
-pub(super) type OpenOldCopy = Option<(usize, Engine)>;
+pub(super) type OpenOldCopy = Option<(usize, OldStore)>;
 
 impl RunningNode {
     #[must_use]
@@ -54,33 +49,26 @@ impl Inner {
 }
 
 fn read_page(store: &Path, cursor: &OldRecordsCursor, open: &mut OpenOldCopy) -> Result<OldRecords, String> {
-    let engine = if let Some((_, engine)) = open.take().filter(|(index, _)| *index == cursor.copy_index) {
-        engine
+    let rows = if let Some((_, rows)) = open.take().filter(|(index, _)| *index == cursor.copy_index) {
+        rows
     } else {
         let copies = old_copies(store).map_err(|error| error.to_string())?;
         let Some((_, path)) = copies.get(cursor.copy_index) else {
             return Ok(OldRecords::default());
         };
         warn!(old_copy = %path.display(), "an operator has given up, so this disk takes its old records where no sound home is left");
-        let options = Options {
-            cache_bytes: CACHE_BYTES,
-            ..Options::default()
-        };
-        Engine::open(path, options, Arc::new(NoCompletions)).map_err(|error| error.to_string())?
+        OldStore::open(path).map_err(|error| error.to_string())?
     };
-    let page = OldRecords::read(&engine, cursor).map_err(|_| "the disk has failed a read")?;
-    *open = page.next.as_ref().map(|_| (cursor.copy_index, engine));
+    let page = OldRecords::read(&rows, cursor).map_err(|_| "the disk has failed a read")?;
+    if page
+        .next
+        .as_ref()
+        .is_none_or(|next| next.copy_index != cursor.copy_index)
+    {
+        for damage in rows.damage() {
+            warn!(%damage, "the old records are damaged, and this disk has taken only the intact ones");
+        }
+    }
+    *open = page.next.as_ref().map(|_| (cursor.copy_index, rows));
     Ok(page)
-}
-
-/// Rows are read synchronously, and nothing else is asked of an old copy.
-struct NoCompletions;
-
-impl Completions for NoCompletions {
-    fn synced(&self, _: WriteSeq) {}
-    fn chunk_written(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
-    fn chunks_removed(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
-    fn chunk_read(&self, _: ChunkToken, _: Result<Option<Bytes>, ReadError>) {}
-    fn piece_read(&self, _: ChunkToken, _: Result<Option<Box<PieceSlice>>, ReadError>) {}
-    fn failed(&self, _: StoreFailure) {}
 }

@@ -12,6 +12,7 @@ mod blob;
 mod damage;
 mod journal;
 mod keyspace;
+mod old_rows;
 mod pieces;
 mod recovery;
 mod stored;

@@ -1,10 +1,12 @@
 //! `holdfast salvage`: saves what is intact on a damaged, removed or read-only disk (rules R4, R6).
 //!
 //! A node without peers is its own last copy, so `mend` gives it a sound store. The directory of a member with peers is
-//! only a source for its cluster.
+//! only a source for its cluster, which `old_disks` offers it to.
 
+mod directory;
 mod mend;
 mod mend_report;
+mod old_disks;
 
 use std::path::{Path, PathBuf};
 
@@ -12,14 +14,21 @@ use clap::Args;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
 use holdfast_terminal::confirm::confirm;
-use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::connection::RestArgs;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::runtime::client_runtime;
 
 use crate::advice::AdvisedError;
+use directory::data_directories;
 
 /// Save what is intact on a damaged, removed or read-only disk
 ///
 /// For a stopped node that has no peers, this mends its store, and keeps the damaged files aside.
 /// It ends with what was saved and what may be wrong, and with exit code 6 if something was lost.
+///
+/// For the disks of a cluster, or copies of them, this gives the running cluster what it has lost,
+/// and writes nothing to DIR. It needs an operator's shell. Records return only after a question.
+/// The exit code is 1 if objects stay unreadable, and 6 if another run can save more.
 #[derive(Args, Debug)]
 pub struct SalvageArgs {
     /// The data directories
@@ -34,12 +43,22 @@ pub struct SalvageArgs {
     /// Do not ask
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    rest: RestArgs,
 }
 
 pub fn run(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
-    let directories: Vec<PathBuf> = args.directories.iter().map(|typed| data_directory(typed)).collect();
+    let directories = data_directories(&args.directories)?;
+    let from_old_disks = || client_runtime()?.block_on(old_disks::run(&directories, args.yes, &args.rest, json));
+    let must_mend = args.to.is_some() || args.as_last_copy;
     let is_alone = match directories.as_slice() {
-        [data] => !has_peers(data, &identity_of(data)?).map_err(AdvisedError::into_failure)?,
+        [data] => match identity_of(data)
+            .and_then(|identity| has_peers(data, &identity).map_err(AdvisedError::into_failure))
+        {
+            Ok(has_peers) => !has_peers,
+            Err(cause) if must_mend => return Err(cause),
+            Err(cause) => return without_identity(data, cause, from_old_disks),
+        },
         _ => false,
     };
     match directories.as_slice() {
@@ -53,24 +72,28 @@ pub fn run(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
             }
             mend::run(data, args.to.as_deref(), true, json)
         }
-        _ if args.to.is_some() || args.as_last_copy => Err(Failure::usage(
+        _ if must_mend => Err(Failure::usage(
             "--to and --as-last-copy mend one directory, and --to alone only that of a node without peers",
             "copy the directory of a member with `cp -a`, and start it there; it refills what is damaged",
         )),
-        _ => Err(Failure::new(
-            "saving from the disks of a cluster is not implemented",
-            "start the member; it refills what is damaged",
-        )),
+        _ => from_old_disks(),
     }
 }
 
-/// People also name the store inside a data directory, because errors do.
-fn data_directory(typed: &Path) -> PathBuf {
-    let is_store = typed.file_name().is_some_and(|name| name == "store") && !typed.join("identity").exists();
-    match typed.parent().filter(|_| is_store) {
-        Some(parent) if parent.as_os_str().is_empty() => PathBuf::from("."),
-        parent => parent.unwrap_or(typed).to_owned(),
+/// A store without a readable identity may belong to a cluster, which can still use its pieces. If no cluster answers, the
+/// damaged identity is the better explanation.
+fn without_identity(
+    data: &Path,
+    cause: Failure,
+    from_old_disks: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    if !data.join("store").is_dir() {
+        return Err(cause);
     }
+    from_old_disks().map_err(|failure| match (failure.exit, &failure.changes) {
+        (Exit::Usage | Exit::Unavailable, Changes::None) => cause,
+        _ => failure,
+    })
 }
 
 fn identity_of(data: &Path) -> Result<NodeIdentity, Failure> {

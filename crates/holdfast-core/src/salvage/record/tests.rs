@@ -7,11 +7,11 @@ use super::*;
 use crate::layout::Member;
 use crate::types::content::{Content, SiblingKind};
 use crate::types::context::Context;
-use crate::types::ids::{ActorId, Dot, RequestId, Tick};
+use crate::types::ids::{ActorId, ClusterId, Dot, RequestId, Tick};
 use crate::types::place::Place;
 use crate::types::record::Sibling;
 use crate::wire::message::RecordCopy;
-use crate::wire::salvage::OldDisk;
+use crate::wire::salvage::{OldDisk, SalvageBatch, SalvageOffer};
 
 fn layout(ids: &[u64]) -> Layout {
     let member = |id: &u64| Member {
@@ -139,4 +139,20 @@ fn a_silent_home_leaves_the_record_undecided() {
     let mut story = two_lost();
     story.answers.remove(&NodeId(3));
     assert_eq!(story.verdict(), Verdict::Undecided);
+}
+
+#[test]
+fn a_batch_carries_the_old_disk_of_its_offers_once() {
+    let offer = SalvageOffer::Record(two_lost().offer);
+    let batch = |count| SalvageBatch {
+        cluster: ClusterId(7),
+        offers: alloc::vec![offer.clone(); count],
+    };
+    let bytes = batch(2).encode();
+    let read = SalvageBatch::decode(&bytes).expect("its own bytes");
+    let [SalvageOffer::Record(first), SalvageOffer::Record(second)] = read.offers.as_slice() else {
+        panic!("two records were written");
+    };
+    assert!(Arc::ptr_eq(&first.disk, &second.disk) && read == batch(2));
+    assert!((0..bytes.len()).all(|length| SalvageBatch::decode(&bytes[..length]).is_err()));
 }

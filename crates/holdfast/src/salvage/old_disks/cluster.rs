@@ -1,0 +1,47 @@
+//! The running cluster that takes the offers of a salvage.
+
+use std::sync::Arc;
+
+use holdfast_client::rest::RestClient;
+use holdfast_core::types::ids::ClusterId;
+use holdfast_core::wire::format::salvage::decode_outcomes;
+use holdfast_core::wire::salvage::{SalvageBatch, SalvageOffer, SalvageOutcome};
+use holdfast_terminal::connection::RestArgs;
+use holdfast_terminal::failure::Failure;
+
+const SAME_RELEASE: &str = "name a node that runs the release of this command, with --rest-endpoint";
+
+#[derive(Clone)]
+pub struct TargetCluster {
+    /// It has no timeout, because the node limits the time of each offer.
+    pub rest: Arc<RestClient>,
+    pub id: ClusterId,
+}
+
+impl TargetCluster {
+    pub async fn connect(args: &RestArgs) -> Result<Self, Failure> {
+        let id = args.client()?.cluster().await?.into_typed().cluster;
+        let id = u128::from_str_radix(&id, 16).map_err(|_| {
+            Failure::new(
+                format!("the node gives its cluster the invalid id {id:?}"),
+                SAME_RELEASE,
+            )
+        })?;
+        Ok(Self {
+            rest: Arc::new(args.client_without_timeout()?),
+            id: ClusterId(id),
+        })
+    }
+
+    /// Returns one outcome for each offer.
+    pub async fn offer(&self, offers: Vec<SalvageOffer>) -> Result<Vec<SalvageOutcome>, Failure> {
+        let (count, cluster) = (offers.len(), self.id);
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let batch = SalvageBatch { cluster, offers }.encode();
+        let outcomes = decode_outcomes(&self.rest.salvage(batch).await?).ok();
+        (outcomes.filter(|outcomes| outcomes.len() == count))
+            .ok_or_else(|| Failure::new("the node's answer to the offers cannot be read", SAME_RELEASE))
+    }
+}

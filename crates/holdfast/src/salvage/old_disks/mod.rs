@@ -1,0 +1,64 @@
+//! `holdfast salvage` on the directories of removed, failing or copied members: it offers what they hold to the running
+//! cluster, which takes what it has lost (rule R6). The core makes every decision.
+//!
+//! `source.rs` opens the directories. `records.rs` and `pieces.rs` make the offers, `check.rs` asks what is still lost, and
+//! `report.rs` prints all that.
+//!
+//! **Invariants**: nothing is written to a directory. The command keeps no state, so it can be interrupted and repeated.
+//! Records come before pieces, because the cluster wants only the pieces that a record names.
+
+mod check;
+mod cluster;
+mod pieces;
+mod records;
+mod report;
+mod source;
+
+use std::path::PathBuf;
+
+use holdfast_terminal::confirm::{can_ask, confirm};
+use holdfast_terminal::connection::RestArgs;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::note;
+
+use cluster::TargetCluster;
+use records::{RecordPass, offer_records};
+use report::SalvageReport;
+use source::SourceDisk;
+
+/// `directories` are data directories. `is_confirmed` stands for the answer to the question about records.
+pub async fn run(directories: &[PathBuf], is_confirmed: bool, rest: &RestArgs, json: bool) -> Result<(), Failure> {
+    directories.iter().try_for_each(|data| source::refuse_if_in_use(data))?;
+    let cluster = TargetCluster::connect(rest).await?;
+    let disks = directories.iter().map(|data| SourceDisk::open(data, cluster.id));
+    let disks = disks.collect::<Result<Vec<_>, _>>()?;
+    let mut report = SalvageReport::new(json);
+    match save(&cluster, &disks, is_confirmed, &mut report).await {
+        Ok(()) => report.finish(&disks),
+        Err(failure) => Err(report.interrupted_by(failure)),
+    }
+}
+
+async fn save(
+    cluster: &TargetCluster,
+    disks: &[SourceDisk],
+    is_confirmed: bool,
+    report: &mut SalvageReport,
+) -> Result<(), Failure> {
+    let mut may_write = is_confirmed;
+    if !is_confirmed {
+        offer_records(cluster, disks, RecordPass::Preview, report).await?;
+        if let Some(warning) = report.warning_about_records().filter(|_| can_ask()) {
+            may_write = confirm(&warning, "").is_ok();
+            if !may_write {
+                note("note: the records stay out, and only pieces are saved");
+            }
+        }
+    }
+    if may_write {
+        report.forget_preview();
+        offer_records(cluster, disks, RecordPass::Write, report).await?;
+    }
+    pieces::offer_pieces(cluster, disks, report).await?;
+    check::find_unreadable(cluster, report).await
+}

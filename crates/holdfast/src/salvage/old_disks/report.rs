@@ -1,0 +1,361 @@
+//! Prints the progress of a salvage, the objects that it concerns, and its result with the next step.
+//!
+//! Objects are printed as they are met, so the report keeps only counts. `docs/operate/damage.md` promises the JSON
+//! fields and the exit codes.
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stderr};
+use std::time::{Duration, Instant};
+
+use holdfast_core::wire::message::Refusal;
+use holdfast_core::wire::salvage::SalvageOutcome;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::progress::Spinner;
+use holdfast_terminal::wording::{amount, grouped, some_of};
+use serde_json::{Value, json};
+
+use super::source::SourceDisk;
+
+/// Text names this many objects of each finding, so that the result stays in sight. JSON names all.
+const LISTED_MAX: u64 = 50;
+
+/// Without a terminal, a line of progress is printed this often.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Finding {
+    /// The cluster would take the record.
+    Previewed,
+    Saved,
+    /// The cluster lacks the record, and does not take it.
+    Withheld,
+    /// The cluster would take the record, but no old disk has its body intact.
+    Damaged,
+    Lost,
+    Unavailable,
+}
+
+impl Finding {
+    /// The name in JSON, and the words before the object in text.
+    const fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Previewed => ("previewed", "would bring back"),
+            Self::Saved => ("saved", "brought back"),
+            Self::Withheld => ("withheld", "left out, as it may have been deleted:"),
+            Self::Damaged => ("damaged", "damaged on the old disks:"),
+            Self::Lost => ("lost", "still lost:"),
+            Self::Unavailable => ("unavailable", "not readable now:"),
+        }
+    }
+}
+
+pub struct ObjectName {
+    pub bucket: String,
+    pub key: String,
+    pub version_id: Option<String>,
+    /// The record is a deletion or a delete marker.
+    pub is_deletion: bool,
+}
+
+/// One pass through a disk or the cluster.
+struct Stage {
+    title: String,
+    spinner: Spinner,
+    done_count: u64,
+    /// From 0 to 1, if the end is known.
+    share: Option<f64>,
+    noted: Instant,
+}
+
+/// The offers that the cluster could not settle.
+#[derive(Default)]
+struct Unsettled {
+    count: u64,
+    refusal: Option<Refusal>,
+}
+
+impl Unsettled {
+    const fn note(&mut self, outcome: &SalvageOutcome) {
+        match outcome {
+            SalvageOutcome::Undecided => self.count += 1,
+            SalvageOutcome::Refused(refusal) => (self.count, self.refusal) = (self.count + 1, Some(*refusal)),
+            _ => {}
+        }
+    }
+}
+
+pub struct SalvageReport {
+    out: Printer,
+    stage: Option<Stage>,
+    counts: BTreeMap<Finding, u64>,
+    saved_pieces: u64,
+    saved_bytes: u64,
+    damaged_pieces: u64,
+    unsettled_records: Unsettled,
+    unsettled_chunks: Unsettled,
+    checked: u64,
+    unlisted_buckets: Vec<String>,
+}
+
+impl SalvageReport {
+    pub fn new(json: bool) -> Self {
+        Self {
+            out: Printer::for_changes(json),
+            stage: None,
+            counts: BTreeMap::new(),
+            saved_pieces: 0,
+            saved_bytes: 0,
+            damaged_pieces: 0,
+            unsettled_records: Unsettled::default(),
+            unsettled_chunks: Unsettled::default(),
+            checked: 0,
+            unlisted_buckets: Vec::new(),
+        }
+    }
+
+    fn count(&self, finding: Finding) -> u64 {
+        self.counts.get(&finding).copied().unwrap_or(0)
+    }
+
+    /// Whether progress goes into lines, because no spinner can show it.
+    fn logs_progress(&self) -> bool {
+        !self.out.is_json() && !stderr().is_terminal()
+    }
+
+    pub fn begin_stage(&mut self, title: &str) {
+        if self.logs_progress() {
+            note(title);
+        }
+        self.stage = Some(Stage {
+            title: title.to_owned(),
+            spinner: Spinner::new(self.out.is_json()),
+            done_count: 0,
+            share: None,
+            noted: Instant::now(),
+        });
+        self.advance(0, None);
+    }
+
+    pub fn advance(&mut self, count: u64, share: Option<f64>) {
+        let logs_progress = self.logs_progress();
+        let Some(stage) = &mut self.stage else { return };
+        stage.done_count += count;
+        // The pieces that an index has lost follow the others, and begin at the first partition again.
+        stage.share = stage.share.into_iter().chain(share).reduce(f64::max);
+        let percent = stage.share.map(|share| format!("{:.0} %, ", share * 100.0));
+        let line = format!(
+            "{}: {}{} seen, {} saved",
+            stage.title,
+            percent.unwrap_or_default(),
+            grouped(stage.done_count),
+            show_bytes(self.saved_bytes)
+        );
+        stage.spinner.show(&line);
+        if logs_progress && stage.noted.elapsed() >= PROGRESS_EVERY {
+            stage.noted = Instant::now();
+            note(line);
+        }
+    }
+
+    pub fn end_stage(&mut self) {
+        self.stage = None;
+    }
+
+    pub fn list(&mut self, finding: Finding, object: &ObjectName) -> Result<(), Failure> {
+        let count = self.counts.entry(finding).or_default();
+        *count += 1;
+        let ((name, words), ObjectName { bucket, key, .. }) = (finding.words(), object);
+        let version = object.version_id.as_ref().map(|id| format!(" (version {id})"));
+        let what = if object.is_deletion { "the deletion of " } else { "" };
+        let text = match *count {
+            ..=LISTED_MAX => format!("{words} {what}hf://{bucket}/{key}{}", version.unwrap_or_default()),
+            count if count == LISTED_MAX + 1 => format!("{words} more objects, which --json lists"),
+            _ if self.out.is_json() => String::new(),
+            _ => return Ok(()),
+        };
+        let value = || {
+            json!({
+                "finding": name, "bucket": bucket, "key": key, "version_id": object.version_id,
+                "is_deletion": object.is_deletion,
+            })
+        };
+        let mut print = || self.out.line(&text, value).and_then(|()| self.out.flush());
+        match &self.stage {
+            Some(stage) => stage.spinner.suspend(print),
+            None => print(),
+        }
+    }
+
+    pub const fn note_record_outcome(&mut self, outcome: &SalvageOutcome) {
+        self.unsettled_records.note(outcome);
+    }
+
+    pub const fn note_piece_outcome(&mut self, outcome: &SalvageOutcome) {
+        if let SalvageOutcome::StoredPieces { count, bytes } = outcome {
+            self.saved_pieces += *count;
+            self.saved_bytes += *bytes;
+        }
+        self.unsettled_chunks.note(outcome);
+    }
+
+    pub const fn note_damaged_piece(&mut self) {
+        self.damaged_pieces += 1;
+    }
+
+    pub fn note_checked(&mut self, count: u64, unlisted_bucket: Option<String>) {
+        self.checked += count;
+        self.unlisted_buckets.extend(unlisted_bucket);
+        self.advance(count, None);
+    }
+
+    /// `None`: the preview has found no record to bring back.
+    pub fn warning_about_records(&self) -> Option<String> {
+        let count = Some(self.count(Finding::Previewed)).filter(|count| *count > 0)?;
+        Some(format!(
+            "this brings back {} that only the old disks have. An object among them may have been deleted since, if \
+             all members that knew of that are gone",
+            amount(count, "record")
+        ))
+    }
+
+    /// The pass that writes the records meets them all again.
+    pub fn forget_preview(&mut self) {
+        self.counts.clear();
+        self.unsettled_records = Unsettled::default();
+    }
+
+    fn saved_text(&self) -> String {
+        let (pieces, records) = (self.saved_pieces, self.count(Finding::Saved));
+        let bytes = show_bytes(self.saved_bytes);
+        format!(
+            "{} ({bytes}) and {}",
+            amount(pieces, "piece"),
+            amount(records, "record")
+        )
+    }
+
+    fn changes(&self) -> Changes {
+        if self.saved_pieces + self.count(Finding::Saved) == 0 {
+            return Changes::None;
+        }
+        Changes::Partial(format!("the cluster has taken {}, and keeps them", self.saved_text()))
+    }
+
+    pub fn interrupted_by(self, failure: Failure) -> Failure {
+        let advice = format!(
+            "{}. Then run the same command again, which skips what is saved",
+            failure.advice
+        );
+        failure.with_advice(advice).changes(self.changes())
+    }
+
+    /// Why another run with the same disks may save more.
+    fn reason_to_repeat(&self) -> Option<(String, &'static str)> {
+        let (records, chunks) = (&self.unsettled_records, &self.unsettled_chunks);
+        let unsettled = format!(
+            "{} and {}",
+            amount(records.count, "record"),
+            amount(chunks.count, "chunk")
+        );
+        Some(match records.refusal.or(chunks.refusal) {
+            _ if self.count(Finding::Previewed) > 0 => (
+                format!(
+                    "{} can be brought back",
+                    amount(self.count(Finding::Previewed), "record")
+                ),
+                "read the list above, and run the same command with --yes if you want them",
+            ),
+            Some(Refusal::DiskFull) => (
+                format!("the cluster had no room for {unsettled}"),
+                "free space or add a disk, and run the same command again",
+            ),
+            Some(refusal) => (
+                format!("members have refused {unsettled} ({refusal:?})"),
+                "see `holdfast cluster status`, and run the same command again",
+            ),
+            None if records.count + chunks.count > 0 => (
+                format!("{unsettled} must wait for members that do not answer"),
+                "bring those back, or give them up as `holdfast recover` says; then run the same command again",
+            ),
+            None if !self.unlisted_buckets.is_empty() => (
+                format!(
+                    "the objects of {} cannot be listed and checked",
+                    some_of(&self.unlisted_buckets)
+                ),
+                "follow `holdfast cluster status` until the cluster serves listings, and run the same command again",
+            ),
+            None => return None,
+        })
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        let unreadable = self.count(Finding::Lost) + self.count(Finding::Unavailable) + self.count(Finding::Damaged);
+        let failure = match self.reason_to_repeat() {
+            Some((what, advice)) => Failure::new(what, advice).exit(Exit::Partly),
+            None if unreadable == 0 => return None,
+            None => Failure::new(
+                format!("{} cannot be read", amount(unreadable, "object")),
+                "run `holdfast salvage` again with all old disks at once, and bring back members that are down; restore \
+                 what `holdfast repair --lost` then lists from a backup",
+            ),
+        };
+        Some(failure.changes(self.changes()))
+    }
+
+    fn summary_text(&self) -> String {
+        let mut lines = vec![format!("Saved {}.", self.saved_text())];
+        if self.damaged_pieces > 0 {
+            lines.push(format!(
+                "Skipped {} on the old disks.",
+                amount(self.damaged_pieces, "damaged piece")
+            ));
+        }
+        if self.count(Finding::Withheld) > 0 {
+            let count = amount(self.count(Finding::Withheld), "record");
+            lines.push(format!("Left out {count} of objects that may have been deleted since."));
+        }
+        let (lost, unavailable) = (self.count(Finding::Lost), self.count(Finding::Unavailable));
+        let found = match (lost, unavailable) {
+            (0, 0) => "none is lost".to_owned(),
+            (_, 0) => format!("{} lost", grouped(lost)),
+            _ => format!("{} lost, {} not readable now", grouped(lost), grouped(unavailable)),
+        };
+        lines.push(format!("Checked {}: {found}.", amount(self.checked, "object")));
+        lines.join("\n")
+    }
+
+    fn summary_json(&self, damage: &[String]) -> Value {
+        let count = |finding| self.count(finding);
+        json!({
+            "pieces": { "saved": self.saved_pieces, "bytes": self.saved_bytes, "damaged": self.damaged_pieces },
+            "records": {
+                "saved": count(Finding::Saved), "previewed": count(Finding::Previewed),
+                "withheld": count(Finding::Withheld), "damaged": count(Finding::Damaged),
+            },
+            "unsettled": { "records": self.unsettled_records.count, "chunks": self.unsettled_chunks.count },
+            "objects": {
+                "checked": self.checked, "lost": count(Finding::Lost), "unavailable": count(Finding::Unavailable),
+                "unlisted_buckets": self.unlisted_buckets,
+            },
+            "damage": damage,
+        })
+    }
+
+    pub fn finish(mut self, disks: &[SourceDisk]) -> Result<(), Failure> {
+        let stores = disks.iter().flat_map(SourceDisk::stores);
+        let damage = Vec::from_iter(
+            stores
+                .flat_map(|source| source.store.damage())
+                .map(|found| found.to_string()),
+        );
+        if !damage.is_empty() && !self.out.is_json() {
+            note(format_args!("note: the old disks are damaged: {}", some_of(&damage)));
+        }
+        let (text, value, failure) = (self.summary_text(), self.summary_json(&damage), self.failure());
+        self.out.lines(text, || value)?;
+        self.out.finish()?;
+        failure.map_or(Ok(()), Err)
+    }
+}
