@@ -111,8 +111,8 @@ def test_one_dead_and_two_read_only_disks_of_six_leave_all_readable(new_machine,
             assert_serves(machine.s3(), bodies)
             assert reads_from_idle_disks(machine) > 0
             assert back_up(machine, work / stage) == (0, [])
-            status = machine.status()
-            assert status["verdict"] != "ok" and "Can lose" not in status["diagnosis"]["risk"], "these disks count as lost"
+            risk = machine.wait_for(lambda: machine.status()["diagnosis"]["risk"], lambda risk: "are read from failed disks" in risk)
+            assert not any(word in risk for word in ("Can lose", "unreadable", "stale", "Some reads")), risk
 
         # The workers let go of a disk that they no longer read.
         for disk in disks[1:3]:

@@ -33,6 +33,8 @@ pub struct IdleDisk {
     /// The drive of that member, which may no longer be mounted.
     pub drive: Option<Drive>,
     pub cause: IdleCause,
+    /// Whether that member's directory could still be read at the last attempt, so that it serves reads (rule R6).
+    pub is_readable: bool,
     /// The error, without advice. May be empty.
     pub error: String,
     /// What to do about a refusal. For the other causes, the status has its own advice.

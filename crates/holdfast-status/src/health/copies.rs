@@ -17,6 +17,8 @@ use crate::host_disks::IdleCause;
 use crate::layout_change::{NamedBucket, all_members_needed, bucket_codes, settings_in};
 use crate::wording::{copies_text, counted, join_names};
 
+const READ_FROM_IDLE_DISKS: &str = "Large objects are read from failed disks, so keep those mounted.";
+
 /// The settings of a bucket as they take effect: none exceeds the number of members (rule B2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Replication {
@@ -100,7 +102,9 @@ impl ClusterHealth<'_> {
 
     /// Names the kinds of requests that fail now, in sentences.
     pub(super) fn failing_requests(&self) -> Option<String> {
-        let (mut reads, mut writes, mut all_writes, mut rounds) = (self.has_short_stripes(), false, true, false);
+        let is_short = self.has_short_stripes();
+        let needs_read_only = is_short && self.are_stripes_readable_with_idle_disks();
+        let (mut reads, mut writes, mut all_writes, mut rounds) = (is_short && !needs_read_only, false, true, false);
         for set in self.home_sets() {
             let mut kinds = Vec::from_iter(self.replications(&set).into_keys());
             kinds.extend(kinds.is_empty().then(|| self.usual_replication(&set)));
@@ -116,8 +120,10 @@ impl ClusterHealth<'_> {
         // After a restart, members answer nothing until a majority has confirmed their disks (rule S1).
         reads |= !has_majority && self.view.half.is_none() && self.view.soundness == Trust::Unconfirmed;
         let large = self.unreadable_large_objects();
-        let large = large.as_deref();
+        let large = (needs_read_only.then_some(READ_FROM_IDLE_DISKS)).or(large.as_deref());
         let requests = match (reads, writes, rounds) {
+            (true, ..) if all_writes && needs_read_only => Some("Writes fail, and reads may fail."),
+            (false, ..) if all_writes && needs_read_only => Some("Writes fail."),
             (true, ..) if all_writes => {
                 return Some(large.map_or_else(
                     || "Writes fail, and reads may fail.".to_owned(),
@@ -186,7 +192,7 @@ impl ClusterHealth<'_> {
     /// stand-ins (rule Q6), or because the remaining half of the disks has every write (rule T5).
     fn homes_for_read(&self, replication: Replication) -> usize {
         match &self.view.half {
-            Some(half) if half.has_restarted || !replication.sloppy => replication.n + 1 - replication.w,
+            Some(half) if half.may_be_outdated() || !replication.sloppy => replication.n + 1 - replication.w,
             Some(_) => 1,
             _ if replication.sloppy && self.is_one_machine() && self.has_majority() => 1,
             _ => replication.r,

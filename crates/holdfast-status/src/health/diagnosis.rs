@@ -131,7 +131,7 @@ impl ClusterHealth<'_> {
             none if none.is_empty() => "All requests work.".to_owned(),
             failing => failing,
         };
-        let is_stale = self.view.half.as_ref().is_some_and(|half| half.has_restarted);
+        let is_stale = self.view.half.as_ref().is_some_and(|half| half.may_be_outdated());
         let stale = if is_stale {
             " Reads are stale if the missing half ran on alone."
         } else {

@@ -5,6 +5,7 @@
 
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::types::erasure::Code;
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::{Hinted, PieceFacts};
 use holdfast_objects::server::MemberStatus;
 
@@ -72,6 +73,21 @@ impl ClusterHealth<'_> {
         let used = self.layout.codes_in_use().filter(|code| codes.contains_key(code));
         used.filter_map(|code| self.judge_stripes(code))
             .any(|finding| finding.kind == FindingKind::Unavailable)
+    }
+
+    /// Whether every chunk has enough fragments if the idle disks that can still be read supply theirs (rule R6).
+    pub(super) fn are_stripes_readable_with_idle_disks(&self) -> bool {
+        let mut sources = self.ids_up(|member| !self.lacks_fragments(member));
+        let readable = self.idle.iter().filter(|idle| idle.disk.is_readable);
+        sources.extend(readable.filter_map(|idle| idle.disk.member.map(NodeId)));
+        let codes = bucket_codes(self.layout, self.buckets);
+        let mut used = self.layout.codes_in_use().filter(|code| codes.contains_key(code));
+        used.all(|code| {
+            self.layout.partitions().all(|partition| {
+                let homes = self.layout.slots(partition, code).iter().flatten();
+                homes.filter(|home| sources.contains(*home)).count() >= code.k().into()
+            })
+        })
     }
 
     fn judge_stripes(&self, code: Code) -> Option<HealthFinding> {

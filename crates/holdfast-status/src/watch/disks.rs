@@ -239,6 +239,7 @@ mod tests {
             member: Some(u64::MAX),
             drive: Some(Drive::new(name(), Some(name()), Some(name()))),
             cause: IdleCause::NotMounted,
+            is_readable: false,
             error: "\\\t".repeat(4_000),
             advice: "\"".repeat(4_000),
             since_ms: u64::MAX,

@@ -259,6 +259,7 @@ impl ManagedDisk {
             member,
             drive: present.or_else(|| roster.drive(member?)),
             cause: fault.cause,
+            is_readable: is_present && fault.cause != IdleCause::Hung,
             error: fault.failure.what.clone(),
             advice: fault.failure.advice.clone(),
             since_ms: self.idle_since_ms,

@@ -36,6 +36,7 @@ impl Story {
                 member: Some(number),
                 drive: None,
                 cause,
+                is_readable: false,
                 error: "Input/output error".to_owned(),
                 advice: "run chown".to_owned(),
                 since_ms: NOW_MS - 120_000,
