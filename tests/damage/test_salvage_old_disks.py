@@ -285,6 +285,37 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
     assert refusal(s3.head_bucket, Bucket="removed")[0] == 404
 
 
+@pytest.mark.soak
+@pytest.mark.heavy
+def test_a_lost_overwrite_without_its_data_leaves_the_readable_object(new_machine, work):
+    rack = rack_of(Shape(3, 1, "Can lose 1 "), new_machine, work)
+    (a, [disk_a]), (b, [disk_b]), (survivor, _) = rack.paths.items()
+    s3 = a.s3()
+    s3.create_bucket(Bucket="three")
+    contents.put(s3, "three", "key")
+    a.holdfast("repair")
+    older = inventory(s3, "three")
+    survivor.power_off()
+    a.wait_for(a.status, lambda status: sum(member["up"] for member in status["members"]) == 2)
+    contents.put(s3, "three", "key", CODED)
+    newer = inventory(s3, "three")
+    for machine in (a, b):
+        machine.power_off()
+        del rack.paths[machine]
+    rack.launch(survivor)
+    remove_by_force(survivor)
+    survivor.wait_for_members(1)
+    for segment in disk_a.glob("store/**/*.seg"):
+        segment.unlink()
+
+    code, summary, findings = salvage(survivor, disk_a, "--yes")
+    assert (code, findings) == (1, {"damaged": {"three/key"}}), summary
+    assert inventory(survivor.s3(), "three") == older
+    code, summary, findings = salvage(survivor, disk_a, disk_b, "--yes")
+    assert (code, findings) == (0, {"saved": {"three/key"}}), summary
+    assert inventory(survivor.s3(), "three") == newer
+
+
 @pytest.mark.cluster(nodes=2)
 def test_what_is_no_old_disk_of_this_cluster_is_refused(site, new_site, work):
     stranger = new_site(nodes=2)

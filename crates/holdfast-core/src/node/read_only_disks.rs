@@ -37,6 +37,7 @@ impl Node {
         // In a joint layout the half may hold a record only on a disk that a plain read does not ask.
         let is_valid = self.half_since_us() == Some(half_since_us)
             && !self.config.layout.is_joint()
+            && !guarantor.is_ahead_of(&self.config.layout)
             && self.replica.disk().is_latest_known(guarantor);
         let agreed = self.membership.half_watch.agreed.as_mut();
         let Some(half) = agreed.filter(|half| is_valid && half.lost.contains(&guarantor.node)) else {

@@ -109,6 +109,7 @@ impl Task for ChunkTask {
             Stage::CountingHomes | Stage::CountingOthers if spare_count.is_some() => {
                 Next::Answer(SalvageOutcome::Listed { is_fragile })
             }
+            Stage::CountingHomes | Stage::CountingOthers if self.offer.is_awaited => Next::Answer(self.wanted_pieces()),
             Stage::CountingHomes | Stage::CountingOthers => {
                 let Some(place) = step.buckets().place_of(&self.offer.header.owner) else {
                     return Next::Answer(SalvageOutcome::Unneeded);

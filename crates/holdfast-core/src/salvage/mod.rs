@@ -18,7 +18,7 @@ use crate::wire::effect::ClientToken;
 use crate::wire::salvage::SalvageOffer;
 
 pub use crate::replica::old_records::OldRows;
-pub use old_disks::{OldRecordWalk, OldSource, layout_of};
+pub use old_disks::{OldRecordWalk, OldSource, chunks_of, layout_of};
 
 pub(crate) fn spawn(step: &mut ReplicaStep<'_>, token: ClientToken, offer: SalvageOffer) {
     match offer {

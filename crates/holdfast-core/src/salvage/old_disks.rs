@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::bodies::placement::chunk_partition;
 use crate::layout::Layout;
 use crate::replica::disk::clock::Clock;
 use crate::replica::disk::identity::{TICK_BOUND_KEY, decode_tick_bound};
@@ -16,11 +17,12 @@ use crate::replica::layouts::LAYOUT_KEY;
 use crate::replica::old_records::OldRows;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::moved::PAGE_ROWS_MAX;
-use crate::types::ids::{NodeId, SYSTEM_BUCKET, Tick};
+use crate::types::content::BodyForm;
+use crate::types::ids::{ChunkId, NodeId, SYSTEM_BUCKET, Tick};
 use crate::types::place::{Place, after_key};
-use crate::types::storage::Space;
+use crate::types::storage::{ChunkHeader, Space};
 use crate::wire::format::hint::decode_owed;
-use crate::wire::format::rows::decode;
+use crate::wire::format::rows::{decode, decode_manifest};
 use crate::wire::message::RecordCopy;
 use crate::wire::salvage::{OldDisk, RecordOffer};
 
@@ -55,7 +57,11 @@ impl<'a> OldSource<'a> {
         let contacts = heard.into_iter().map(contact).collect();
         Self {
             rows,
-            disk: Arc::new(OldDisk { layout, contacts }),
+            disk: Arc::new(OldDisk {
+                layout,
+                contacts,
+                is_damaged: false,
+            }),
         }
     }
 
@@ -81,6 +87,33 @@ impl<'a> OldSource<'a> {
         (offer.copy.bodies, offer.is_preview) = (bodies, false);
         true
     }
+}
+
+/// The chunks that a record names, once it has its bodies.
+pub fn chunks_of(offer: &RecordOffer) -> impl Iterator<Item = ChunkHeader> {
+    let manifests = offer.copy.bodies.iter().filter_map(|(dot, row)| {
+        let BodyForm::Manifest { commit_deadline_ms, .. } = offer.copy.record.find(*dot)?.content.body else {
+            return None;
+        };
+        let parts = decode_manifest(row).ok()?.parts;
+        Some(parts.into_iter().map(move |part| (part, commit_deadline_ms)))
+    });
+    manifests.flatten().flat_map(move |(part, commit_deadline_ms)| {
+        let count = part.size.div_ceil(part.chunk_bytes.max(1).into());
+        (0..count).map(move |index| {
+            let id = ChunkId {
+                part: part.id,
+                index: index as u32,
+            };
+            ChunkHeader {
+                id,
+                partition: chunk_partition(&offer.disk.layout, id),
+                owner: offer.place.object_key(),
+                length: part.chunk_length(index),
+                commit_deadline_ms,
+            }
+        })
+    })
 }
 
 /// A position in one keyspace of one disk.
@@ -111,9 +144,8 @@ impl<'a> Cursor<'a> {
         let OldSource { rows, disk } = &mut self.source;
         self.page = rows.page(self.space, &from, PAGE_ROWS_MAX).unwrap_or_default().into();
         self.next_page = self.page.back().map(|(last, _)| after_key(last));
-        // Damage can hide a row's deletion, and uncover the row as it was long before.
-        if !disk.contacts.is_empty() && rows.has_damage() {
-            Arc::make_mut(disk).contacts.clear();
+        if !disk.is_damaged && rows.has_damage() {
+            Arc::make_mut(disk).is_damaged = true;
         }
     }
 
@@ -187,8 +219,8 @@ fn newer(mut one: RecordOffer, other: RecordOffer) -> RecordOffer {
     }
     one.copy.record.merge(&other.copy.record);
     one.owed.extend(other.owed);
-    let last_contact_ms = |disk: &Arc<OldDisk>| disk.contacts.iter().map(|(_, contact_ms)| *contact_ms).max();
-    one.disk = core::cmp::max_by_key(other.disk, one.disk, last_contact_ms);
+    let last_contact_ms = |disk: &OldDisk| disk.contacts.iter().map(|(_, contact_ms)| *contact_ms).max();
+    one.disk = core::cmp::max_by_key(other.disk, one.disk, |disk| (!disk.is_damaged, last_contact_ms(disk)));
     one
 }
 

@@ -6,6 +6,7 @@
 //! 1. It is newer than all that the members hold of its key.
 //! 2. The key has no sound home: it has lost as many homes as acknowledge a write.
 //! 3. The members hold something of the key, or none can have erased its tombstone since the old disk was in use.
+//! 4. It changes nothing that has had a lock, because its writer has not seen the holds that were placed since.
 //!
 //! **Weak**: a deletion is missed if all members that erased its tombstone have left since, or ran a release before 0.5.0
 //! without being homes in the old disk's layout. So the operator sees a preview first.
@@ -70,7 +71,8 @@ impl Evidence<'_> {
         present
     }
 
-    fn is_newer_than(&self, present: &Record) -> bool {
+    /// The key's record after the return. `None`: the members hold the old record, or a newer one.
+    fn merged_into(&self, present: &Record) -> Option<Record> {
         let old = &self.offer.copy.record;
         let is_superseded = if old.version().is_null() {
             old.newest().map(|sibling| sibling.dot) < present.newest().map(|sibling| sibling.dot)
@@ -79,7 +81,7 @@ impl Evidence<'_> {
         };
         let mut merged = present.clone();
         merged.merge(old);
-        !is_superseded && merged.siblings() != present.siblings()
+        (!is_superseded && merged.siblings() != present.siblings()).then_some(merged)
     }
 
     fn is_member(&self, node: NodeId) -> bool {
@@ -92,56 +94,73 @@ impl Evidence<'_> {
         homes.filter(|home| self.is_member(*home))
     }
 
-    /// A time before which the record's tombstone cannot have been erased, in Unix milliseconds. While the old disk was a
-    /// member, the erasure would have needed it to hold the tombstone (rules G1, G3). Only contacts with present members
-    /// count, because removed disks may have been started together since.
-    fn held_until_ms(&self) -> u64 {
-        let contacts = self
-            .offer
-            .disk
-            .contacts
-            .iter()
-            .filter(|(node, _)| self.is_member(*node));
-        let written_ms = self
-            .offer
-            .copy
-            .record
-            .newest()
-            .map_or(0, |sibling| sibling.dot.tick.millis());
-        contacts.map(|(_, contact_ms)| *contact_ms).fold(written_ms, u64::max)
+    fn written_ms(&self) -> u64 {
+        let newest = self.offer.copy.record.newest();
+        newest.map_or(0, |sibling| sibling.dot.tick.millis())
+    }
+
+    /// A time at which the old disk was still a member, in Unix milliseconds. Only contacts with present members count,
+    /// because removed disks may have been started together since.
+    fn in_use_ms(&self) -> u64 {
+        let contacts = (self.offer.disk.contacts.iter()).filter(|(node, _)| self.is_member(*node));
+        (contacts.map(|(_, contact_ms)| *contact_ms)).fold(self.written_ms(), u64::max)
+    }
+
+    /// The key's homes in the old disk's layout.
+    fn former_homes(&self) -> &[NodeId] {
+        let (former, partition) = (&self.offer.disk.layout, self.offer.place.partition);
+        former.old_list(partition, self.settings.copies())
+    }
+
+    /// Whether so many former homes still have their rows that one of them holds every acknowledged write.
+    fn has_sound_home(&self) -> bool {
+        let (homes, in_use_ms) = (self.former_homes(), self.in_use_ms());
+        let has_survived = |home: &NodeId| {
+            self.is_member(*home) && self.answers.get(home).is_some_and(|answer| answer.born_ms <= in_use_ms)
+        };
+        let lacking = (homes.iter()).filter(|home| !has_survived(home) || self.offer.owed.contains(home));
+        // A round is chosen by a majority, however high W is.
+        let w = self.offer.disk.layout.settled_settings(self.settings).w;
+        lacking.count() < usize::from(w).clamp(1, majority(homes.len()))
+    }
+
+    /// Whether a member may have erased a tombstone of this record. While the old disk was a member, the erasure would
+    /// have needed it to hold the tombstone (rules G1, G3), but a damaged disk may have lost just that row.
+    fn may_have_been_deleted(&self) -> bool {
+        let held_until_ms = if self.offer.disk.is_damaged {
+            self.written_ms()
+        } else {
+            self.in_use_ms()
+        };
+        let of_former_homes = self.former_homes().iter().filter_map(|home| self.answers.get(home));
+        let unlogged = of_former_homes.map(|answer| answer.unlogged_until_ms);
+        let logged = self.answers.values().map(|answer| answer.erased_ms);
+        logged.chain(unlogged).fold(self.offer.erased_ms, u64::max) >= held_until_ms.max(1)
+    }
+
+    /// If no member holds anything of the key, any of them may have been a home when its tombstone was erased.
+    fn has_all_answers(&self, is_key_unknown: bool) -> bool {
+        let everyone = (self.layout.members().iter().map(|member| member.id)).filter(|_| is_key_unknown);
+        let mut witnesses = self.homes().chain(self.former_homes().iter().copied()).chain(everyone);
+        witnesses.all(|member| !self.is_member(member) || self.answers.contains_key(&member))
     }
 
     fn verdict(&self) -> Verdict {
-        let (present, former) = (self.present_record(), &self.offer.disk.layout);
-        if !self.is_newer_than(&present) {
+        let present = self.present_record();
+        let Some(merged) = self.merged_into(&present) else {
             return Verdict::Known;
-        }
-        let (former_homes, held_until_ms) = (
-            former.old_list(self.offer.place.partition, self.settings.copies()),
-            self.held_until_ms(),
-        );
-        let survivor = |home: &NodeId| {
-            let answer = self.answers.get(home).filter(|_| self.is_member(*home));
-            answer.filter(|answer| answer.born_ms <= held_until_ms)
         };
-        let lacking = former_homes
-            .iter()
-            .filter(|home| survivor(home).is_none() || self.offer.owed.contains(home));
-        // A round is chosen by a majority, however high W is.
-        let acknowledging =
-            usize::from(former.settled_settings(self.settings).w).clamp(1, majority(former_homes.len()));
-        let unlogged = former_homes
-            .iter()
-            .filter_map(survivor)
-            .map(|answer| answer.unlogged_until_ms);
-        let logged = self.answers.values().map(|answer| answer.erased_ms);
-        let erased_ms = logged.chain(unlogged).fold(self.offer.erased_ms, u64::max);
-        let mut witnesses = self
-            .homes()
-            .chain(former_homes.iter().copied().filter(|home| self.is_member(*home)));
-        if lacking.count() < acknowledging || present.newest().is_none() && erased_ms >= held_until_ms.max(1) {
-            Verdict::Withheld
-        } else if witnesses.all(|home| self.answers.contains_key(&home)) {
+        let is_key_unknown = present.newest().is_none();
+        let changes_lock = (present.siblings().iter())
+            .any(|sibling| sibling.content.has_had_lock() && merged.find(sibling.dot) != Some(sibling));
+        if changes_lock || self.has_sound_home() || is_key_unknown && self.may_have_been_deleted() {
+            // The deletion of a key that nobody holds is in effect already.
+            if is_key_unknown && merged.is_tombstone() {
+                Verdict::Known
+            } else {
+                Verdict::Withheld
+            }
+        } else if self.has_all_answers(is_key_unknown) {
             Verdict::Returns
         } else {
             Verdict::Undecided

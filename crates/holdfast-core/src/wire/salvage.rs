@@ -37,8 +37,9 @@ pub struct OldDisk {
     /// The last layout in which the disk was a member.
     pub layout: Arc<Layout>,
     /// For each other member, a time at which the disk was still in use and heard from it, in Unix milliseconds.
-    /// It is empty for a damaged disk, whose rows may be older than its last ones.
     pub contacts: Vec<(NodeId, u64)>,
+    /// Damage can hide a row's deletion, and uncover the row as it was long before the contacts.
+    pub is_damaged: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,6 +50,8 @@ pub struct ChunkOffer {
     pub disk: Option<Arc<OldDisk>>,
     /// A read of the whole chunk has failed, so the pieces that members list may be damaged.
     pub has_failed_read: bool,
+    /// A record that names the chunk returns as soon as the chunk is readable.
+    pub is_awaited: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,7 +84,7 @@ pub enum SalvageOutcome {
     /// The record would be merged into the bucket of this name.
     WantsRecord(String),
     StoredRecord,
-    /// The bucket of this name lacks the record, but the key has a sound home or may have been deleted since.
+    /// The bucket of this name lacks the record, but the key has a sound home, is locked or may have been deleted since.
     Withheld(String),
     /// A home of the key has not answered.
     Undecided,

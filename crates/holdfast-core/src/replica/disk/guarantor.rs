@@ -7,12 +7,16 @@
 //!
 //! **Weak**: a write that was never acknowledged, and has reached only that disk, disqualifies it as well.
 
+use alloc::sync::Arc;
 use bytes::Bytes;
 
+use crate::layout::{Layout, LayoutStamp};
 use crate::replica::disk::DiskState;
 use crate::replica::disk::identity::{DataState, IDENTITY_KEY, Identity, TICK_BOUND_KEY, decode_tick_bound};
+use crate::replica::layouts::LAYOUT_KEY;
 use crate::types::ids::{ActorId, NodeId, Tick};
 use crate::types::record::Record;
+use crate::wire::format::rows::decode;
 
 /// The last state that a lost member has stored of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,18 +25,27 @@ pub struct Guarantor {
     actor: ActorId,
     boot: u64,
     bound: Tick,
+    layout: LayoutStamp,
 }
 
 impl Guarantor {
     /// Takes a reader of the member's rows in `Space::Meta`. `None`: it was refilling, and so may lack its own writes.
     pub fn read(node: NodeId, meta_row: impl Fn(&[u8]) -> Option<Bytes>) -> Option<Self> {
         let (identity, _) = Identity::decode(&meta_row(IDENTITY_KEY)?)?;
+        let layout = meta_row(LAYOUT_KEY).map(|row| decode::<Arc<Layout>>("row of the layout", &row));
         (identity.disk == DataState::Whole).then_some(Self {
             node,
             actor: identity.actor,
             boot: identity.boot,
             bound: meta_row(TICK_BOUND_KEY).map_or(Some(Tick(0)), |row| decode_tick_bound(&row).ok())?,
+            layout: layout.map_or(Some(LayoutStamp::FOUNDING), |layout| Some(layout.ok()?.stamp()))?,
         })
+    }
+
+    /// Whether the member has seen a layout that the half has not. The lost disks may then have removed the half, and
+    /// have acknowledged writes without this one.
+    pub(crate) fn is_ahead_of(&self, layout: &Layout) -> bool {
+        self.layout > layout.stamp()
     }
 
     /// Whether a read would find the same siblings with the guarantor's record as with the half's alone.

@@ -7,7 +7,8 @@ use super::*;
 use crate::layout::Member;
 use crate::types::content::{Content, SiblingKind};
 use crate::types::context::Context;
-use crate::types::ids::{ActorId, ClusterId, Dot, RequestId, Tick};
+use crate::types::ids::{ActorId, ClusterId, Dot, RequestId, Tick, VersionId};
+use crate::types::lock::LOCK_HEADER;
 use crate::types::place::Place;
 use crate::types::record::Sibling;
 use crate::wire::message::RecordCopy;
@@ -61,6 +62,7 @@ impl Story {
             disk: Arc::new(OldDisk {
                 layout: Arc::new(former),
                 contacts: Vec::from([(NodeId(2), 9_000), (NodeId(3), 2_000)]),
+                is_damaged: false,
             }),
             owed: Vec::new(),
             erased_ms: 0,
@@ -139,6 +141,44 @@ fn a_silent_home_leaves_the_record_undecided() {
     let mut story = two_lost();
     story.answers.remove(&NodeId(3));
     assert_eq!(story.verdict(), Verdict::Undecided);
+}
+
+#[test]
+fn every_member_must_answer_about_a_key_that_none_holds() {
+    for silent in 3..=8 {
+        let mut story = Story::with_members(&[3, 4, 5, 6, 7, 8]);
+        assert_eq!(story.verdict(), Verdict::Returns);
+        story.answers.remove(&NodeId(silent));
+        assert_eq!(story.verdict(), Verdict::Undecided);
+    }
+}
+
+/// Imported records have ticks from before the birth of every member.
+#[test]
+fn damage_to_the_old_disk_does_not_bring_back_what_was_deleted() {
+    let damaged = |mut story: Story| {
+        Arc::make_mut(&mut story.offer.disk).is_damaged = true;
+        story.offer.copy.record = written_at(1);
+        story.verdict()
+    };
+    assert_eq!(damaged(two_lost()), Verdict::Returns);
+    assert_eq!(damaged(Story::with_members(&[2, 3, 4])), Verdict::Withheld);
+    let upgraded = two_lost().where_member(3, |answer| answer.unlogged_until_ms = 1_500);
+    assert_eq!(damaged(upgraded), Verdict::Withheld);
+}
+
+#[test]
+fn a_lost_removal_leaves_a_version_that_is_locked_now() {
+    let version = |sibling| Record::of_version(VersionId(500), sibling);
+    let verdict = |is_locked: bool| {
+        let mut kept = written_at(500).siblings()[0].clone();
+        let lock = is_locked.then(|| (LOCK_HEADER.into(), String::new()));
+        kept.content.headers.extend(lock);
+        let mut story = two_lost().where_member(3, |answer| answer.record = version(kept));
+        story.offer.copy.record = version(Sibling::removal(written_at(1_000).siblings()[0].dot));
+        story.verdict()
+    };
+    assert_eq!((verdict(false), verdict(true)), (Verdict::Returns, Verdict::Withheld));
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub fn decode_outcomes(bytes: &[u8]) -> Result<Vec<SalvageOutcome>, DecodeError>
 }
 
 in_order! {
-    OldDisk, 2: layout, contacts;
+    OldDisk, 3: layout, contacts, is_damaged;
     Recollection, 26: record, born_ms, erased_ms, unlogged_until_ms;
 }
 
@@ -112,6 +112,7 @@ fn write_offer(to: &mut Encoder, offer: &SalvageOffer) {
             chunk.header.write(to);
             chunk.pieces.write(to);
             chunk.has_failed_read.write(to);
+            chunk.is_awaited.write(to);
         }
         SalvageOffer::Pieces(header, pieces) => {
             to.u8(1);
@@ -135,6 +136,7 @@ fn read_offer(from: &mut Decoder<'_>, disk: Option<Arc<OldDisk>>) -> Result<Salv
             header: Field::read(from)?,
             pieces: Field::read(from)?,
             has_failed_read: Field::read(from)?,
+            is_awaited: Field::read(from)?,
             disk,
         }),
         1 => SalvageOffer::Pieces(Field::read(from)?, Field::read(from)?),

@@ -50,6 +50,8 @@ const QUEUE_WAIT: Duration = Duration::from_secs(2);
 const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
 /// How often read-only disks are asked for a range while they are busy. Each attempt takes seconds, in which a store opens.
 const LAST_RESORT_ATTEMPTS: usize = 3;
+/// All those attempts share this time, so that a failing read still ends within botocore's 60 s.
+const LAST_RESORT_TIME: Duration = Duration::from_secs(15);
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
@@ -442,9 +444,11 @@ impl BodyReader {
 }
 
 async fn read_as_last_resort(client: &ClusterClient, read: &ReadChunk) -> Option<Bytes> {
+    let deadline = Instant::now() + LAST_RESORT_TIME;
     for _ in 0..LAST_RESORT_ATTEMPTS {
+        let left_ms = deadline.checked_duration_since(Instant::now())?.as_millis() as u32;
         let request = Request::ReadChunk(read.clone());
-        match client.handle(LAST_RESORT_READ, RANGE_DEADLINE_MS, request).await? {
+        match client.handle(LAST_RESORT_READ, left_ms.max(1), request).await? {
             Answer::ChunkRead(bytes) => return Some(bytes),
             Answer::ReadFailed(ReadFault::Overloaded) => {}
             _ => return None,

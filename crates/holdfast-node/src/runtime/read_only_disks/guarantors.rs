@@ -154,9 +154,9 @@ impl Comparison {
             .lock_core()
             .node
             .admit_guarantor(self.since_us, &guarantor);
-        is_admitted
-            .then_some(())
-            .ok_or(Doubt::Because("it is an old copy, or the layout is changing"))
+        is_admitted.then_some(()).ok_or(Doubt::Because(
+            "it is an old copy or has a newer layout, or the layout is changing",
+        ))
     }
 
     fn compare_page(&self, page: &[(Place, Record)]) -> Result<(), Doubt> {

@@ -1,10 +1,11 @@
 //! Hands the offers of `holdfast salvage` to the core, which decides about them (rule R6).
 //!
 //! The core counts pieces by the members' indexes, which also list damaged ones. So a chunk that looks readable is read
-//! here if it has no piece to spare, or if its object is marked as lost.
+//! here if it has no piece to spare, if a record waits for it, or if its object is marked as lost.
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::storage::ChunkHeader;
+use holdfast_core::wire::request::ReadFault;
 use holdfast_core::wire::salvage::{ChunkOffer, SalvageOffer, SalvageOutcome};
 use holdfast_node::runtime::RunningNode;
 
@@ -30,34 +31,40 @@ async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer)
     let SalvageOffer::Chunk(chunk) = offer else {
         return node.salvage(offer).await;
     };
-    match node.salvage(SalvageOffer::Chunk(chunk.clone())).await {
-        SalvageOutcome::Listed { is_fragile } if lost.fails_read(&chunk.header, is_fragile).await => {
+    let outcome = node.salvage(SalvageOffer::Chunk(chunk.clone())).await;
+    let SalvageOutcome::Listed { is_fragile } = outcome else {
+        return outcome;
+    };
+    match lost.is_readable(&chunk.header, is_fragile || chunk.is_awaited).await {
+        Ok(true) => outcome,
+        Ok(false) => {
             let chunk = ChunkOffer {
                 has_failed_read: true,
                 ..chunk
             };
             node.salvage(SalvageOffer::Chunk(chunk)).await
         }
-        outcome => outcome,
+        // An overload or a timeout says nothing about the members' pieces, so the old ones must not replace them.
+        Err(_) => SalvageOutcome::Undecided,
     }
 }
 
 impl LostObjects {
     /// Reads a whole chunk if there is a reason to doubt it.
-    async fn fails_read(&self, header: &ChunkHeader, is_fragile: bool) -> bool {
+    async fn is_readable(&self, header: &ChunkHeader, is_in_doubt: bool) -> Result<bool, ReadFault> {
         let Some(bucket) = self.client.registry().bucket_by_id(header.owner.bucket).cloned() else {
-            return false;
+            return Ok(true);
         };
-        if !is_fragile && !self.may_be_marked(&bucket, &header.owner.key).await {
-            return false;
+        if !is_in_doubt && !self.may_be_marked(&bucket, &header.owner.key).await {
+            return Ok(true);
         }
         for from in (0..header.length).step_by(RANGE_BYTES as usize) {
             let (id, length) = (header.id, RANGE_BYTES);
             let span = ChunkSpan { id, from, length };
-            if self.is_stored(bucket.settings, span, Some(header.length)).await != Ok(true) {
-                return true;
+            if !self.is_stored(bucket.settings, span, Some(header.length)).await? {
+                return Ok(false);
             }
         }
-        false
+        Ok(true)
     }
 }

@@ -5,7 +5,6 @@
 //! `report.rs` prints all that.
 //!
 //! **Invariants**: nothing is written to a directory. The command keeps no state, so it can be interrupted and repeated.
-//! Records come before pieces, because the cluster wants only the pieces that a record names.
 
 mod check;
 mod cluster;
@@ -14,6 +13,7 @@ mod records;
 mod report;
 mod source;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use holdfast_terminal::confirm::{can_ask, confirm};
@@ -45,19 +45,20 @@ async fn save(
     is_confirmed: bool,
     report: &mut SalvageReport,
 ) -> Result<(), Failure> {
-    let mut may_write = is_confirmed;
-    if !is_confirmed {
-        offer_records(cluster, disks, RecordPass::Preview, report).await?;
-        if let Some(warning) = report.warning_about_records().filter(|_| can_ask()) {
-            may_write = confirm(&warning, "").is_ok();
-            if !may_write {
-                note("note: the records stay out, and only pieces are saved");
+    if is_confirmed {
+        offer_records(cluster, disks, RecordPass::WriteAll, report).await?;
+    } else {
+        let mut shown = BTreeSet::new();
+        offer_records(cluster, disks, RecordPass::Preview(&mut shown), report).await?;
+        let warning = report.warning_about_records().filter(|_| can_ask());
+        match warning.map(|warning| confirm(&warning, "")) {
+            Some(Ok(())) => {
+                report.forget_preview();
+                offer_records(cluster, disks, RecordPass::WriteShown(&shown), report).await?;
             }
+            Some(Err(_)) => note("note: the records stay out, and only pieces are saved"),
+            None => {}
         }
-    }
-    if may_write {
-        report.forget_preview();
-        offer_records(cluster, disks, RecordPass::Write, report).await?;
     }
     pieces::offer_pieces(cluster, disks, report).await?;
     check::find_unreadable(cluster, report).await

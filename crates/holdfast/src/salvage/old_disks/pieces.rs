@@ -2,9 +2,11 @@
 //!
 //! A chunk is offered once, with its pieces on all the disks, when the walk meets it on the first disk that has any.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::types::erasure::{Piece, PieceBody};
+use holdfast_core::types::ids::PartId;
+use holdfast_core::types::storage::ChunkHeader;
 use holdfast_core::wire::salvage::{ChunkOffer, SalvageOffer, SalvageOutcome};
 use holdfast_store::salvage::{OldPiece, OldStore};
 use holdfast_terminal::failure::Failure;
@@ -42,28 +44,12 @@ pub async fn offer_pieces(
             let Some(last) = page.last() else { break };
             let partition_count = disk.as_ref().map(|disk| disk.layout.partition_count() as f64);
             let share = partition_count.map(|count| f64::from(last.id().partition.0) / count);
-            let chunks = chunks_first_met(&page, disks, at);
-            let offer = |found: &FoundPieces<'_>| ChunkOffer {
-                header: found[0].1.header().clone(),
-                pieces: Vec::from_iter(BTreeSet::from_iter(found.iter().map(|(_, old)| old.piece()))),
-                disk: disk.clone(),
-                has_failed_read: false,
-            };
-            let outcomes = cluster.offer(chunks.iter().map(offer).map(SalvageOffer::Chunk).collect());
-            for (outcome, found) in outcomes.await?.iter().zip(&chunks) {
-                let SalvageOutcome::WantsPieces(wanted) = outcome else {
-                    report.note_piece_outcome(outcome);
-                    continue;
-                };
-                let bodies = read_pieces(found, wanted, report);
-                if !bodies.is_empty() {
-                    await_transfers(&mut transfers, CHUNKS_IN_FLIGHT - 1, report).await?;
-                    let (cluster, offer) = (
-                        cluster.clone(),
-                        SalvageOffer::Pieces(found[0].1.header().clone(), bodies),
-                    );
-                    transfers.spawn(async move { cluster.offer(vec![offer]).await });
-                }
+            let headers = BTreeMap::from_iter(page.iter().map(|old| (old.id().chunk, old.header())));
+            let first_met = (headers.into_values()).filter(|header| find_pieces(&disks[..at], header).is_empty());
+            let mut chunks = Vec::from_iter(first_met.map(|header| OldChunk::find(&disks[at..], header)));
+            chunks.iter_mut().for_each(|chunk| chunk.offer.disk.clone_from(&disk));
+            for outcome in offer_chunks(cluster, &chunks, &mut transfers, report).await? {
+                report.note_piece_outcome(&outcome);
             }
             report.advance(page.len() as u64, share);
         }
@@ -73,21 +59,86 @@ pub async fn offer_pieces(
     Ok(())
 }
 
-/// The chunks of a page of the disk `at` that no earlier disk has. Each has at least one piece.
-fn chunks_first_met<'a>(page: &[OldPiece], disks: &'a [SourceDisk], at: usize) -> Vec<FoundPieces<'a>> {
-    let names = BTreeSet::from_iter(page.iter().map(|old| (old.id().partition, old.id().chunk)));
-    let found = names.into_iter().filter_map(|(partition, chunk)| {
-        let on_disk = |disk: &'a SourceDisk| {
-            let store = &disk.present.store;
-            store
-                .pieces_of(partition, chunk)
-                .into_iter()
-                .map(move |old| (store, old))
+/// Saves the chunks of records that are about to return. Returns the last outcome of each that is still unreadable.
+pub async fn supply_awaited(
+    cluster: &TargetCluster,
+    disks: &[SourceDisk],
+    mut headers: impl Iterator<Item = ChunkHeader>,
+    report: &mut SalvageReport,
+) -> Result<BTreeMap<PartId, SalvageOutcome>, Failure> {
+    let (mut transfers, mut unreadable) = (Transfers::new(), BTreeMap::new());
+    loop {
+        let page = headers.by_ref().take(PAGE_PIECES);
+        let mut chunks = Vec::from_iter(page.map(|header| OldChunk::find(disks, &header)));
+        if chunks.is_empty() {
+            return Ok(unreadable);
+        }
+        chunks.iter_mut().for_each(|chunk| chunk.offer.is_awaited = true);
+        offer_chunks(cluster, &chunks, &mut transfers, report).await?;
+        await_transfers(&mut transfers, 0, report).await?;
+        for (outcome, chunk) in ask_about(cluster, &chunks).await?.into_iter().zip(&chunks) {
+            if !matches!(outcome, SalvageOutcome::Listed { .. }) {
+                unreadable.insert(chunk.offer.header.id.part, outcome);
+            }
+        }
+    }
+}
+
+/// The offer of a chunk, and its pieces on the old disks.
+struct OldChunk<'a> {
+    offer: ChunkOffer,
+    found: FoundPieces<'a>,
+}
+
+impl<'a> OldChunk<'a> {
+    fn find(disks: &'a [SourceDisk], header: &ChunkHeader) -> Self {
+        let found = find_pieces(disks, header);
+        let offer = ChunkOffer {
+            header: found.first().map_or(header, |(_, old)| old.header()).clone(),
+            pieces: Vec::from_iter(BTreeSet::from_iter(found.iter().map(|(_, old)| old.piece()))),
+            disk: None,
+            has_failed_read: false,
+            is_awaited: false,
         };
-        let is_new = disks[..at].iter().flat_map(on_disk).next().is_none();
-        is_new.then(|| Vec::from_iter(disks[at..].iter().flat_map(on_disk)))
-    });
-    found.filter(|pieces| !pieces.is_empty()).collect()
+        Self { offer, found }
+    }
+}
+
+fn find_pieces<'a>(disks: &'a [SourceDisk], header: &ChunkHeader) -> FoundPieces<'a> {
+    let stores = disks.iter().map(|disk| &disk.present.store);
+    let in_store = |store: &'a OldStore| {
+        let pieces = store.pieces_of(header.partition, header.id);
+        pieces.into_iter().map(move |old| (store, old))
+    };
+    stores.flat_map(in_store).collect()
+}
+
+async fn ask_about(cluster: &TargetCluster, chunks: &[OldChunk<'_>]) -> Result<Vec<SalvageOutcome>, Failure> {
+    let offers = chunks.iter().map(|chunk| SalvageOffer::Chunk(chunk.offer.clone()));
+    cluster.offer(offers.collect()).await
+}
+
+/// Starts the transfers of the pieces that the cluster wants, and returns its answers to the offers.
+async fn offer_chunks(
+    cluster: &TargetCluster,
+    chunks: &[OldChunk<'_>],
+    transfers: &mut Transfers,
+    report: &mut SalvageReport,
+) -> Result<Vec<SalvageOutcome>, Failure> {
+    let outcomes = ask_about(cluster, chunks).await?;
+    for (outcome, chunk) in outcomes.iter().zip(chunks) {
+        let SalvageOutcome::WantsPieces(wanted) = outcome else {
+            continue;
+        };
+        let bodies = read_pieces(&chunk.found, wanted, report);
+        if !bodies.is_empty() {
+            await_transfers(transfers, CHUNKS_IN_FLIGHT - 1, report).await?;
+            let offer = SalvageOffer::Pieces(chunk.offer.header.clone(), bodies);
+            let cluster = cluster.clone();
+            transfers.spawn(async move { cluster.offer(vec![offer]).await });
+        }
+    }
+    Ok(outcomes)
 }
 
 /// Reads each wanted piece from the first disk that has it intact. A copy sorts first, and makes the fragments needless.

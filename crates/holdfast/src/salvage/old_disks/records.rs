@@ -1,10 +1,16 @@
 //! Offers the records of old disks page by page, and sends the bodies of those that the cluster wants.
+//!
+//! **Invariant**: a record is sent only once the cluster can read its chunks, because it may replace a readable object.
 
-use holdfast_core::salvage::{OldRecordWalk, OldSource};
+use std::collections::BTreeSet;
+
+use holdfast_core::salvage::{OldRecordWalk, OldSource, chunks_of};
+use holdfast_core::types::place::Place;
 use holdfast_core::wire::salvage::{RecordOffer, SalvageOffer, SalvageOutcome};
 use holdfast_terminal::failure::Failure;
 
 use super::cluster::TargetCluster;
+use super::pieces::supply_awaited;
 use super::report::{Finding, ObjectName, SalvageReport};
 use super::source::{SourceDisk, SourceStore};
 
@@ -14,22 +20,37 @@ const PAGE_RECORDS: usize = 512;
 /// Wanted records are sent once their bodies have this length.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RecordPass {
-    Preview,
-    Write,
+pub enum RecordPass<'a> {
+    /// Collects the records that the operator is shown.
+    Preview(&'a mut BTreeSet<Place>),
+    /// Writes only those, although a member that has returned meanwhile may settle more.
+    WriteShown(&'a BTreeSet<Place>),
+    WriteAll,
+}
+
+impl RecordPass<'_> {
+    fn only_previews(&mut self, place: &Place) -> bool {
+        match self {
+            Self::Preview(shown) => {
+                shown.insert(place.clone());
+                true
+            }
+            Self::WriteShown(shown) => !shown.contains(place),
+            Self::WriteAll => false,
+        }
+    }
 }
 
 pub async fn offer_records(
     cluster: &TargetCluster,
     disks: &[SourceDisk],
-    pass: RecordPass,
+    mut pass: RecordPass<'_>,
     report: &mut SalvageReport,
 ) -> Result<(), Failure> {
     let sources = Vec::from_iter(disks.iter().flat_map(SourceDisk::stores).filter_map(SourceStore::rows));
     report.begin_stage(match pass {
-        RecordPass::Preview => "Comparing records",
-        RecordPass::Write => "Saving records",
+        RecordPass::Preview(_) => "Comparing records",
+        RecordPass::WriteShown(_) | RecordPass::WriteAll => "Saving records",
     });
     let (mut walk, mut wanted) = (OldRecordWalk::new(&sources), WantedRecords::default());
     loop {
@@ -40,23 +61,21 @@ pub async fn offer_records(
         let outcomes = cluster.offer(page.iter().cloned().map(SalvageOffer::Record).collect());
         for (outcome, mut offer) in outcomes.await?.into_iter().zip(page) {
             match outcome {
-                SalvageOutcome::WantsRecord(bucket) if pass == RecordPass::Preview => {
+                SalvageOutcome::WantsRecord(bucket) if pass.only_previews(&offer.place) => {
                     report.list(Finding::Previewed, &name_of(bucket, &offer))?;
                 }
                 SalvageOutcome::WantsRecord(bucket) if OldSource::add_bodies(&sources, &mut offer) => {
                     wanted.add(name_of(bucket, &offer), offer);
                 }
                 SalvageOutcome::WantsRecord(bucket) => report.list(Finding::Damaged, &name_of(bucket, &offer))?,
-                SalvageOutcome::Withheld(bucket) if offer.copy.record.visible().is_some() => {
-                    report.list(Finding::Withheld, &name_of(bucket, &offer))?;
-                }
+                SalvageOutcome::Withheld(bucket) => report.list(Finding::Withheld, &name_of(bucket, &offer))?,
                 other => report.note_record_outcome(&other),
             }
             if wanted.body_bytes >= BODY_BYTES_MAX {
-                std::mem::take(&mut wanted).send(cluster, report).await?;
+                std::mem::take(&mut wanted).send(cluster, disks, report).await?;
             }
         }
-        std::mem::take(&mut wanted).send(cluster, report).await?;
+        std::mem::take(&mut wanted).send(cluster, disks, report).await?;
     }
     report.end_stage();
     Ok(())
@@ -74,20 +93,37 @@ fn name_of(bucket: String, offer: &RecordOffer) -> ObjectName {
 
 #[derive(Default)]
 struct WantedRecords {
-    names: Vec<ObjectName>,
-    offers: Vec<SalvageOffer>,
+    records: Vec<(ObjectName, RecordOffer)>,
     body_bytes: usize,
 }
 
 impl WantedRecords {
     fn add(&mut self, name: ObjectName, offer: RecordOffer) {
         self.body_bytes += offer.copy.bodies.iter().map(|(_, body)| body.len()).sum::<usize>();
-        self.names.push(name);
-        self.offers.push(SalvageOffer::Record(offer));
+        self.records.push((name, offer));
     }
 
-    async fn send(self, cluster: &TargetCluster, report: &mut SalvageReport) -> Result<(), Failure> {
-        for (outcome, name) in cluster.offer(self.offers).await?.iter().zip(&self.names) {
+    async fn send(
+        self,
+        cluster: &TargetCluster,
+        disks: &[SourceDisk],
+        report: &mut SalvageReport,
+    ) -> Result<(), Failure> {
+        let chunks = self.records.iter().flat_map(|(_, offer)| chunks_of(offer));
+        let unreadable = supply_awaited(cluster, disks, chunks, report).await?;
+        let (mut names, mut offers) = (Vec::new(), Vec::new());
+        for (name, offer) in self.records {
+            let obstacle = chunks_of(&offer).find_map(|chunk| unreadable.get(&chunk.id.part));
+            match obstacle {
+                Some(SalvageOutcome::WantsPieces(_)) => report.list(Finding::Damaged, &name)?,
+                Some(other) => report.note_record_outcome(other),
+                None => {
+                    names.push(name);
+                    offers.push(SalvageOffer::Record(offer));
+                }
+            }
+        }
+        for (outcome, name) in cluster.offer(offers).await?.iter().zip(&names) {
             match outcome {
                 SalvageOutcome::StoredRecord => report.list(Finding::Saved, name)?,
                 other => report.note_record_outcome(other),

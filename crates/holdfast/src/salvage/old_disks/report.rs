@@ -31,7 +31,7 @@ pub enum Finding {
     Saved,
     /// The cluster lacks the record, and does not take it.
     Withheld,
-    /// The cluster would take the record, but no old disk has its body intact.
+    /// The cluster would take the record, but the old disks lack a part of its data.
     Damaged,
     Lost,
     Unavailable,
@@ -43,8 +43,8 @@ impl Finding {
         match self {
             Self::Previewed => ("previewed", "would bring back"),
             Self::Saved => ("saved", "brought back"),
-            Self::Withheld => ("withheld", "left out, as it may have been deleted:"),
-            Self::Damaged => ("damaged", "damaged on the old disks:"),
+            Self::Withheld => ("withheld", "left out:"),
+            Self::Damaged => ("damaged", "incomplete on the old disks:"),
             Self::Lost => ("lost", "still lost:"),
             Self::Unavailable => ("unavailable", "not readable now:"),
         }
@@ -297,8 +297,8 @@ impl SalvageReport {
             None if unreadable == 0 => return None,
             None => Failure::new(
                 format!("{} cannot be read", amount(unreadable, "object")),
-                "run `holdfast salvage` again with all old disks at once, and bring back members that are down; restore \
-                 what `holdfast repair --lost` then lists from a backup",
+                "if there are further old disks, or members that are down, run `holdfast salvage` with all of them at \
+                 once. Otherwise restore the objects above from a backup",
             ),
         };
         Some(failure.changes(self.changes()))
@@ -314,7 +314,10 @@ impl SalvageReport {
         }
         if self.count(Finding::Withheld) > 0 {
             let count = amount(self.count(Finding::Withheld), "record");
-            lines.push(format!("Left out {count} of objects that may have been deleted since."));
+            lines.push(format!(
+                "Left out {count} of objects that are locked, or may have been deleted since. Keep the old disks until \
+                 you have checked that you miss none of those."
+            ));
         }
         let (lost, unavailable) = (self.count(Finding::Lost), self.count(Finding::Unavailable));
         let found = match (lost, unavailable) {
