@@ -264,15 +264,7 @@ impl RunningNode {
         completions.attach(&inner);
         inner.gossip(listener.local_addr().map_err(StartError::NodePort)?, gossip)?;
         tokio::spawn(timer::run(Arc::downgrade(&inner)));
-        let client_config = ClusterClientConfig {
-            root: inner.cluster.root.clone(),
-            context_key: inner.identity.secret.context_key(),
-            body_bytes_max: config.body_bytes_max,
-            commit_within_ms: config.gc.commit_within_ms,
-        };
-        let client = ClusterClient::new(inner.clone(), client_config);
-        let _ = inner.client.set(WeakClusterClient::of(&client));
-        client.set_second_context_key(inner.keys.keyring().used().second_context_key());
+        let client = Self::new_client(&inner, config.body_bytes_max, config.gc.commit_within_ms);
         tokio::spawn(layouts::bucket_copies::follow(
             Arc::downgrade(&inner),
             layouts.clone(),
@@ -283,6 +275,19 @@ impl RunningNode {
         let node = Self { inner, client };
         tokio::spawn(keys::resume(Arc::downgrade(&node.inner), node.keyring()));
         Ok(node)
+    }
+
+    fn new_client(inner: &Arc<Inner>, body_bytes_max: u64, commit_within_ms: u64) -> ClusterClient {
+        let config = ClusterClientConfig {
+            root: inner.cluster.root.clone(),
+            context_key: inner.identity.secret.context_key(),
+            body_bytes_max,
+            commit_within_ms,
+        };
+        let client = ClusterClient::new(inner.clone(), config);
+        let _ = inner.client.set(WeakClusterClient::of(&client));
+        client.set_second_context_key(inner.keys.keyring().used().second_context_key());
+        client
     }
 
     /// The client through which front ends send requests to the cluster.

@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::damage::{Findings, Loss};
+use super::damage::{Findings, RowLoss};
 use super::recovery::{BitCorrector, read_range};
 use crate::fields::Fields;
 
@@ -33,11 +33,11 @@ pub(super) fn read(
         }
         let corrected = corrector.correct(&blob, blob_length)?.slice(value_at..);
         let what = format!("a flipped bit in the value at byte {offset} was corrected");
-        findings.note(&path, what, Loss::None);
+        findings.note(&path, what, RowLoss::None);
         Some(corrected).filter(|value| is_sound(value))
     });
     if value.is_none() {
-        findings.note(&path, "bodies of small objects in it are unreadable", Loss::Rows);
+        findings.note(&path, "bodies of small objects in it are unreadable", RowLoss::Rows);
     }
     value
 }

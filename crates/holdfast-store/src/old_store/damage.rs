@@ -13,11 +13,11 @@ use crate::open_error::OpenError;
 pub struct Damage {
     pub path: PathBuf,
     pub what: String,
-    pub loss: Loss,
+    pub loss: RowLoss,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Loss {
+pub enum RowLoss {
     /// All rows were recovered.
     None,
     /// Rows of any age may be lost.
@@ -31,12 +31,12 @@ pub enum Loss {
 }
 
 impl Damage {
-    pub(crate) fn new(path: &Path, what: impl Into<String>, loss: Loss) -> Self {
+    pub(crate) fn new(path: &Path, what: impl Into<String>, loss: RowLoss) -> Self {
         let (path, what) = (path.to_owned(), what.into());
         Self { path, what, loss }
     }
 
-    pub(crate) fn of_error(path: &Path, error: OpenError, loss: Loss) -> Self {
+    pub(crate) fn of_error(path: &Path, error: OpenError, loss: RowLoss) -> Self {
         match error {
             OpenError::Damaged { path, what, .. } => Self { path, what, loss },
             other => Self::new(path, other.to_string(), loss),
@@ -52,20 +52,20 @@ impl fmt::Display for Damage {
 
 /// The damage that reads have met so far. Each finding is kept once, however often it is met.
 #[derive(Default)]
-pub(super) struct Findings(Mutex<BTreeMap<(PathBuf, String), Loss>>);
+pub(super) struct Findings(Mutex<BTreeMap<(PathBuf, String), RowLoss>>);
 
 impl Findings {
     pub(super) fn add(&self, Damage { path, what, loss }: Damage) {
         self.0.lock().insert((path, what), loss);
     }
 
-    pub(super) fn note(&self, path: &Path, what: impl Into<String>, loss: Loss) {
+    pub(super) fn note(&self, path: &Path, what: impl Into<String>, loss: RowLoss) {
         self.add(Damage::new(path, what, loss));
     }
 
     pub(super) fn list(&self) -> Vec<Damage> {
         let found = self.0.lock();
-        let damage = |((path, what), loss): (&(PathBuf, String), &Loss)| Damage::new(path, what, loss.clone());
+        let damage = |((path, what), loss): (&(PathBuf, String), &RowLoss)| Damage::new(path, what, loss.clone());
         found.iter().map(damage).collect()
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::types::storage::Space;
 
-use super::damage::{Findings, Loss};
+use super::damage::{Findings, RowLoss};
 use super::recovery::{BitCorrector, gap_length, read_file};
 use super::stored::{StoredRow, StoredValue};
 use crate::journal::batch::{self, Item, Parsed};
@@ -91,7 +91,7 @@ impl Reader<'_> {
             if let Parsed::Whole { seqno, length } = parsed {
                 let is_first_wrong = at == 0 && mark.is_some_and(|mark| mark.contradicts_first(number, seqno));
                 if is_first_wrong || self.last_seqno >= Some(seqno) || seqno >= SEQNO_MAX {
-                    self.findings.note(path, OUT_OF_ORDER, Loss::None);
+                    self.findings.note(path, OUT_OF_ORDER, RowLoss::None);
                 }
                 self.add(rest, items, seqno, &in_file);
                 at += length;
@@ -107,7 +107,7 @@ impl Reader<'_> {
             };
             if let Some(corrected) = self.corrector.correct(&rest[..length], batch::whole_length) {
                 let what = format!("a flipped bit in the batch at byte {at} was corrected");
-                self.findings.note(path, what, Loss::None);
+                self.findings.note(path, what, RowLoss::None);
                 let (mut items, seqno) = (Vec::new(), batch::seqno_of(&corrected).unwrap_or(0));
                 batch::parse(&corrected, |item| items.push(item));
                 self.add(&corrected, items, seqno, &|value| {
@@ -163,7 +163,7 @@ impl Reader<'_> {
     fn close_gaps(&mut self, after: Option<&Bytes>) {
         for (path, what) in self.open_gaps.drain(..) {
             let (before, after) = (self.last_record.clone(), after.cloned());
-            self.findings.note(&path, what, Loss::Writes { before, after });
+            self.findings.note(&path, what, RowLoss::Writes { before, after });
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use super::blob;
-use super::damage::{Damage, Findings, Loss};
+use super::damage::{Damage, Findings, RowLoss};
 use super::journal::JournalRow;
 use super::recovery::{BitCorrector, read_range};
 use super::stored::{StoredRow, StoredValue};
@@ -52,7 +52,7 @@ impl OldKeyspace {
     /// Finds the tables. `synced_version` is the version that the keyspace has had at least.
     pub(super) fn open(directory: &Path, synced_version: u64, findings: &Findings) -> Self {
         let manifest = Manifest::read(directory).unwrap_or_else(|error| {
-            findings.add(Damage::of_error(directory, error, Loss::None));
+            findings.add(Damage::of_error(directory, error, RowLoss::None));
             None
         });
         let manifest = manifest.filter(|manifest| manifest.later_version(directory).is_ok_and(|it| it.is_none()));
@@ -62,7 +62,7 @@ impl OldKeyspace {
             .is_some_and(|manifest| manifest.version < synced_version);
         let is_listed = !is_outdated && (newest_version.is_some() || directory.join("tables").exists());
         if !is_listed {
-            findings.note(directory, "it is missing, or older than the journal", Loss::Rows);
+            findings.note(directory, "it is missing, or older than the journal", RowLoss::Rows);
         }
         let version = manifest.as_ref().map(|manifest| manifest.version);
         let tables: Vec<_> = match manifest {
@@ -169,7 +169,7 @@ impl OldKeyspace {
         let stored = stored.filter(|stored| is_sound(stored));
         if stored.is_none() {
             self.has_lost_value.store(true, Ordering::Relaxed);
-            findings.note(&self.directory, "a row does not match its checksum", Loss::Rows);
+            findings.note(&self.directory, "a row does not match its checksum", RowLoss::Rows);
         }
         stored
     }

@@ -18,7 +18,7 @@ mod recovery;
 mod stored;
 mod table;
 
-pub use damage::{Damage, Loss};
+pub use damage::{Damage, RowLoss};
 pub use pieces::OldPiece;
 pub(crate) use recovery::read_or_zero;
 

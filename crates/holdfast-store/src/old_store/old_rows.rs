@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_core::salvage::OldRows;
 use holdfast_core::types::storage::{ReadError, Space};
 
-use super::{Loss, OldStore};
+use super::{OldStore, RowLoss};
 
 /// An old store skips what it cannot read, so these reads never fail.
 impl OldRows for OldStore {
@@ -18,6 +18,6 @@ impl OldRows for OldStore {
     }
 
     fn has_damage(&self) -> bool {
-        self.damage().iter().any(|damage| damage.loss != Loss::None)
+        self.damage().iter().any(|damage| damage.loss != RowLoss::None)
     }
 }

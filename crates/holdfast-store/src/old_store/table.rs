@@ -13,7 +13,7 @@ use lsm_tree::table::{Block, DataBlock};
 use lsm_tree::{CompressionType, ValueType};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::damage::{Findings, Loss};
+use super::damage::{Findings, RowLoss};
 use super::recovery::{BitCorrector, gap_length, read_file, read_range};
 use super::stored::{StoredRow, StoredValue};
 use crate::fields::Fields;
@@ -72,7 +72,7 @@ impl OldTable {
                 table.add(block, at, None);
             } else if let Some(corrected) = corrector.correct(block, block_length) {
                 let what = format!("a flipped bit in the block at byte {at} was corrected");
-                findings.note(path, what, Loss::None);
+                findings.note(path, what, RowLoss::None);
                 table.add(&corrected, at, Some(corrected.clone()));
             } else {
                 table.lose(
@@ -93,7 +93,7 @@ impl OldTable {
                     findings,
                 );
             } else {
-                findings.note(path, "its index is damaged, but its rows are intact", Loss::None);
+                findings.note(path, "its index is damaged, but its rows are intact", RowLoss::None);
             }
         }
         table
@@ -105,7 +105,7 @@ impl OldTable {
 
     fn lose(&self, what: String, findings: &Findings) {
         self.has_lost_rows.store(true, Ordering::Relaxed);
-        findings.note(&self.path, what, Loss::Rows);
+        findings.note(&self.path, what, RowLoss::Rows);
     }
 
     fn add(&mut self, block: &[u8], offset: usize, corrected: Option<Bytes>) {

@@ -28,7 +28,7 @@ use crate::disk::{Disk, WhichSync};
 use crate::engine::Engine;
 use crate::fjall_files;
 use crate::old_copy::{copy_rows, ensure_dir, move_rows, old_copies};
-use crate::old_store::{Damage, Loss, OldStore};
+use crate::old_store::{Damage, OldStore, RowLoss};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataOptions, MetadataPlace, Options};
 use crate::rows::KeyspaceId;
@@ -91,7 +91,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
     } else {
         undo_interrupted(&disk, &home).map_err(failed)?;
         let restored = restore_frame(&disk, root).map_err(failed)?;
-        damage.extend((restored.iter()).map(|path| Damage::new(path, "it was created again", Loss::None)));
+        damage.extend((restored.iter()).map(|path| Damage::new(path, "it was created again", RowLoss::None)));
     }
     let refusal = options
         .target
@@ -112,11 +112,11 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         .unzip();
     let mut of_rows: Vec<Damage> = sources.iter().flat_map(OldStore::damage).collect();
     if of_rows.is_empty() {
-        of_rows.extend(refusal.map(|refusal| Damage::of_error(source, refusal, Loss::None)));
+        of_rows.extend(refusal.map(|refusal| Damage::of_error(source, refusal, RowLoss::None)));
     }
     let keeps_rows = of_rows.is_empty() && options.target.is_none() && !options.is_forced;
     damage.append(&mut of_rows);
-    damage.extend((paths.iter()).map(|path| Damage::new(path, "it is missing or too short", Loss::None)));
+    damage.extend((paths.iter()).map(|path| Damage::new(path, "it is missing or too short", RowLoss::None)));
     let mut aside = None;
     if options.target.is_some() {
         let (from, to) = (source.join("segments"), root.join("segments"));

@@ -4,5 +4,5 @@
 mod mend;
 mod segment_copy;
 
-pub use crate::old_store::{Damage, Loss, OldPiece, OldStore};
+pub use crate::old_store::{Damage, OldPiece, OldStore, RowLoss};
 pub use mend::{MendOptions, MendProgress, Mended, mend};

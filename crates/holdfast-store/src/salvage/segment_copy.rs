@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::chunks::SegmentFiles;
 use crate::disk::{Disk, WhichSync};
-use crate::old_store::{Damage, Loss, read_or_zero};
+use crate::old_store::{Damage, RowLoss, read_or_zero};
 use crate::watchdog::Watchdog;
 
 const STEP_BYTES: usize = 1 << 20;
@@ -44,7 +44,7 @@ pub(super) fn copy_segments(
         disk.sync_data(WhichSync::SegmentData, &copy, &target)?;
         if !is_whole {
             let what = "parts of it cannot be read, so the large objects in them are damaged";
-            damage.push(Damage::new(&path, what, Loss::Rows));
+            damage.push(Damage::new(&path, what, RowLoss::Rows));
         }
     }
     disk.sync_dir(WhichSync::SegmentDirectory, to).map(|()| damage)

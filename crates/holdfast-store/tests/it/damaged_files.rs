@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
 use holdfast_core::types::old_copy::ROLLED_BACK_KEY;
 use holdfast_core::types::storage::{Batch, ReadError, Space, Storage};
-use holdfast_store::salvage::{Loss, MendOptions, Mended, OldStore, mend};
+use holdfast_store::salvage::{MendOptions, Mended, OldStore, RowLoss, mend};
 use holdfast_store::{OpenError, Options, has_damaged_rows};
 
 use crate::damage::{files, find, flip, segment};
@@ -189,7 +189,7 @@ fn a_store_without_peers_never_lies_and_a_mend_saves_what_is_intact() {
         let report = mended(store, None);
         let mut opened = try_open(store, false).unwrap_or_else(|error| panic!("{cell}: {error}"));
         let (wrong, failed) = wrong_and_failed(&mut opened, &rows);
-        let warns = report.damage.iter().any(|damage| damage.loss != Loss::None);
+        let warns = report.damage.iter().any(|damage| damage.loss != RowLoss::None);
         assert!(
             failed == 0 && (wrong == 0 || warns),
             "{cell}: {wrong} wrong, {report:?}"
@@ -309,7 +309,7 @@ fn a_journal_that_loses_batches_while_the_store_runs_is_found_short() {
         Err(OpenError::Damaged { .. })
     ));
     let report = mended(&subject.directory, None);
-    let at_any_time = Loss::Writes {
+    let at_any_time = RowLoss::Writes {
         before: None,
         after: None,
     };

@@ -7,7 +7,7 @@ use holdfast_core::node::{Reconciled, written_ms};
 use holdfast_core::registry::Registry;
 use holdfast_core::types::ids::{ObjectKey, SYSTEM_BUCKET};
 use holdfast_s3::encoding::time::iso_date;
-use holdfast_store::salvage::{Loss, Mended};
+use holdfast_store::salvage::{Mended, RowLoss};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::print::{Printer, note, short_date};
 use holdfast_terminal::wording::amount;
@@ -91,7 +91,7 @@ impl MendReport {
                 .collect(),
             objects_without_bucket: count(&|name| name.is_none()),
             lost_periods,
-            may_be_outdated: is_last_copy || mended.damage.iter().any(|damage| damage.loss != Loss::None),
+            may_be_outdated: is_last_copy || mended.damage.iter().any(|damage| damage.loss != RowLoss::None),
             aside: mended.aside.as_ref().map(|aside| aside.display().to_string()),
             is_last_copy,
         }
@@ -189,8 +189,8 @@ impl MendReport {
 }
 
 impl Period {
-    fn of(loss: &Loss) -> Option<Self> {
-        let Loss::Writes { before, after } = loss else {
+    fn of(loss: &RowLoss) -> Option<Self> {
+        let RowLoss::Writes { before, after } = loss else {
             return None;
         };
         let time_ms = |row: &Option<_>| row.as_deref().and_then(written_ms);

@@ -18,7 +18,7 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::{Get, WantedBodies};
-use holdfast_store::salvage::Loss;
+use holdfast_store::salvage::RowLoss;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -145,7 +145,7 @@ impl Comparison {
                 page => self.compare_page(&page)?,
             }
         }
-        if store.damage().iter().any(|damage| damage.loss != Loss::None) {
+        if store.damage().iter().any(|damage| damage.loss != RowLoss::None) {
             return Err(DAMAGED);
         }
         let is_admitted = self

@@ -11,7 +11,7 @@ use holdfast_terminal::failure::Failure;
 
 use super::cluster::TargetCluster;
 use super::pieces::supply_awaited;
-use super::report::{Finding, ObjectName, SalvageReport};
+use super::report::{ObjectFinding, ObjectName, SalvageReport};
 use super::source::{SourceDisk, SourceStore};
 
 /// Previews in one request. With the longest headers they take 8 MiB.
@@ -62,13 +62,13 @@ pub async fn offer_records(
         for (outcome, mut offer) in outcomes.await?.into_iter().zip(page) {
             match outcome {
                 SalvageOutcome::WantsRecord(bucket) if pass.only_previews(&offer.place) => {
-                    report.list(Finding::Previewed, &name_of(bucket, &offer))?;
+                    report.list(ObjectFinding::Previewed, &name_of(bucket, &offer))?;
                 }
                 SalvageOutcome::WantsRecord(bucket) if OldSource::add_bodies(&sources, &mut offer) => {
                     wanted.add(name_of(bucket, &offer), offer);
                 }
-                SalvageOutcome::WantsRecord(bucket) => report.list(Finding::Damaged, &name_of(bucket, &offer))?,
-                SalvageOutcome::Withheld(bucket) => report.list(Finding::Withheld, &name_of(bucket, &offer))?,
+                SalvageOutcome::WantsRecord(bucket) => report.list(ObjectFinding::Damaged, &name_of(bucket, &offer))?,
+                SalvageOutcome::Withheld(bucket) => report.list(ObjectFinding::Withheld, &name_of(bucket, &offer))?,
                 other => report.note_record_outcome(&other),
             }
             if wanted.body_bytes >= BODY_BYTES_MAX {
@@ -115,7 +115,7 @@ impl WantedRecords {
         for (name, offer) in self.records {
             let obstacle = chunks_of(&offer).find_map(|chunk| unreadable.get(&chunk.id.part));
             match obstacle {
-                Some(SalvageOutcome::WantsPieces(_)) => report.list(Finding::Damaged, &name)?,
+                Some(SalvageOutcome::WantsPieces(_)) => report.list(ObjectFinding::Damaged, &name)?,
                 Some(other) => report.note_record_outcome(other),
                 None => {
                     names.push(name);
@@ -125,7 +125,7 @@ impl WantedRecords {
         }
         for (outcome, name) in cluster.offer(offers).await?.iter().zip(&names) {
             match outcome {
-                SalvageOutcome::StoredRecord => report.list(Finding::Saved, name)?,
+                SalvageOutcome::StoredRecord => report.list(ObjectFinding::Saved, name)?,
                 other => report.note_record_outcome(other),
             }
         }

@@ -25,7 +25,7 @@ const LISTED_MAX: u64 = 50;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Finding {
+pub enum ObjectFinding {
     /// The cluster would take the record.
     Previewed,
     Saved,
@@ -37,7 +37,7 @@ pub enum Finding {
     Unavailable,
 }
 
-impl Finding {
+impl ObjectFinding {
     /// The name in JSON, and the words before the object in text.
     const fn words(self) -> (&'static str, &'static str) {
         match self {
@@ -89,7 +89,7 @@ impl Unsettled {
 pub struct SalvageReport {
     out: Printer,
     stage: Option<Stage>,
-    counts: BTreeMap<Finding, u64>,
+    counts: BTreeMap<ObjectFinding, u64>,
     saved_pieces: u64,
     saved_bytes: u64,
     damaged_pieces: u64,
@@ -115,7 +115,7 @@ impl SalvageReport {
         }
     }
 
-    fn count(&self, finding: Finding) -> u64 {
+    fn count(&self, finding: ObjectFinding) -> u64 {
         self.counts.get(&finding).copied().unwrap_or(0)
     }
 
@@ -163,7 +163,7 @@ impl SalvageReport {
         self.stage = None;
     }
 
-    pub fn list(&mut self, finding: Finding, object: &ObjectName) -> Result<(), Failure> {
+    pub fn list(&mut self, finding: ObjectFinding, object: &ObjectName) -> Result<(), Failure> {
         let count = self.counts.entry(finding).or_default();
         *count += 1;
         let ((name, words), ObjectName { bucket, key, .. }) = (finding.words(), object);
@@ -212,7 +212,7 @@ impl SalvageReport {
 
     /// `None`: the preview has found no record to bring back.
     pub fn warning_about_records(&self) -> Option<String> {
-        let count = Some(self.count(Finding::Previewed)).filter(|count| *count > 0)?;
+        let count = Some(self.count(ObjectFinding::Previewed)).filter(|count| *count > 0)?;
         Some(format!(
             "this brings back {} that only the old disks have. An object among them may have been deleted since, if \
              all members that knew of that are gone",
@@ -227,7 +227,7 @@ impl SalvageReport {
     }
 
     fn saved_text(&self) -> String {
-        let (pieces, records) = (self.saved_pieces, self.count(Finding::Saved));
+        let (pieces, records) = (self.saved_pieces, self.count(ObjectFinding::Saved));
         let bytes = show_bytes(self.saved_bytes);
         format!(
             "{} ({bytes}) and {}",
@@ -237,7 +237,7 @@ impl SalvageReport {
     }
 
     fn changes(&self) -> Changes {
-        if self.saved_pieces + self.count(Finding::Saved) == 0 {
+        if self.saved_pieces + self.count(ObjectFinding::Saved) == 0 {
             return Changes::None;
         }
         Changes::Partial(format!("the cluster has taken {}, and keeps them", self.saved_text()))
@@ -260,10 +260,10 @@ impl SalvageReport {
             amount(chunks.count, "chunk")
         );
         Some(match records.refusal.or(chunks.refusal) {
-            _ if self.count(Finding::Previewed) > 0 => (
+            _ if self.count(ObjectFinding::Previewed) > 0 => (
                 format!(
                     "{} can be brought back",
-                    amount(self.count(Finding::Previewed), "record")
+                    amount(self.count(ObjectFinding::Previewed), "record")
                 ),
                 "read the list above, and run the same command with --yes if you want them",
             ),
@@ -291,7 +291,9 @@ impl SalvageReport {
     }
 
     fn failure(&self) -> Option<Failure> {
-        let unreadable = self.count(Finding::Lost) + self.count(Finding::Unavailable) + self.count(Finding::Damaged);
+        let unreadable = self.count(ObjectFinding::Lost)
+            + self.count(ObjectFinding::Unavailable)
+            + self.count(ObjectFinding::Damaged);
         let failure = match self.reason_to_repeat() {
             Some((what, advice)) => Failure::new(what, advice).exit(Exit::Partly),
             None if unreadable == 0 => return None,
@@ -312,14 +314,14 @@ impl SalvageReport {
                 amount(self.damaged_pieces, "damaged piece")
             ));
         }
-        if self.count(Finding::Withheld) > 0 {
-            let count = amount(self.count(Finding::Withheld), "record");
+        if self.count(ObjectFinding::Withheld) > 0 {
+            let count = amount(self.count(ObjectFinding::Withheld), "record");
             lines.push(format!(
                 "Left out {count} of objects that are locked, or may have been deleted since. Keep the old disks until \
                  you have checked that you miss none of those."
             ));
         }
-        let (lost, unavailable) = (self.count(Finding::Lost), self.count(Finding::Unavailable));
+        let (lost, unavailable) = (self.count(ObjectFinding::Lost), self.count(ObjectFinding::Unavailable));
         let found = match (lost, unavailable) {
             (0, 0) => "none is lost".to_owned(),
             (_, 0) => format!("{} lost", grouped(lost)),
@@ -334,12 +336,12 @@ impl SalvageReport {
         json!({
             "pieces": { "saved": self.saved_pieces, "bytes": self.saved_bytes, "damaged": self.damaged_pieces },
             "records": {
-                "saved": count(Finding::Saved), "previewed": count(Finding::Previewed),
-                "withheld": count(Finding::Withheld), "damaged": count(Finding::Damaged),
+                "saved": count(ObjectFinding::Saved), "previewed": count(ObjectFinding::Previewed),
+                "withheld": count(ObjectFinding::Withheld), "damaged": count(ObjectFinding::Damaged),
             },
             "unsettled": { "records": self.unsettled_records.count, "chunks": self.unsettled_chunks.count },
             "objects": {
-                "checked": self.checked, "lost": count(Finding::Lost), "unavailable": count(Finding::Unavailable),
+                "checked": self.checked, "lost": count(ObjectFinding::Lost), "unavailable": count(ObjectFinding::Unavailable),
                 "unlisted_buckets": self.unlisted_buckets,
             },
             "damage": damage,
