@@ -46,7 +46,7 @@ impl ClusterHealth<'_> {
                         "{} has had damage, and reads its whole disk to find the rest.",
                         member.name
                     ),
-                    advice: "keep everything running until that scrub has ended".to_owned(),
+                    advice: "run `holdfast repair`, which reads it ten times as fast, or wait".to_owned(),
                 }),
                 count => Some(self.damaged_copies(member, count)),
             }

@@ -37,15 +37,16 @@ async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer)
     };
     match lost.is_readable(&chunk.header, is_fragile || chunk.is_awaited).await {
         Ok(true) => outcome,
-        Ok(false) => {
+        // An overload or a timeout says nothing about the members' pieces, so the old ones must not replace them.
+        Err(ReadFault::Overloaded | ReadFault::TimedOut { .. }) => SalvageOutcome::Undecided,
+        // While a member is down, damage makes a chunk unavailable instead of lost.
+        Ok(false) | Err(_) => {
             let chunk = ChunkOffer {
                 has_failed_read: true,
                 ..chunk
             };
             node.salvage(SalvageOffer::Chunk(chunk)).await
         }
-        // An overload or a timeout says nothing about the members' pieces, so the old ones must not replace them.
-        Err(_) => SalvageOutcome::Undecided,
     }
 }
 
