@@ -2130,6 +2130,16 @@ class Undeleted(TypedDict):
     version_id: str
 
 
+class UnreadablePage(TypedDict):
+    """The objects of one page that cannot be read"""
+    checked: int
+    lost: list[LostKey]
+    next: NotRequired[str | None]
+    status: Success
+    unavailable: list[LostKey]
+    unlisted_bucket: NotRequired[str | None]
+
+
 class PartHeld(TypedDict):
     """An uploaded part"""
     etag: str

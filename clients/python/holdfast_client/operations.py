@@ -825,6 +825,14 @@ class Operations(Transport):
         """
         return self._json(Request("GET", "/v1/lost-objects", query={"after": after}))
 
+    def check_objects(self, *, after: str | None = None) -> models.UnreadablePage:
+        """Check a page of objects for missing data
+
+        The pages cover all buckets. The members' indexes are asked, so a piece counts unless its damage is known. What is lost joins
+        the list of lost objects. Needs an operator.
+        """
+        return self._json(Request("POST", "/v1/lost-objects/check", query={"after": after}))
+
     def list_providers(self) -> models.ProviderList:
         """List the OpenID Connect providers"""
         return self._json(Request("GET", "/v1/oidc"))
@@ -1073,6 +1081,14 @@ class Operations(Transport):
         the role has some.
         """
         return self._json(Request("PUT", "/v1/roles/{}", [name], json=body))
+
+    def salvage(self, body: Body, *, headers: Mapping[str, str] | None = None) -> Response:
+        """Offer pieces and records of old disks
+
+        Only `holdfast salvage` can make the offers. The cluster takes what it has lost, and a request may be repeated. Needs an
+        operator.
+        """
+        return self._stream(Request("POST", "/v1/salvage", headers={**(headers or {})}, body=body))
 
     def list_secrets(self) -> models.SecretList:
         """List secrets
