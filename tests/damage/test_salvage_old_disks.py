@@ -4,6 +4,7 @@ Once three of six disks were given up, every coded object stayed lost, although 
 """
 
 import json
+import random
 import subprocess
 from contextlib import contextmanager
 from urllib.error import HTTPError
@@ -81,7 +82,7 @@ def give_up_as_advised(rack):
     machine.wait_for(lambda: machine.holdfast("recover", "--give-up", "--yes", check=False).returncode, lambda code: code == 0)
 
 
-def remove_by_force(machine):
+def remove_by_force(machine, remaining):
     def dead():
         return [member["name"] for member in machine.status()["members"] if not member["up"]]
 
@@ -89,7 +90,7 @@ def remove_by_force(machine):
         return machine.holdfast("cluster", "remove", *dead(), "--force", "--ignore-space", "--yes", check=False).returncode
 
     machine.wait_for(remove, lambda code: code == 0)
-    wait_until_settled(machine, len(machine.workers()))
+    wait_until_settled(machine, remaining)
 
 
 def wait_until_tombstones_are_collected(machine):
@@ -171,7 +172,7 @@ def test_disks_are_salvaged_one_at_a_time_into_a_cluster_without_new_ones(new_ma
     machine = rack.first
     expected = fill(machine)
     rack.lose((0, 0, 0))
-    remove_by_force(machine)
+    remove_by_force(machine, 3)
     # The removed disks are back in the machine, which tries them and tells them of their removal.
     old_disks = rack.paths[machine][:3]
     for number, disk in enumerate(old_disks):
@@ -250,14 +251,15 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
     s3.delete_object(Bucket="three", Key="deleted-before")
     contents.put(s3, "versioned", "key", COPIED)
     contents.put(s3, "removed", "key")
-    for number in range(24):
-        contents.put(s3, "single", str(number), COPIED)
-    expected = {bucket: inventory(s3, bucket) for bucket in ("three", "versioned", "single")}
+    singles = {str(number): random.randbytes(COPIED) for number in range(24)}
+    for key, body in singles.items():
+        s3.put_object(Bucket="single", Key=key, Body=body)
+    expected = {bucket: inventory(s3, bucket) for bucket in ("three", "versioned")}
     for machine in (a, b):
         machine.power_off()
         del rack.paths[machine]
     rack.launch(survivor)
-    remove_by_force(survivor)
+    remove_by_force(survivor, 1)
     survivor.wait_for_members(1)
 
     s3 = survivor.s3()
@@ -271,7 +273,7 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
 
     code, _, findings = salvage(survivor, disk_a, disk_b)
     missed = {"three/updated", "three/new", "three/encrypted", "three/deleted-before", "versioned/key"}
-    missed |= {f"single/{number}" for number in range(24)}
+    missed |= {f"single/{key}" for key in singles}
     assert (code, findings) == (6, {"previewed": missed, "withheld": {"three/deleted-after"}})
     code, shown = survivor.at_terminal("no", "salvage", str(disk_a), str(disk_b))
     assert code == 6 and "would bring back hf://three/new" in shown and "Type yes" in shown, shown
@@ -282,6 +284,7 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
     code, summary, _ = salvage(survivor, disk_b, disk_a, "--yes")
     assert code == 0, summary
     assert_holds(s3, expected)
+    assert {key: s3.get_object(Bucket="single", Key=key)["Body"].read() for key in singles} == singles
     assert refusal(s3.head_bucket, Bucket="removed")[0] == 404
 
 
@@ -303,7 +306,7 @@ def test_a_lost_overwrite_without_its_data_leaves_the_readable_object(new_machin
         machine.power_off()
         del rack.paths[machine]
     rack.launch(survivor)
-    remove_by_force(survivor)
+    remove_by_force(survivor, 1)
     survivor.wait_for_members(1)
     for segment in disk_a.glob("store/**/*.seg"):
         segment.unlink()
