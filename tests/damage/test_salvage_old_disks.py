@@ -239,7 +239,8 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
         s3.create_bucket(Bucket=bucket)
     contents.set_versioning(s3, "versioned", "Enabled")
     contents.put_many(s3, "three", ["updated", "deleted-before", "deleted-after", "overwritten-after"])
-    contents.put(s3, "versioned", "key")
+    # The first use of encryption makes the cluster's key. That lies in the registry, which never returns.
+    contents.put(s3, "versioned", "key", ServerSideEncryption="AES256")
     a.holdfast("repair")
 
     # The survivor misses these writes. In `single`, the others hold a third of them as hints for it.
