@@ -260,7 +260,7 @@ def is_fully_protected(status):
 def salvage_reports(ending):
     """The reports that `holdfast salvage` has named. Its text shows only the first names."""
     outputs = "".join(done.stdout for done in ending.commands if "salvage" in done.args)
-    return [json.loads(Path(file).read_text()) for file in re.findall(r"^Report: +(\S+) has all names", outputs, re.MULTILINE)]
+    return [json.loads(Path(file).read_text()) for file in re.findall(r"^Report: +(\S+) has this report", outputs, re.MULTILINE)]
 
 
 def is_reported(subject, ledger, report):

@@ -7,6 +7,7 @@ use holdfast_core::node::{Reconciled, written_ms};
 use holdfast_core::registry::Registry;
 use holdfast_core::types::ids::{ObjectKey, SYSTEM_BUCKET};
 use holdfast_s3::encoding::time::iso_date;
+use holdfast_store::old_copies;
 use holdfast_store::salvage::{Mended, RowLoss};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::print::{Printer, note, short_date};
@@ -40,6 +41,8 @@ pub(super) struct MendReport {
     may_be_outdated: bool,
     /// Where the damaged rows are kept.
     aside: Option<String>,
+    /// The reports of former runs that have found losses. A mended store no longer shows those.
+    earlier_reports: Vec<String>,
     #[serde(skip)]
     is_last_copy: bool,
 }
@@ -93,6 +96,7 @@ impl MendReport {
             lost_periods,
             may_be_outdated: is_last_copy || mended.damage.iter().any(|damage| damage.loss != RowLoss::None),
             aside: mended.aside.as_ref().map(|aside| aside.display().to_string()),
+            earlier_reports: earlier_reports(&directory.join("store")),
             is_last_copy,
         }
     }
@@ -110,7 +114,7 @@ impl MendReport {
             let home = (self.aside.as_ref()).map_or_else(|| Path::new(&self.directory).join("store"), Into::into);
             let file = home.join(REPORT_FILE);
             match std::fs::write(&file, format!("{value:#}\n")) {
-                Ok(()) => lines.push(format!("Report:  {} has all names.", file.display())),
+                Ok(()) => lines.push(format!("Report:  {} has this report in full.", file.display())),
                 Err(error) => note(format_args!("warning: {} cannot be written: {error}", file.display())),
             }
         }
@@ -165,13 +169,15 @@ impl MendReport {
             ));
         }
         if self.damage.is_empty() {
-            lines.push("Damaged: No file of rows, and no segment is missing.".to_owned());
+            lines.push("Checked: All files of rows are sound, and no segment is missing.".to_owned());
         }
         lines.push(format!("Saved:   {}.", amount(self.saved_objects, "object")));
         lines.extend((self.aside.iter()).map(|aside| format!("Kept:    The former rows are in {aside}.")));
         if self.may_be_outdated {
-            lines.push("Warning: Deleted objects and revoked access keys may have returned.".to_owned());
+            lines.push("Warning: Overwritten or deleted objects and revoked access keys may have returned.".to_owned());
         }
+        let earlier = self.earlier_reports.iter();
+        lines.extend(earlier.map(|file| format!("Earlier: {file} names the losses that a former salvage has found.")));
         lines
     }
 
@@ -182,6 +188,7 @@ impl MendReport {
             (_, true) => {
                 "Then look through `holdfast key list`, run `holdfast repair`, and restore what is lost from a backup."
             }
+            _ if !self.earlier_reports.is_empty() => "Then act on the earlier report, if you have not done so yet.",
             (_, false) => "Nothing is known to be lost. `holdfast repair` also verifies the bytes of large objects.",
         };
         vec![start, format!("         {then}")]
@@ -214,6 +221,15 @@ impl Period {
             date(&self.to, "the node's last stop")
         )
     }
+}
+
+fn earlier_reports(store: &Path) -> Vec<String> {
+    let homes = old_copies(store).unwrap_or_default().into_iter().map(|(_, path)| path);
+    let files = homes.chain([store.to_owned()]).map(|home| home.join(REPORT_FILE));
+    (files
+        .filter(|file| file.exists())
+        .map(|file| file.display().to_string()))
+    .collect()
 }
 
 /// Whether a bucket holds the cluster's own data.
