@@ -81,7 +81,9 @@ fn damage_beyond_the_budget_needs_giving_up_after_every_harmless_step() {
     story.member(1).facts.insert(facts()).pieces.is_damaged = true;
     let found = story.judge().diagnosis.unwrap();
     assert!(
-        found.problem.ends_with("There is also damage on a-d1."),
+        found
+            .problem
+            .ends_with("There is also damage on a-d1. An earlier rebuild or layout change is unfinished."),
         "{}",
         found.problem
     );
