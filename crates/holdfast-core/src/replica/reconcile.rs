@@ -15,13 +15,14 @@ use crate::replica::rows::counts::count_key;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::rebuild::corrections;
 use crate::replica::scan_skipping_corruption::END;
-use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET};
+use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::old_copy::ROLLED_BACK_KEY;
+use crate::types::paxos::{AcceptorState, round_tick};
 use crate::types::place::{BUCKET_PREFIX_BYTES, Place, after_key};
 use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
 use crate::wire::format::record::decode_row;
-use crate::wire::format::rows::encode_counts;
+use crate::wire::format::rows::{decode, encode, encode_counts};
 use crate::wire::request::ObjectCount;
 
 /// Rows that are in memory at once. A body has up to 32 KiB.
@@ -99,6 +100,7 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
         }
         Ok(removal(Space::Bodies, key))
     })?;
+    rewrite(storage, Space::Registers, &mut forget_lost_commit)?;
     // Longer keys count siblings, which the scrub corrects.
     rewrite(storage, Space::Counts, &mut |_, key, _| {
         let is_of_bucket = key.len() == BUCKET_PREFIX_BYTES;
@@ -119,6 +121,20 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
     }
     storage.write(batch);
     Ok(found)
+}
+
+/// An acceptor refuses rounds while its record lacks the last commit (rule C6), and no other home can supply that.
+fn forget_lost_commit(storage: &dyn Storage, key: &[u8], row: &[u8]) -> Result<Batch, ReadError> {
+    let mut batch = Batch::default();
+    let record = storage.get(Space::Rows, key)?.and_then(|row| decode_row(row).ok());
+    let kept_tick = record.map_or(Tick(0), |(_, record)| round_tick(record.context()));
+    if let Ok(mut state) = decode::<AcceptorState>("row of a round", row)
+        && state.committed_tick > kept_tick
+    {
+        state.committed_tick = kept_tick;
+        batch.put(Space::Registers, key.to_vec(), encode(&state, 128));
+    }
+    Ok(batch)
 }
 
 fn has_bodies(storage: &dyn Storage, place: &Place, record: &Record) -> Result<bool, ReadError> {
