@@ -116,7 +116,8 @@ impl AntiEntropyStep<'_> {
         // A damaged hint may never be delivered, and the budget covers it like any other row of this disk.
         let awaits_handoff = self.hints().index().all().next().is_some() && self.hints().damaged().is_empty();
         let lost = layout.lost_members(&BTreeSet::from([self.me()]), &facts);
-        self.disk().trust().trust() == Trust::Sound
+        // The damage keeps a refill from finishing, so a refilling member must begin again.
+        matches!(self.disk().trust().trust(), Trust::Sound | Trust::Filling)
             && self.other_holders().next().is_some()
             && self.other_holders().all(is_sound)
             && !awaits_handoff
