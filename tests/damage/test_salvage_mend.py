@@ -87,6 +87,9 @@ def test_a_cluster_whose_members_are_all_damaged_gets_its_buckets_and_objects_ba
         assert salvage(rig, disk, "--as-last-copy")[0] == 2, "it asks first"
         assert salvage(rig, disk, "--as-last-copy", "--yes")[0] == 6
     rig.start()
+    # The report's last step, which the cluster refuses until it knows that every refill is stuck.
+    until(lambda: "--give-up" in rig.first.holdfast("cluster", "status", check=False).stdout)
+    until(lambda: rig.first.holdfast("recover", "--give-up", "--yes", check=False).returncode == 0)
     rig.wait_until_healthy()
     for host in rig.hosts:
         assert_everything_is_served(rig, host)

@@ -96,7 +96,8 @@ impl Task for ChunkTask {
             Err(outcome) => return Next::Answer(outcome),
         };
         let spare_count = self.census.spare_count().filter(|_| !self.offer.has_failed_read);
-        let is_fragile = spare_count.is_none_or(|count| count == 0 && !self.census.is_complete(placement));
+        // A missing piece may be missing because all listed ones are damaged, however many those are.
+        let is_fragile = spare_count.is_none() || !self.census.is_complete(placement);
         match &self.stage {
             Stage::CountingHomes if is_fragile => {
                 self.stage = Stage::CountingOthers;

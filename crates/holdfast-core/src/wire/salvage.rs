@@ -71,7 +71,7 @@ pub struct RecordOffer {
 pub enum SalvageOutcome {
     /// The cluster has this or something newer, or nothing uses it.
     Unneeded,
-    /// The members list enough pieces of the chunk. If it is fragile, some are missing and none is to spare.
+    /// The members list enough pieces of the chunk. If it is fragile, some are missing.
     Listed {
         is_fragile: bool,
     },

@@ -1,7 +1,7 @@
 //! Hands the offers of `holdfast salvage` to the core, which decides about them (rule R6).
 //!
 //! The core counts pieces by the members' indexes, which also list damaged ones. So a chunk that looks readable is read
-//! here if it has no piece to spare, if a record waits for it, or if its object is marked as lost.
+//! here if a home lacks its piece, if a record waits for it, or if its object is marked as lost.
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::storage::ChunkHeader;
