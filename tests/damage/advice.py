@@ -203,7 +203,7 @@ class Operator:
 
 
 def key_of(advice):
-    """Counts and durations change without making the advice another one."""
+    """The text of the advice with its numbers masked, so that changing counts and durations do not make it count as new advice."""
     return re.sub(r"(?<= )[\d.,]+(?= )|^\d+", "N", f"{advice.problem} {advice.action}")
 
 

@@ -28,7 +28,7 @@ def units(damage):
 
 
 def at_risk(damage, ledger):
-    """Call this before anything else changes the file."""
+    """Returns the subjects that the damage may have destroyed. Call this before anything else changes the file."""
     left = files.content(damage.path) if damage.path.exists() else b""
     hit = bytearray()
     for unit in units(damage):

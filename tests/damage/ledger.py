@@ -39,7 +39,7 @@ PLAIN, VERSIONED = marked("plain"), marked("versioned")
 
 @cache
 def body_of(key, generation):
-    """The start of a key names its size. None stands for a key without an object."""
+    """The body of a key in one generation, or None for a key without an object. The key's prefix selects the size."""
     return None if generation is None else random.Random(f"{key} {generation}").randbytes(SIZES.get(key.partition("-")[0], SIZES["small"]))
 
 

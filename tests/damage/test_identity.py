@@ -20,7 +20,7 @@ DERIVED = ("root-key", "gateway-token")
 
 
 def flip_a_bit(path):
-    """The last byte but one is a digit of the secret, and a letter of the root key."""
+    """Flips a bit in the file's second-to-last byte, which is a digit of the secret or a letter of the root key."""
     data = bytearray(path.read_bytes())
     data[-2] ^= 1
     path.write_bytes(data)

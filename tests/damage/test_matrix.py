@@ -72,7 +72,7 @@ def test_cell(new_rig, cell, record_property):
 @pytest.mark.parametrize("moment", MOMENTS)
 @pytest.mark.parametrize("shape", CLUSTERS)
 def test_without_a_fault_everything_is_served(new_rig, shape, moment):
-    """Otherwise the matrix would pass a store that takes every crash for damage."""
+    """Without this control case, the matrix would pass a store that takes every crash for damage."""
     trial = Trial(new_rig(shape), Cell(shape, "journal", "none", moment))
     trial.run()
     assert trial.outcome == SERVES

@@ -175,7 +175,7 @@ def test_a_disk_that_hangs_delays_no_read_from_another(new_machine, work):
 
 
 def test_a_read_only_mirror_supplies_a_copy_that_is_damaged_on_the_other(new_machine, work):
-    """This cluster has no code."""
+    """Read-only disks also serve a cluster that has no erasure code."""
     machine = new_machine()
     paths = found(machine, work, 2)
     bodies = fill(machine, [100, 700_000])

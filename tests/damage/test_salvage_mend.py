@@ -72,7 +72,7 @@ def test_a_missing_segment_shows_in_the_status_of_a_single_node_and_can_be_put_b
 
 
 def test_a_cluster_whose_members_are_all_damaged_gets_its_buckets_and_objects_back(new_rig):
-    """All three set their rows aside, and giving up alone would restore no bucket."""
+    """All three members set their rows aside, and `recover --give-up` alone would restore no bucket."""
     rig = new_rig("three-nodes")
     rig.load("stopped")
     for disk in rig.all_disks():

@@ -27,7 +27,7 @@ INLINE, COPIED, CODED = 300, 100_000, MIB
 
 
 def rack_of(shape, new_machine, work):
-    """Its tombstones are collected within seconds."""
+    """Starts a rack whose tombstones are collected within seconds."""
 
     def machine(host):
         made = new_machine(host)
@@ -40,7 +40,7 @@ def rack_of(shape, new_machine, work):
 
 
 def fill(machine):
-    """Of 80 chunks with three copies, about four lie only on three given disks. Returns the inventory of each bucket."""
+    """Writes the objects, and returns each bucket's inventory. Of 80 chunks with three copies, about four lie only on three given disks."""
     s3 = machine.s3()
     s3.create_bucket(Bucket="kept")
     for size, count in ((INLINE, 5), (COPIED, 80), (CODED, 8)):
@@ -109,7 +109,7 @@ def assert_healthy(machine, sentence):
 
 @contextmanager
 def read_only(directory):
-    """Root ignores the modes of files, so it takes a mount."""
+    """Makes a directory read-only. Root ignores file modes, so a read-only bind mount is tried before chmod."""
     if subprocess.run(["mount", "--bind", "-o", "ro", directory, directory], capture_output=True).returncode == 0:
         undo = ["umount", "--lazy", directory]
     else:

@@ -140,7 +140,7 @@ impl StoreFailure {
     }
 }
 
-/// For an engine of which only rows are used.
+/// Ignores all completions. It serves an engine of which only the rows are used.
 pub(crate) struct NoCompletions;
 
 impl Completions for NoCompletions {

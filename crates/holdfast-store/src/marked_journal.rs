@@ -24,7 +24,7 @@ const SURVEY_EVERY: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 struct Baseline {
     file_bytes: u64,
-    /// The bytes that this run had written at that moment.
+    /// The bytes that this run had written when `file_bytes` was measured.
     written_bytes: u64,
 }
 
@@ -129,7 +129,8 @@ impl MarkedJournal {
         ))
     }
 
-    /// fjall keeps the journal that was present when a memtable got its first row, until that memtable is flushed.
+    /// Updates the mark with a keyspace's version and the journal file that it needs. fjall keeps the journal that was
+    /// current when a memtable got its first row, until that memtable is flushed.
     fn note_keyspace(&mut self, KeyspaceState { id, version, memtable }: KeyspaceState) {
         let of_memtable = memtable.map(|memtable| {
             let seen = self.memtables.get(&id).filter(|(seen, _)| *seen == memtable);

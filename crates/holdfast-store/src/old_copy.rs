@@ -120,8 +120,8 @@ pub(crate) fn copy_rows(new: &RowStore, id: KeyspaceId, rows: impl Iterator<Item
     Ok(())
 }
 
-/// Step 3. Returns the store that has the rows now. It is durable before they move, or a power cut could leave them
-/// without a name.
+/// Moves the rows into a new directory `old-copy-N` (step 3), and returns its path. The directory is synced before the
+/// move, or a power cut could leave the rows without a name.
 pub(crate) fn move_rows(disk: &Disk, home: &Path, format: StoreFormat) -> io::Result<PathBuf> {
     let latest = old_copies(home)?.first().map_or(0, |(number, _)| *number);
     let aside = home.join(format!("{OLD_COPY_PREFIX}{}", latest.saturating_add(1)));

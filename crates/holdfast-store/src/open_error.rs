@@ -164,7 +164,7 @@ impl OpenError {
 /// disk fails to read twice in a row.
 pub(crate) fn read_twice<T>(path: &Path, read: impl Fn() -> io::Result<T>) -> Result<T, OpenError> {
     let is_unreadable = |error: &io::Error| {
-        // ext4 and XFS report failed checksums of their own with the last two.
+        // ext4 and XFS report a mismatch of their own checksums as `EBADMSG` or `EUCLEAN`.
         matches!(
             Errno::from_io_error(error),
             Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN)

@@ -83,7 +83,8 @@ pub struct Options {
     /// The store fails when a disk operation has taken this long, and it probes an idle disk (rule K3). `None`: it waits
     /// for its disk for ever.
     pub operation_time_max: Option<Duration>,
-    /// The store goes on although reads keep failing. Otherwise they fail it, if it has `operation_time_max`.
+    /// Whether the store keeps running when reads keep failing. If false, such reads stop a store that has an
+    /// `operation_time_max`.
     pub tolerates_failed_reads: bool,
     /// Takes every unclean end for a power cut (rule K3), because a disk that was mounted again has lost its
     /// unsynced writes although the kernel is the same.

@@ -365,7 +365,7 @@ impl RowStore {
         result.map_err(|error| fatal("writing the journal", &error))
     }
 
-    /// No batch is written while the guard lives.
+    /// Locks the totals of what this run has written to the journal. No batch is written while the guard lives.
     pub(crate) fn written(&self) -> MutexGuard<'_, Written> {
         self.written.lock()
     }

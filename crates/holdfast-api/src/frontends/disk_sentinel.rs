@@ -26,7 +26,8 @@ use crate::http::client_io::{self, ClientSocket};
 use crate::http::tls::Acceptor;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The peers hear of a wait this long. They show it only once gossip holds this node down, which takes 6 s.
+/// A disk wait of this length is reported to the peers. They show it only once gossip considers this node down, which
+/// takes 6 s.
 const REPORTED_AFTER: Duration = Duration::from_secs(2);
 /// The node counts as blocked once it has ignored a ping for so many polls while the disk hangs. A slow disk alone
 /// does not block it (rule Q5).
@@ -34,7 +35,7 @@ const BLOCKED_AFTER_POLLS: u32 = 2;
 /// Limits the connections that are being answered.
 const ANSWERS_MAX: usize = 64;
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A restart would not help a node whose disk hangs, so these probes still succeed.
+/// The paths of liveness probes. They still succeed, because a restart would not help a node whose disk hangs.
 const LIVENESS_PATHS: [&str; 2] = ["/health/live", "/minio/health/live"];
 
 const HANG_ADVICE: &str = "check that disk and the kernel's log. Holdfast runs, and serves again once the disk answers";
@@ -47,7 +48,8 @@ pub(super) struct DiskOutage {
     code: &'static str,
     message: String,
     advice: &'static str,
-    /// The store has stopped. Until then S3 clients wait, so that a snapshot of a frozen file system fails no request.
+    /// Whether the store has stopped. Until it has, S3 clients wait, so that freezing the file system for a snapshot
+    /// fails no request.
     is_final: bool,
 }
 
@@ -85,7 +87,7 @@ pub struct DiskSentinel {
 }
 
 impl DiskSentinel {
-    /// Call it within the node's runtime.
+    /// Starts the sentinel's thread. Must be called within the node's tokio runtime.
     pub(super) fn start(
         backend: Arc<Backend>,
         reporter: FailureReporter,
@@ -172,7 +174,7 @@ async fn watch_disk(
     }
 }
 
-/// Ends only if the node's runtime has a free thread, and its core can be locked.
+/// Pings the node. The ping returns only once the node's runtime has a free thread and the core can be locked.
 async fn lock_core(backend: Arc<Backend>) {
     let _ = tokio::task::spawn_blocking(move || runtime_of(&backend).map(NodeRuntime::load).is_some()).await;
 }
@@ -211,7 +213,7 @@ async fn answer(stream: TcpStream, tls: Option<Acceptor>, outage: DiskOutage, is
         None => ClientSocket::Plain(stream),
         Some(acceptor) => ClientSocket::Tls(Box::new(acceptor.accept(stream).await?)),
     };
-    // The request line of a liveness probe fits, and no other request is told apart.
+    // The buffer holds the request line of a liveness probe. All other requests get the same answer.
     let mut start = [0; 64];
     let length = stream.read(&mut start).await?;
     let response = response(&String::from_utf8_lossy(&start[..length]), &outage, is_s3);

@@ -151,7 +151,7 @@ impl ConnectionLimit {
 enum Socket {
     /// Only this process accepts from it.
     Own(TcpListener),
-    /// The same, but this process's sentinel accepts instead while the disk hangs.
+    /// Like `Own`, but this process's disk sentinel accepts the connections while the disk hangs.
     Guarded(TcpListener, SentinelDuty),
     /// All workers accept from it. The backend tells whether this one is fit.
     Shared(SharedSocket, Arc<Backend>),

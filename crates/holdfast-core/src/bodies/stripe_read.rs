@@ -38,8 +38,8 @@ impl ReadStripeOp {
             && (placement_of(step, read).code().is_some() || layout.is_converting_in(chunk_partition(layout, read.id)))
     }
 
-    /// Whether a request may use read-only disks (rule R6). It surveys also without a code, so all members that it asks
-    /// must know that message.
+    /// Whether a request may use read-only disks (rule R6). Such a read sends a survey even without an erasure code, so
+    /// every member that is up must understand surveys.
     pub(crate) fn is_last_resort(step: &ReplicaStep<'_>, request: RequestId) -> bool {
         let can_answer = |node| !step.is_up(node) || step.membership().is_known_to_have(node, ERASURE_LEVEL);
         request == LAST_RESORT_READ && step.layout().members().iter().all(|member| can_answer(member.id))

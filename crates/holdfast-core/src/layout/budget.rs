@@ -27,7 +27,8 @@ pub struct Budget {
     pub writable_disks: usize,
     /// How many members may be lost without losing an acknowledged write, although requests may fail.
     pub durable_disks: usize,
-    /// The members that are lost already may hold the only intact copies of some writes. All figures are 0 then.
+    /// Whether the members that are already lost may hold the only intact copies of some writes. All figures are 0
+    /// then.
     pub is_exceeded: bool,
     pub service: Service,
 }

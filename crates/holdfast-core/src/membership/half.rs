@@ -22,7 +22,7 @@ pub(crate) struct HalfWatch {
 }
 
 impl HalfWatch {
-    /// Begins or renews an agreement. Guarantors count only for as long as it lasts without a break.
+    /// Begins or renews an agreement. Guarantors count only while the agreement lasts without a break.
     pub(crate) fn agree(&mut self, mut half: Half, now_us: u64) {
         match self.agreed.take().filter(|earlier| earlier.lost == half.lost) {
             Some(earlier) => half.guarantors = earlier.guarantors,

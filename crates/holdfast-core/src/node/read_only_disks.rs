@@ -24,7 +24,7 @@ impl Node {
         self.membership.has_read_only_disks = has_any;
     }
 
-    /// When the present half has agreed, in monotonic microseconds. That time names the agreement.
+    /// When the current half reached its agreement, in monotonic microseconds. The time identifies the agreement.
     #[must_use]
     pub fn half_since_us(&self) -> Option<u64> {
         let half = self.membership.half(&self.config.layout);

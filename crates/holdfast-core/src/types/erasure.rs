@@ -217,7 +217,7 @@ pub struct PieceStats {
     pub fallback_writes: u64,
     /// Ranges for which it had to rebuild blocks.
     pub degraded_reads: u64,
-    /// Ranges of pieces that it has read from the read-only disks of its host (rule R6). The runtime counts them.
+    /// Ranges of pieces that this node has read from its host's read-only disks (rule R6). The runtime counts them.
     pub read_only_reads: u64,
     /// Reads of copies and fragments that were so late that it asked other members (rule Q2).
     pub hedged_reads: u64,
@@ -237,7 +237,7 @@ pub struct PieceStats {
     pub conflicts: u64,
     /// How often it has found a chunk short that an object names (rule E7).
     pub short_chunks: u64,
-    /// About how many of those chunks it has not seen readable or deleted since.
+    /// About how many of the chunks in `short_chunks` this node has not seen readable or deleted since.
     pub still_short: u64,
 }
 

@@ -369,7 +369,8 @@ pub enum ReadResult {
     Same,
     Copy(RecordCopy),
     Versions(VersionsHeld),
-    /// Only a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ) gets this, so no earlier release does.
+    /// What the member remembers of the key. Only a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ)
+    /// gets this answer, so earlier releases never receive it.
     Recalled(Box<Recollection>),
 }
 

@@ -80,8 +80,8 @@ pub struct HeldPieces {
 }
 
 impl HeldPieces {
-    /// Adds the pieces that a read-only disk has of the chunk (rule R6). Those of another chunk length could never be
-    /// combined with the earlier ones.
+    /// Adds the pieces that a read-only disk has of the chunk (rule R6). Pieces with a different chunk length are
+    /// skipped, because they could never be combined with the earlier ones.
     pub fn add(&mut self, other: StoredChunk) {
         let Some(held) = &mut self.chunk else {
             self.chunk = Some(other);

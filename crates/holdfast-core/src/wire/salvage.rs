@@ -17,7 +17,8 @@ use crate::wire::message::{RecordCopy, Refusal};
 /// The offers of one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SalvageBatch {
-    /// Buckets of the same name have the same id in every cluster, so a node must refuse the offers for another.
+    /// The cluster to which the old disks belonged. A node must refuse offers for another cluster, because buckets of
+    /// the same name have the same id in every cluster.
     pub cluster: ClusterId,
     pub offers: Vec<SalvageOffer>,
 }
@@ -38,7 +39,8 @@ pub struct OldDisk {
     pub layout: Arc<Layout>,
     /// For each other member, a time at which the disk was still in use and heard from it, in Unix milliseconds.
     pub contacts: Vec<(NodeId, u64)>,
-    /// Damage can hide a row's deletion, and uncover the row as it was long before the contacts.
+    /// Whether the disk is damaged. Damage can hide a row's deletion, and so expose a value from long before the times
+    /// in `contacts`.
     pub is_damaged: bool,
 }
 
@@ -46,7 +48,7 @@ pub struct OldDisk {
 pub struct ChunkOffer {
     pub header: ChunkHeader,
     pub pieces: Vec<Piece>,
-    /// `None`: the disk's layout cannot be read.
+    /// The old disk that holds the pieces, or `None` if its layout cannot be read.
     pub disk: Option<Arc<OldDisk>>,
     /// A read of the whole chunk has failed, so the pieces that members list may be damaged.
     pub has_failed_read: bool,
@@ -57,7 +59,7 @@ pub struct ChunkOffer {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordOffer {
     pub place: Place,
-    /// A preview has no bodies.
+    /// The offered record. In a preview it comes without its bodies.
     pub copy: RecordCopy,
     pub disk: Arc<OldDisk>,
     /// The homes that lacked the record, if the old disk holds it as a hint.
@@ -69,7 +71,7 @@ pub struct RecordOffer {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SalvageOutcome {
-    /// The cluster has this or something newer, or nothing uses it.
+    /// The cluster already has the offered data or a newer version, or nothing refers to the data.
     Unneeded,
     /// The members list enough pieces of the chunk. If it is fragile, some are missing.
     Listed {

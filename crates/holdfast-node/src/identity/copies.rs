@@ -15,10 +15,11 @@ use tracing::warn;
 
 use super::files::{SECRET, read_file, write_file};
 
-/// Given the bytes of a file and the different bytes of its intact copy, tells whether the file counts.
+/// Decides between a file and its intact copy when their bytes differ. Returns true if the file should be used.
 pub type PrefersFile<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
 
-/// For files without a checksum of their own, in which damage cannot be told from a newer version.
+/// Always prefers the copy. This suits files without a checksum of their own, in which damage cannot be told from a
+/// newer version.
 pub const COPY_WINS: PrefersFile<'static> = &|_, _| false;
 
 fn copy_of(path: &Path) -> PathBuf {
@@ -31,7 +32,7 @@ fn with_checksum(bytes: &[u8]) -> Vec<u8> {
     [bytes, blake3::hash(bytes).as_bytes()].concat()
 }
 
-/// `None`: the copy is missing, unreadable or damaged.
+/// Reads and verifies the copy of a file. Returns `None` if the copy is missing, unreadable or damaged.
 fn read_copy(path: &Path) -> Option<Vec<u8>> {
     let copy = read_file(&copy_of(path)).ok()??;
     let (bytes, checksum) = copy.split_last_chunk::<32>()?;

@@ -200,7 +200,8 @@ impl Keyring {
     }
 }
 
-/// The file counts unless it is damaged or behind its copy, because operators and earlier releases replace only the file.
+/// Returns a check that the keyring file is intact and at least as new as its copy. Such a file is preferred, because
+/// operators and earlier releases replace only the file.
 fn is_as_new(cluster: ClusterId) -> impl Fn(&[u8], &[u8]) -> bool {
     let step = move |bytes: &[u8]| Keyring::decode(bytes, cluster).ok().map(|keyring| keyring.step);
     move |file, copy| step(file) >= step(copy)

@@ -4,7 +4,8 @@ use super::members::{address_book, list};
 use super::{RuntimeConfig, StartError};
 use crate::identity::{StoreHistory, keyring, mend_founding_files, record_store_history};
 
-/// Call this once the store is open and before peers connect, because nothing else may write these files meanwhile.
+/// Records that the node has a store, and mends the identity files and their copies. Call this once the store is open
+/// and before peers connect, because nothing else may write these files meanwhile.
 pub(super) fn record_start(config: &RuntimeConfig) -> Result<(), StartError> {
     record_store_history(&config.data, StoreHistory::Present).map_err(StartError::Identity)?;
     mend_founding_files(&config.data);

@@ -19,7 +19,7 @@ use crate::identity::{MEMBERS_FILE, NodeIdentity, directory, parse_node};
 /// What is readable of the identity in an old data directory.
 pub struct FormerMember {
     pub cluster: ClusterId,
-    /// The certificate confirms the ids. Without that, a flipped bit may have changed them.
+    /// Whether the certificate confirms the ids. If it does not, a flipped bit may have changed them.
     pub is_certified: bool,
     node: NodeId,
     /// The newest layout that the member has heard of, and the one in which it began.
@@ -27,7 +27,7 @@ pub struct FormerMember {
 }
 
 impl FormerMember {
-    /// `None`: the file with the ids is missing or damaged.
+    /// Reads the identity in a data directory. Returns `None` if the file with the ids is missing or damaged.
     #[must_use]
     pub fn read(data: &Path) -> Option<Self> {
         let file = |name: &str| copies::read(&directory(data).join(name), COPY_WINS).ok().flatten();
@@ -56,7 +56,8 @@ impl FormerMember {
 pub(super) type SalvageWaiter = oneshot::Sender<SalvageOutcome>;
 
 impl RunningNode {
-    /// The core carries an offer out even if the caller stops waiting. A node that is stopping leaves it undecided.
+    /// Passes an offer to the core, and waits for its outcome. The core carries the offer out even if the caller stops
+    /// waiting. A node that is stopping answers `Undecided`.
     pub async fn salvage(&self, offer: SalvageOffer) -> SalvageOutcome {
         let (sender, outcome) = oneshot::channel();
         let token = self.inner.next_token.fetch_add(1, Ordering::Relaxed);

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::runtime::NodeRuntime;
 
 const READING_VALID_FOR: Duration = Duration::from_secs(1);
-/// The status reports a stalled disk after the same time.
+/// The disk counts as hung once an operation has taken this long. The status uses the same threshold.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 /// Caches the readiness for a second. Health checks need no credentials, and each evaluation locks the core once

@@ -33,8 +33,9 @@ pub(crate) struct Stock {
 }
 
 impl Stock {
-    /// With peers, the entries of lost pieces are removed, so that comparisons bring them back (rules R3, E8). Without
-    /// peers they stay, so that reads fail as damaged, and work again if the operator finds the file.
+    /// Compares the segment files with the index. With peers, the entries of lost pieces are removed, so that
+    /// comparisons bring them back (rules R3, E8). Without peers the entries stay, so that reads fail as damaged, and
+    /// work again if the operator finds the file.
     pub(crate) fn take(files: &SegmentFiles, rows: &RowStore, has_peers: bool) -> Result<Self, OpenError> {
         let mut stock = Self::read(files, rows)?;
         let length = |number| stock.files.get(number).copied().unwrap_or(0);
@@ -78,7 +79,7 @@ impl Stock {
         })
     }
 
-    /// Finds the lost pieces, and computes the extents. The inner error has hidden some entries.
+    /// Finds the lost pieces, and computes the extents. An inner error means that some entries could not be read.
     fn read_entries(
         &mut self,
         files: &SegmentFiles,

@@ -16,7 +16,7 @@ use crate::open_error::{OpenError, read_twice};
 
 /// The file that fjall creates last in a keyspace.
 pub(super) const CURRENT_FILE: &str = "current";
-/// Covers the table of contents and the trailer of any table.
+/// How much of a file's end is read. That covers the table of contents and the trailer of any table.
 const TAIL_BYTES: u64 = 4096;
 const VERIFY_STEP_BYTES: usize = 1 << 20;
 

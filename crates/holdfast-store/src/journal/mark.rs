@@ -16,7 +16,7 @@ pub(crate) const MARK_FILE: &str = "SYNCED";
 const MAGIC: [u8; 5] = *b"HFSY\x01";
 const MARK_BYTES: usize = 512;
 const CHECKSUM_BYTES: usize = 8;
-/// The newest journal files that the mark describes. fjall usually keeps three or four.
+/// The mark describes at most this many journal files, the newest ones. fjall usually keeps three or four.
 pub(crate) const JOURNALS_MAX: usize = 8;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -24,17 +24,17 @@ pub(crate) struct SyncMark {
     /// A sequence number that only the last synced batch reaches. It tells a salvage whether a short journal has lost
     /// its end or its middle.
     pub last_seqno: Option<u64>,
-    /// By the number of the file.
+    /// The synced state of each journal file, by the number of the file.
     pub journals: BTreeMap<u64, SyncedJournal>,
-    /// By fjall's number for the keyspace.
+    /// The synced state of each keyspace, by fjall's number for the keyspace.
     pub keyspaces: BTreeMap<u64, SyncedKeyspace>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SyncedJournal {
-    /// Of the first batch. A start compares the later sequence numbers with their predecessors.
+    /// The sequence number of the file's first batch. A start checks each later one against its predecessor.
     pub first_seqno: Option<u64>,
-    /// Where its last synced batch ends.
+    /// The offset at which the file's last synced batch ends.
     pub synced_bytes: u64,
     /// Whether fjall has moved on, so that the file has no other batch.
     pub is_sealed: bool,
@@ -42,14 +42,15 @@ pub(crate) struct SyncedJournal {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SyncedKeyspace {
-    /// The number of its version file, which rises with every flush and merge.
+    /// The number of the keyspace's version file, which rises with every flush and merge.
     pub version: u64,
-    /// As long as the keyspace has that version, it has unflushed rows that keep fjall from removing this journal.
+    /// A journal file that must exist while the keyspace has this `version`, because unflushed rows keep fjall from
+    /// removing it.
     pub needed_journal: Option<u64>,
 }
 
 impl SyncMark {
-    /// `None`: the file is missing, as in stores of release 0.4.0, or cannot be read.
+    /// Reads the mark. Returns `None` if its file is missing, as in stores of release 0.4.0, or cannot be read.
     pub(crate) fn read(directory: &Path) -> Option<Self> {
         Self::decode(&fs::read(directory.join(MARK_FILE)).ok()?)
     }
@@ -69,7 +70,8 @@ impl SyncMark {
         first.is_some_and(|first| first != seqno)
     }
 
-    /// The journal files that must exist but do not. `present` ascends, and `versions` has that of each keyspace.
+    /// The journal files that must exist but do not. `present` is sorted in ascending order, and `versions` holds the
+    /// current version of each keyspace.
     pub(crate) fn missing_journals(&self, present: &[u64], versions: &BTreeMap<u64, u64>) -> Vec<u64> {
         let unflushed = (self.keyspaces.iter()).filter(|(id, keyspace)| versions.get(id) == Some(&keyspace.version));
         let needed = unflushed.filter_map(|(_, keyspace)| keyspace.needed_journal);

@@ -25,7 +25,7 @@ pub(super) struct JournalRow {
 
 #[derive(Default)]
 pub(super) struct OldJournal {
-    /// By fjall's number for the keyspace.
+    /// The last change of each row, by fjall's number for the keyspace and then by key.
     pub keyspaces: BTreeMap<u64, BTreeMap<Bytes, JournalRow>>,
     /// Stretches whose batches are lost.
     pub gap_count: usize,

@@ -30,7 +30,7 @@ pub(super) struct Context {
 
 pub(super) struct OldKeyspace {
     directory: PathBuf,
-    /// `None`: the version in force is unknown.
+    /// The number of the keyspace's current version, or `None` if that is unknown.
     pub version: Option<u64>,
     tables: Vec<LazyTable>,
     /// Whether all tables are known.

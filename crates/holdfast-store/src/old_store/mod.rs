@@ -43,7 +43,7 @@ use keyspace::{Context, OldKeyspace};
 
 /// A store that is only read. All methods wait for the disk.
 pub struct OldStore {
-    /// Each with the keyspace that its rows belong to, once that was needed.
+    /// The keyspaces on the disk, each with its `KeyspaceId`, which is determined at the first use.
     keyspaces: Vec<(OldKeyspace, OnceLock<Option<KeyspaceId>>)>,
     context: Context,
     files: SegmentFiles,

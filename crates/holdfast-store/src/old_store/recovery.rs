@@ -13,7 +13,7 @@ use crate::journal::data_end;
 /// The unit in which disks fail reads.
 const PAGE_BYTES: usize = 4096;
 const STEP_BYTES: usize = 1 << 20;
-/// Twice the longest run of a client's bytes in a row.
+/// The length from which a chain of frames is trusted. It is twice the longest run of client bytes in a stored row.
 const CHAIN_BYTES_MIN: usize = 64 << 10;
 /// Bytes that one store may hash in search of flipped bits, which takes some tens of seconds. A frame of n bytes costs
 /// 8 n², so this covers a thousand blocks of a table, or a dozen batches with the largest small object.

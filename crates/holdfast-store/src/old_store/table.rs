@@ -160,7 +160,7 @@ fn block_length(bytes: &[u8]) -> Option<usize> {
     (xxh3_128(bytes.get(HEADER_BYTES..length)?) == checksum).then_some(length)
 }
 
-/// `None`: the block is damaged.
+/// Decodes a block of rows. Returns `None` if the block is damaged.
 fn decode(mut block: &[u8]) -> Option<Vec<StoredRow>> {
     header(block).filter(|(kind, ..)| *kind == KIND_ROWS)?;
     let block = DataBlock::new(Block::from_reader(&mut block, CompressionType::None).ok()?);

@@ -172,7 +172,8 @@ fn open_sources(store: &Path) -> Result<Vec<OldStore>, OpenError> {
     Ok(sources)
 }
 
-/// Step 1. A row of a later source replaces that of an earlier one.
+/// Copies the intact rows of all sources into `staging`, and reconciles them (step 1). `sources` has the newest first,
+/// and a row of a newer source replaces that of an older one.
 fn copy_all_rows(
     sources: &[OldStore],
     staging: &Path,
@@ -212,7 +213,7 @@ fn copy_all_rows(
     Ok(())
 }
 
-/// Step 3.
+/// Moves the new rows from the staging directory into the store (step 3).
 fn put_in_place(disk: &Disk, home: &Path) -> io::Result<()> {
     let staging = home.join(STAGING_DIRECTORY);
     // The old rows may have been condemned, which must not hit the new ones.

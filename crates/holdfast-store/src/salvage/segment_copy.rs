@@ -12,7 +12,8 @@ use crate::watchdog::Watchdog;
 
 const STEP_BYTES: usize = 1 << 20;
 
-/// The copies are durable when this returns. `progress` gets the bytes that are done, and those of all segments.
+/// Copies all segments durably, and returns the damage that was found. `progress` receives the number of bytes that are
+/// done, and the total.
 pub(super) fn copy_segments(
     disk: &Disk,
     from: &Path,

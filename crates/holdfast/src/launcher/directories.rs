@@ -95,7 +95,7 @@ pub struct Inspection {
     /// `None` only if the directory is unreadable.
     pub file_system: Option<FileSystem>,
     pub drive: Option<Drive>,
-    /// The names of all drives beneath it.
+    /// The names of all drives beneath the directory.
     pub devices: Vec<String>,
     absolute_path: PathBuf,
     /// The path without links.

@@ -53,7 +53,7 @@ struct DamagedFile {
     what: String,
 }
 
-/// `None`: that end is unknown.
+/// A period whose writes may be lost. An end that is unknown is `None`.
 #[derive(Serialize, PartialEq, Eq)]
 struct Period {
     from: Option<String>,
@@ -237,7 +237,8 @@ fn is_hidden(bucket: &str) -> bool {
     bucket.starts_with('_')
 }
 
-/// `None`: no client knows the object.
+/// The object's name as `bucket/key`, or `None` if it is internal or belongs to a deleted bucket whose name was used
+/// again.
 fn object_name(registry: &Registry, key: &ObjectKey) -> Option<String> {
     match registry.bucket_by_id(key.bucket) {
         Some(bucket) => (!is_hidden(&bucket.name)).then(|| format!("{}/{}", bucket.name, key.key)),

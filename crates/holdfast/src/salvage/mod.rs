@@ -80,8 +80,8 @@ pub fn run(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
     }
 }
 
-/// A store without a readable identity may belong to a cluster, which can still use its pieces. If no cluster answers, the
-/// damaged identity is the better explanation.
+/// Salvages a store without a readable identity as an old disk, because its cluster may still use the pieces. If no
+/// cluster answers, returns `cause`, since the damaged identity is the better explanation.
 fn without_identity(
     data: &Path,
     cause: Failure,

@@ -57,7 +57,7 @@ const VOLUME_NAMES: [&str; 9] = [
 /// Former stores, set aside by a release before 0.4.0 or by an operator.
 const SET_ASIDE_PREFIX: &str = "store.";
 
-/// The copy comes first, because fsck may drop the files that it cannot mend (rule R6).
+/// The advice for a failed disk. Copying comes first, because fsck may drop the files that it cannot mend (rule R6).
 const SAVE_FAILED_DISK: &str = "copy what can be read to a new disk (`cp -a`), and start there. Or, for a single node, \
                                 run `holdfast salvage DIR --to NEW`. If that fails, try fsck. If the kernel's log shows \
                                 no error, mount the disk writable";
@@ -151,8 +151,8 @@ impl DataDir {
         })
     }
 
-    /// Does that if a table has stopped the node, and peers can refill it (rule R3). Returns whether it has. The store
-    /// cannot tell why a merge has failed, so this reads all tables.
+    /// Calls [`Self::condemn_rows`] if a table is damaged and peers can refill this node (rule R3). Returns whether the
+    /// rows were condemned. The store cannot tell why a merge has failed, so this reads all tables.
     pub fn condemn_damaged_rows(&self, identity: &NodeIdentity) -> bool {
         let is_condemned = has_peers(&self.path, identity).is_ok_and(|has_peers| has_peers)
             && holdfast_store::has_damaged_rows(&self.path.join("store"))

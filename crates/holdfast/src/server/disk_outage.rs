@@ -17,7 +17,7 @@ use crate::server::signals::Signals;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns once the disk answers again, so that the node can restart. A request to stop ends it with the failure.
+/// Waits until the disk answers again, so that the node can restart. Returns `failure` if a stop is requested first.
 pub async fn outlast_hang(node: &RunningNode, failure: StoreFailure, signals: &mut Signals) -> Result<(), Failure> {
     tokio::select! {
         biased;

@@ -102,7 +102,7 @@ impl PieceWork {
         self.damaged.iter().copied()
     }
 
-    /// Returns false if another damaged piece was forgotten to make room.
+    /// Remembers that a piece is damaged. Returns false if another damaged piece was forgotten to make room.
     pub(crate) fn note_damaged(&mut self, id: PieceId) -> bool {
         remember(&mut self.damaged, id)
     }

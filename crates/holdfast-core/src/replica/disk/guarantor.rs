@@ -29,7 +29,8 @@ pub struct Guarantor {
 }
 
 impl Guarantor {
-    /// Takes a reader of the member's rows in `Space::Meta`. `None`: it was refilling, and so may lack its own writes.
+    /// Reads a lost member's state from its rows in `Space::Meta`. Returns `None` if those are missing or damaged, or
+    /// if the member was refilling and so may lack its own writes.
     pub fn read(node: NodeId, meta_row: impl Fn(&[u8]) -> Option<Bytes>) -> Option<Self> {
         let (identity, _) = Identity::decode(&meta_row(IDENTITY_KEY)?)?;
         let layout = meta_row(LAYOUT_KEY).map(|row| decode::<Arc<Layout>>("row of the layout", &row));
@@ -62,7 +63,8 @@ impl Guarantor {
 }
 
 impl DiskState {
-    /// An old copy of a disk (rule S1) lacks the later writes of its member, so it proves nothing.
+    /// Whether the guarantor's disk is at least as recent as all that this node has heard from its member. An old copy
+    /// of a disk (rule S1) lacks the member's later writes, so it proves nothing.
     pub(crate) fn is_latest_known(&self, guarantor: &Guarantor) -> bool {
         (self.peer_history).knows_nothing_after(guarantor.node, guarantor.actor, guarantor.boot, guarantor.bound)
     }

@@ -78,7 +78,7 @@ impl PeerHistory {
         self.members.get(&node).map(|record| record.actor)
     }
 
-    /// Whether a member is known, and neither a later start nor a higher bound of it than these.
+    /// Whether the history knows the member under this actor, and has no later boot or higher tick bound for it.
     pub(super) fn knows_nothing_after(&self, node: NodeId, actor: ActorId, boot: u64, bound: Tick) -> bool {
         let past = self.members.get(&node);
         past.is_some_and(|past| past.actor == actor && past.boot <= boot && past.bound.max(past.bound_before) <= bound)

@@ -72,7 +72,7 @@ impl FingerprintIndex {
         self.rows.iter().all(|segments| segments.read_to().is_none())
     }
 
-    /// How many places of all keyspaces cannot be read, as far as it was tried.
+    /// The number of unreadable ranges that have been found so far, in all keyspaces.
     pub(crate) fn damaged_ranges_count(&self) -> u64 {
         self.rows.iter().map(|segments| segments.damage_count() as u64).sum()
     }

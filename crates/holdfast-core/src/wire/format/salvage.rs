@@ -155,7 +155,7 @@ fn read_offer(from: &mut Decoder<'_>, disk: Option<Arc<OldDisk>>) -> Result<Salv
 impl Field for SalvageOutcome {
     const BYTES_MIN: usize = 1;
 
-    /// Like any result that may be refused, with the kind of outcome as its value.
+    /// Encodes the outcome as a `Result<u8, Refusal>` that holds the variant's tag, followed by the variant's fields.
     fn write(&self, to: &mut Encoder) {
         let kind: Result<u8, Refusal> = match self {
             Self::Unneeded => Ok(0),

@@ -50,7 +50,7 @@ const QUEUE_WAIT: Duration = Duration::from_secs(2);
 const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
 /// How often read-only disks are asked for a range while they are busy. Each attempt takes seconds, in which a store opens.
 const LAST_RESORT_ATTEMPTS: usize = 3;
-/// All those attempts share this time, so that a failing read still ends within botocore's 60 s.
+/// The total timeout of all attempts on read-only disks, so that a failing read still ends within botocore's 60 s.
 const LAST_RESORT_TIME: Duration = Duration::from_secs(15);
 
 /// The chunks on a node's own disk.

@@ -95,7 +95,8 @@ impl MemberList {
     }
 }
 
-/// The file counts unless it is damaged or behind its copy, because operators and earlier releases replace only the file.
+/// Whether the member list's file is intact and at least as new as its copy. Such a file is preferred, because
+/// operators and earlier releases replace only the file.
 pub(in crate::runtime) fn is_as_new(file: &[u8], copy: &[u8]) -> bool {
     let stamp = |bytes| MemberList::decode(bytes).ok().map(|list| list.layout.stamp());
     stamp(file) >= stamp(copy)

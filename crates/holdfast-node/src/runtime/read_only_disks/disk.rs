@@ -15,7 +15,7 @@ use crate::identity::NodeIdentity;
 
 /// An unused store is closed after this long at the earliest, so that its disk can be unmounted.
 const CLOSE_AFTER_MIN: Duration = Duration::from_secs(5);
-/// A store that was slow to open stays open for this multiple of that time, but no longer than the maximum.
+/// An unused store stays open for this multiple of the time that it took to open, up to `CLOSE_AFTER_MAX`.
 const CLOSE_AFTER_OPENINGS: u32 = 4;
 const CLOSE_AFTER_MAX: Duration = Duration::from_secs(60);
 /// Once an operation has taken this long, later ones are refused at once instead of queueing behind it.
@@ -27,7 +27,7 @@ pub(super) struct DiskBusy;
 pub(super) struct ReadOnlyDisk {
     pub(super) path: PathBuf,
     cluster: ClusterId,
-    /// Held for the whole of an operation. `None`: closed.
+    /// The store, or `None` while it is closed. An operation holds the lock from start to end.
     opened: Arc<tokio::sync::Mutex<Option<OpenedStore>>>,
     busy_since: Mutex<Option<Instant>>,
     /// Held during a comparison of records, so that those block only one further thread.
@@ -35,7 +35,7 @@ pub(super) struct ReadOnlyDisk {
 }
 
 struct OpenedStore {
-    /// `None`: the directory cannot be used. It is tried again once this entry has expired.
+    /// The open store, or `None` if the directory cannot be used. Opening is retried once this entry has expired.
     store: Option<OldStore>,
     kept_for: Duration,
     used_at: Instant,

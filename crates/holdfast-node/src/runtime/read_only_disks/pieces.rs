@@ -20,7 +20,8 @@ use tokio::sync::oneshot;
 use super::disk::DiskBusy;
 use crate::runtime::Inner;
 
-/// Must stay below the 700 ms after which a survey repeats its question. A slower disk makes the reader survey again.
+/// The timeout of a survey of the read-only disks. It must stay below the 700 ms after which a survey repeats its
+/// question. A slower disk makes the reader survey again.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the read of a piece may take with its wait in the queue. It is half of a reader's deadline.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -122,7 +123,7 @@ fn describe(found: &OldPiece) -> StoredChunk {
     }
 }
 
-/// `None`: the store does not have the piece.
+/// Reads a range of a piece from an old store. Returns `None` if the store does not have the piece.
 fn read_range(store: &OldStore, range: PieceRange) -> Option<Result<PieceSlice, Refusal>> {
     let mut result = None;
     let pieces = store.pieces_of(range.id.partition, range.id.chunk);
