@@ -270,12 +270,12 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
     wait_until_tombstones_are_collected(survivor)
     unsalvaged = inventory(s3, "three")
     del expected["three"]["deleted-after"]
-    expected["three"]["overwritten-after"] = unsalvaged["overwritten-after"]
+    expected["three"] |= {key: unsalvaged[key] for key in ("overwritten-after", "deleted-before")}
 
     code, _, findings = salvage(survivor, disk_a, disk_b)
-    missed = {"three/updated", "three/new", "three/encrypted", "three/deleted-before", "versioned/key"}
+    missed = {"three/updated", "three/new", "three/encrypted", "versioned/key"}
     missed |= {f"single/{key}" for key in singles}
-    assert (code, findings) == (6, {"previewed": missed, "withheld": {"three/deleted-after"}})
+    assert (code, findings) == (6, {"previewed": missed, "withheld": {"three/deleted-after", "three/deleted-before"}})
     code, shown = survivor.at_terminal("no", "salvage", str(disk_a), str(disk_b))
     assert code == 6 and "would bring back hf://three/new" in shown and "Type yes" in shown, shown
     assert inventory(s3, "three") == unsalvaged
@@ -286,38 +286,91 @@ def test_records_return_after_a_question_and_deleted_objects_do_not(new_machine,
     assert code == 0, summary
     assert_holds(s3, expected)
     assert {key: s3.get_object(Bucket="single", Key=key)["Body"].read() for key in singles} == singles
+    assert {entry["Key"] for entry in s3.list_objects_v2(Bucket="single")["Contents"]} == singles.keys()
     assert refusal(s3.head_bucket, Bucket="removed")[0] == 404
 
 
-@pytest.mark.soak
-@pytest.mark.heavy
-def test_a_lost_overwrite_without_its_data_leaves_the_readable_object(new_machine, work):
-    rack = rack_of(Shape(3, 1, "Can lose 1 "), new_machine, work)
-    (a, [disk_a]), (b, [disk_b]), (survivor, _) = rack.paths.items()
-    s3 = a.s3()
-    s3.create_bucket(Bucket="three")
-    contents.put(s3, "three", "key")
+@contextmanager
+def lost_writes(rack):
+    """Only the first two of three nodes get the writes of the block, and are then removed by force."""
+    a, b, survivor = rack.paths
     a.holdfast("repair")
-    older = inventory(s3, "three")
     survivor.power_off()
     a.wait_for(a.status, lambda status: sum(member["up"] for member in status["members"]) == 2)
-    contents.put(s3, "three", "key", CODED)
-    newer = inventory(s3, "three")
+    yield
     for machine in (a, b):
         machine.power_off()
         del rack.paths[machine]
     rack.launch(survivor)
     remove_by_force(survivor, 1)
     survivor.wait_for_members(1)
+
+
+@pytest.mark.soak
+@pytest.mark.heavy
+def test_a_lost_overwrite_or_rename_without_its_data_leaves_the_readable_object(new_machine, work):
+    rack = rack_of(Shape(3, 1, "Can lose 1 "), new_machine, work)
+    (a, [disk_a]), (_, [disk_b]), (survivor, _) = rack.paths.items()
+    s3 = a.s3()
+    s3.create_bucket(Bucket="three")
+    contents.put(s3, "three", "key")
+    contents.put(s3, "three", "old-name", CODED)
+    older = inventory(s3, "three")
+    with lost_writes(rack):
+        contents.put(s3, "three", "key", CODED)
+        s3.copy_object(Bucket="three", Key="new-name", CopySource="three/old-name")
+        s3.delete_object(Bucket="three", Key="old-name")
+        newer = inventory(s3, "three")
     for segment in disk_a.glob("store/**/*.seg"):
         segment.unlink()
 
     code, summary, findings = salvage(survivor, disk_a, "--yes")
-    assert (code, findings) == (1, {"damaged": {"three/key"}}), summary
+    assert (code, findings) == (1, {"damaged": {"three/key", "three/new-name"}, "withheld": {"three/old-name"}}), summary
     assert inventory(survivor.s3(), "three") == older
     code, summary, findings = salvage(survivor, disk_a, disk_b, "--yes")
-    assert (code, findings) == (0, {"saved": {"three/key"}}), summary
-    assert inventory(survivor.s3(), "three") == newer
+    assert (code, findings) == (0, {"saved": {"three/key", "three/new-name"}, "withheld": {"three/old-name"}}), summary
+    assert inventory(survivor.s3(), "three") == older | newer
+
+
+@pytest.mark.soak
+@pytest.mark.heavy
+def test_records_wait_for_the_buckets_and_keys_that_were_lost_with_them(new_machine, work):
+    """The salvage replaced an object by one that nobody could decrypt, passed over whole buckets, and said that nothing was lost."""
+    rack = rack_of(Shape(3, 1, "Can lose 1 "), new_machine, work)
+    (a, [disk_a]), (b, [disk_b]), (survivor, _) = rack.paths.items()
+    s3 = a.s3()
+    for bucket in ("three", "versioned"):
+        s3.create_bucket(Bucket=bucket)
+    contents.put(s3, "three", "secret")
+    expected = {"three": inventory(s3, "three")}
+    with lost_writes(rack):
+        # The first use of encryption makes the cluster's key.
+        s3.put_object(Bucket="three", Key="secret", Body=b"encrypted", ServerSideEncryption="AES256")
+        s3.create_bucket(Bucket="new")
+        contents.set_versioning(s3, "versioned", "Enabled")
+        for bucket in ("new", "versioned"):
+            contents.put(s3, bucket, "key", COPIED)
+            expected[bucket] = inventory(s3, bucket)
+
+    code, summary, findings = salvage(survivor, disk_a, disk_b, "--yes")
+    assert (code, findings) == (6, {"undecryptable": {"three/secret"}, "without_bucket": {"new/key", "versioned/key"}}), summary
+    s3 = survivor.s3()
+    s3.create_bucket(Bucket="new")
+    contents.set_versioning(s3, "versioned", "Enabled")
+    # The survivor makes another key, which has the number of the lost one.
+    s3.create_bucket(Bucket="other")
+    contents.put(s3, "other", "key", ServerSideEncryption="AES256")
+    code, summary, findings = salvage(survivor, disk_a, disk_b, "--yes")
+    assert (code, findings) == (1, {"undecryptable": {"three/secret"}, "saved": {"new/key", "versioned/key"}}), summary
+    assert_holds(s3, expected)
+
+    # The manual's way to the rest: the old disks run apart from the cluster.
+    survivor.power_off()
+    rack.paths |= {a: [disk_a], b: [disk_b]}
+    for machine in (a, b):
+        rack.launch(machine)
+    a.wait_for_members(2)
+    assert a.s3().get_object(Bucket="three", Key="secret")["Body"].read() == b"encrypted"
 
 
 @pytest.mark.cluster(nodes=2)

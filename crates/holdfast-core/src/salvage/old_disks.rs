@@ -3,26 +3,28 @@
 //! **Invariant**: a walk holds one page of each keyspace of each disk, and reads a body only when it is asked to.
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::bodies::placement::chunk_partition;
 use crate::layout::Layout;
+use crate::registry::{RegistryEntry, bucket_row_key, system_settings};
 use crate::replica::disk::clock::Clock;
 use crate::replica::disk::identity::{TICK_BOUND_KEY, decode_tick_bound};
 use crate::replica::disk::peer_history::{HEARD_KEY, bounds_heard_in};
 use crate::replica::garbage::erasure_log::{CELLS_PREFIX, LogCell};
 use crate::replica::layouts::LAYOUT_KEY;
-use crate::replica::old_records::OldRows;
+use crate::replica::old_records::{OldRows, may_return_to};
 use crate::replica::rows::held::Held;
 use crate::replica::rows::moved::PAGE_ROWS_MAX;
 use crate::types::content::BodyForm;
-use crate::types::ids::{ChunkId, NodeId, SYSTEM_BUCKET, Tick};
+use crate::types::ids::{BucketId, ChunkId, NodeId, SYSTEM_BUCKET, Tick};
 use crate::types::place::{Place, after_key};
 use crate::types::storage::{ChunkHeader, Space};
 use crate::wire::format::hint::decode_owed;
-use crate::wire::format::rows::{decode, decode_manifest};
+use crate::wire::format::rows::{decode, decode_entry, decode_manifest};
 use crate::wire::message::RecordCopy;
 use crate::wire::salvage::{OldDisk, RecordOffer};
 
@@ -68,6 +70,27 @@ impl<'a> OldSource<'a> {
     #[must_use]
     pub fn disk(&self) -> Arc<OldDisk> {
         self.disk.clone()
+    }
+
+    /// The names of the buckets whose records may return, as far as the disk's registry can be read.
+    #[must_use]
+    pub fn bucket_names(&self) -> BTreeMap<BucketId, String> {
+        let partition_bits = self.disk.layout.partition_count().ilog2() as u8;
+        let first = Place::of(&system_settings(1), &bucket_row_key(""), partition_bits);
+        let mut cursor = Cursor::new(self, Space::Rows, &first.row_key());
+        let rows = core::iter::from_fn(|| cursor.take());
+        let rows = rows.filter_map(|(key, row)| Some((Place::parse(&key)?.0, row)));
+        let entries = rows
+            .take_while(|(place, _)| place.bucket == SYSTEM_BUCKET && place.key.starts_with(&first.key))
+            .filter_map(|(place, row)| {
+                let dot = Held::AsHome.decode(&row).ok()?.visible()?.dot;
+                decode_entry(self.rows.row(Space::Bodies, &place.body_key(dot)).ok()??).ok()
+            });
+        let names = entries.filter_map(|entry| match entry {
+            RegistryEntry::Bucket(bucket) if may_return_to(&bucket) => Some((bucket.settings.id, bucket.name)),
+            _ => None,
+        });
+        names.collect()
     }
 
     /// Adds the bodies of a record from whichever disks have them intact. Returns false if one is on none of them.

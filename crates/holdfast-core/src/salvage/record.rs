@@ -6,7 +6,9 @@
 //! 1. It is newer than all that the members hold of its key.
 //! 2. The key has no sound home: it has lost as many homes as acknowledge a write.
 //! 3. The members hold something of the key, or none can have erased its tombstone since the old disk was in use.
-//! 4. It changes nothing that has had a lock, because its writer has not seen the holds that were placed since.
+//! 4. It changes nothing that has had a lock, and no amended tags or ACL, because its writer has not seen the changes
+//!    that were made since.
+//! 5. It deletes no data. The client may have deleted a key after it wrote a replacement that cannot return.
 //!
 //! **Weak**: a deletion is missed if all members that erased its tombstone have left since, or ran a release before 0.5.0
 //! without being homes in the old disk's layout. So the operator sees a preview first.
@@ -22,7 +24,7 @@ use crate::salvage::inquiry::{Next, Task};
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::NodeId;
 use crate::types::quorum::majority;
-use crate::types::record::Record;
+use crate::types::record::{Record, Sibling};
 use crate::wire::message::{Message, OpId, ReadResult, Refusal, repair_write};
 use crate::wire::request::{RECALL_READ, WantedBodies};
 use crate::wire::salvage::{Recollection, RecordOffer, SalvageOutcome};
@@ -145,15 +147,25 @@ impl Evidence<'_> {
         witnesses.all(|member| !self.is_member(member) || self.answers.contains_key(&member))
     }
 
+    /// Whether the return would delete data, or overwrite what may have been changed after the loss.
+    fn is_destructive(present: &Record, merged: &Record) -> bool {
+        let is_overruled = |sibling: &Sibling| match merged.find(sibling.dot) {
+            Some(after) if after == sibling => false,
+            after => sibling.content.has_had_lock() || after.is_some() && sibling.content.revision.number > 0,
+        };
+        present.visible().is_some() && merged.visible().is_none() || present.siblings().iter().any(is_overruled)
+    }
+
     fn verdict(&self) -> Verdict {
         let present = self.present_record();
         let Some(merged) = self.merged_into(&present) else {
             return Verdict::Known;
         };
         let is_key_unknown = present.newest().is_none();
-        let changes_lock = (present.siblings().iter())
-            .any(|sibling| sibling.content.has_had_lock() && merged.find(sibling.dot) != Some(sibling));
-        if changes_lock || self.has_sound_home() || is_key_unknown && self.may_have_been_deleted() {
+        if Self::is_destructive(&present, &merged)
+            || self.has_sound_home()
+            || is_key_unknown && self.may_have_been_deleted()
+        {
             // The deletion of a key that nobody holds is in effect already.
             if is_key_unknown && merged.is_tombstone() {
                 Verdict::Known
@@ -178,6 +190,17 @@ impl RecordTask {
             written: BTreeSet::new(),
             refusal: None,
         }
+    }
+
+    /// Whether the record has data, and the creation of its bucket or the start of its versioning was lost, too.
+    fn lacks_bucket(&self, step: &ReplicaStep<'_>) -> bool {
+        let (registry, record) = (step.buckets().registry(), &self.offer.copy.record);
+        let is_lacking = match registry.bucket_by_id(self.offer.place.bucket) {
+            Some(bucket) if !may_return_to(bucket) => false,
+            Some(bucket) => !record.version().is_null() && !bucket.settings.versioning.has_versions(),
+            None => !registry.is_past(self.offer.place.bucket),
+        };
+        is_lacking && record.shown().is_some()
     }
 
     /// `None`: the record's bucket takes no old records.
@@ -211,6 +234,9 @@ impl Task for RecordTask {
     fn begin(&mut self, step: &ReplicaStep<'_>) -> Next {
         if self.stage != Stage::Writing {
             (self.stage, self.asked_ms, self.answers) = (Stage::AskingHomes, step.now().wall_ms, BTreeMap::new());
+        }
+        if self.lacks_bucket(step) {
+            return Next::Answer(SalvageOutcome::LacksBucket);
         }
         let Some(evidence) = self.evidence(step) else {
             return Next::Answer(SalvageOutcome::Unneeded);

@@ -83,6 +83,8 @@ pub enum Planted {
     RestartForgetsDamage,
     /// E6: without codes, a home confirms a copy that it knows to be damaged.
     DamagedCopyConfirmed,
+    /// R6: a member does not tell a salvage that it has erased a tombstone.
+    ErasureNotRecalled,
     /// E8: a refill ends although hints, strays or the chunks of a draining member have not reached their homes.
     RefillSkipsUndelivered,
     /// E8: a refill also waits for the hints of writes that came long after the loss.

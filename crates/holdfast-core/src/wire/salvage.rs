@@ -86,8 +86,12 @@ pub enum SalvageOutcome {
     /// The record would be merged into the bucket of this name.
     WantsRecord(String),
     StoredRecord,
-    /// The bucket of this name lacks the record, but the key has a sound home, is locked or may have been deleted since.
+    /// The bucket of this name lacks the record, but does not take it. `salvage/record.rs` lists the reasons.
     Withheld(String),
+    /// The bucket of this name would take the record, but the cluster lacks the key that has encrypted it.
+    Undecryptable(String),
+    /// The cluster has never heard of the record's bucket, or the record is a version and the bucket has none.
+    LacksBucket,
     /// A home of the key has not answered.
     Undecided,
     Refused(Refusal),

@@ -17,9 +17,11 @@ use holdfast_core::wire::format::hint::{decode_chunk_hint, decode_hint};
 use holdfast_core::wire::format::message;
 use holdfast_core::wire::format::record::{decode_record, decode_row};
 use holdfast_core::wire::format::rows::{decode_counts, decode_entry_row, decode_manifest, decode_part, decode_upload};
+use holdfast_core::wire::format::salvage::{decode_outcomes, encode_outcomes};
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::salvage::SalvageBatch;
 
-use crate::{rows, samples};
+use crate::{rows, salvage_samples, samples};
 
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
@@ -98,6 +100,15 @@ fn messages_match_the_golden_files() {
     }
 }
 
+#[test]
+fn offers_of_a_salvage_and_their_outcomes_match_the_golden_files() {
+    let [of_batch, of_outcomes] = salvage_samples::NAMES;
+    let (golden, _) = check(of_batch, &salvage_samples::batch().encode(), &[]);
+    assert_eq!(SalvageBatch::decode(&golden), Ok(salvage_samples::batch()));
+    let (golden, _) = check(of_outcomes, &encode_outcomes(salvage_samples::outcomes()), &[]);
+    assert_eq!(decode_outcomes(&golden), Ok(salvage_samples::outcomes()));
+}
+
 /// The number of a variant. If the compiler complains here, add the new variant with a sample, and
 /// raise [`VARIANTS`].
 const fn number_of(message: &Message) -> usize {
@@ -156,6 +167,7 @@ fn every_golden_file_has_a_sample() {
     for (_, samples) in rows::all() {
         names.extend(samples.into_iter().map(|(name, _)| name.to_string()));
     }
+    names.extend(salvage_samples::NAMES.map(String::from));
     let files: BTreeSet<String> = fs::read_dir(folder())
         .expect("folder of golden files")
         .filter_map(|file| file.ok()?.file_name().into_string().ok())

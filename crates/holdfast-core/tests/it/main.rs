@@ -15,6 +15,7 @@ mod piece_samples;
 mod round_samples;
 mod round_trip;
 mod rows;
+mod salvage_samples;
 mod samples;
 mod timings;
 mod version_merge;

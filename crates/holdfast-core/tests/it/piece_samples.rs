@@ -21,7 +21,7 @@ const DIGEST: ChecksumsDigest = ChecksumsDigest(0xd1d2_d3d4_d5d6_d7d8);
 const CHUNK_LENGTH: u32 = 0x0004_0506;
 
 /// A fragment of the code 4+2.
-fn fragment(index: u8) -> Piece {
+pub fn fragment(index: u8) -> Piece {
     Piece::from_bytes([4, 2, index]).expect("a fragment")
 }
 
@@ -33,7 +33,7 @@ fn id(piece: Piece) -> PieceId {
     }
 }
 
-fn chunk_header(length: u32) -> ChunkHeader {
+pub fn chunk_header(length: u32) -> ChunkHeader {
     ChunkHeader {
         id: chunk_id(),
         partition: PARTITION,
@@ -43,7 +43,7 @@ fn chunk_header(length: u32) -> ChunkHeader {
     }
 }
 
-fn checksums() -> PieceChecksums {
+pub fn checksums() -> PieceChecksums {
     PieceChecksums {
         of_chunk: Checksums([0xc1, 0xc2, 0xc3, 0xc4, 0xc5].into()),
         of_parity: vec![0xe1, 0xe2],

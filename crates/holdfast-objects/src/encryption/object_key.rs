@@ -5,6 +5,7 @@ use aws_lc_rs::aead::LessSafeKey;
 use base64_simd::STANDARD;
 use holdfast_core::types::content::ManifestPart;
 use holdfast_core::types::ids::{ObjectKey, PartId};
+use holdfast_core::wire::request::ReadFault;
 use holdfast_node::random::unique_id;
 use holdfast_s3::encoding::binary::hex;
 use holdfast_s3::error::ErrorCode::{AccessDenied, InvalidRequest, KmsNotFound};
@@ -64,6 +65,18 @@ impl EncryptionKeys {
         match self.numbered(seal.recipe.cluster_key).await {
             Err(OperationError::Invalid(error)) if error.code == KmsNotFound => Ok(true),
             found => found.map(|_| false),
+        }
+    }
+
+    /// Whether this server has the very key that has encrypted a sibling with these headers. A key of the same number
+    /// or name is not enough. True if the sibling needs no key of the cluster.
+    pub(crate) async fn can_decrypt(&self, headers: &[(String, String)]) -> BackendResult<bool> {
+        if Attributes::new(headers).key_source() == KeySource::Customer {
+            return Ok(true);
+        }
+        match BodyKey::stored(self, headers, None).await {
+            Err(OperationError::Invalid(_) | OperationError::Read(ReadFault::Damaged)) => Ok(false),
+            found => found.map(|_| true),
         }
     }
 }

@@ -21,6 +21,7 @@ mod likely_stand_ins;
 mod lost_disk;
 mod member_races;
 mod members;
+mod old_disks;
 mod one_key;
 mod outdated_homes;
 mod planted;

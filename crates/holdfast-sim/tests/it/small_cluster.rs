@@ -20,6 +20,7 @@ use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
+use holdfast_core::wire::salvage::SalvageOutcome;
 use holdfast_sim::hard_disk::{HardDisk, input_of};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
@@ -167,6 +168,8 @@ pub(crate) struct SmallCluster {
     /// The layout in which each spare joined.
     joined_in: BTreeMap<u64, Arc<Layout>>,
     layout_answer: Option<Result<LayoutStamp, LayoutRefusal>>,
+    /// The answer to the last offer of a salvage.
+    pub(crate) salvaged: Option<SalvageOutcome>,
 }
 
 impl SmallCluster {
@@ -226,6 +229,7 @@ impl SmallCluster {
             deadline_ms: 10_000,
             joined_in: BTreeMap::new(),
             layout_answer: None,
+            salvaged: None,
             fault,
             configure,
         };
@@ -663,6 +667,7 @@ impl SmallCluster {
     fn note_effect(&mut self, at: usize, effect: Effect) {
         match effect {
             Effect::LayoutAnswer(_, answer) => self.layout_answer = Some(answer),
+            Effect::Salvaged(_, outcome) => self.salvaged = Some(outcome),
             Effect::LayoutChanged(layout) if layout.role(node_at(at)).is_none() => self.freeze(at),
             Effect::PutDataAside | Effect::PutDamagedRowsAside => self.put_aside.extend([at]),
             Effect::StartAgain => self.again.extend([at]),

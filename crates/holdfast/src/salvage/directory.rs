@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_client::shell_quote::quote;
 use holdfast_terminal::failure::{Exit, Failure};
 
 /// A data directory is looked for this many levels below a mount point, as in `var/lib/holdfast/d1`.
@@ -53,7 +54,7 @@ fn data_directory(typed: &Path) -> Result<PathBuf, Failure> {
         [] => Err(no_data("it has neither `identity` nor `store`").exit(Exit::NotFound)),
         [only] => Ok(only.clone()),
         several => {
-            let paths = Vec::from_iter(several.iter().map(|path| path.display().to_string())).join(" ");
+            let paths = Vec::from_iter(several.iter().map(|path| quote(&path.to_string_lossy()))).join(" ");
             let advice = format!("name those that you mean: {paths}");
             Err(no_data("it holds several").with_advice(advice).exit(Exit::Usage))
         }

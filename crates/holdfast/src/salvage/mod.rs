@@ -74,7 +74,8 @@ pub fn run(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
         }
         _ if must_mend => Err(Failure::usage(
             "--to and --as-last-copy mend one directory, and --to alone only that of a node without peers",
-            "copy the directory of a member with `cp -a`, and start it there; it refills what is damaged",
+            "to save what the disks of removed members have, leave these flags out. A present member refills what is \
+             damaged: copy its directory with `cp -a`, and start it there",
         )),
         _ => from_old_disks(),
     }

@@ -16,6 +16,7 @@ use crate::replica::old_records::may_return_to;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::format::rows::{decode, encode};
@@ -30,7 +31,7 @@ const KEPT_KEY: &[u8] = b"erasure-log";
 /// A node has all of [`Space::Meta`] in memory, so cells share rows. The 4,096 rows take about 1 MB.
 const CELLS_PER_ROW: u16 = 16;
 
-/// The cell of one record.
+/// The cell of one key. All versions share it, so that a lost version does not return to a key that was purged.
 pub(crate) struct LogCell {
     pub(crate) row_key: Vec<u8>,
     index: usize,
@@ -38,7 +39,7 @@ pub(crate) struct LogCell {
 
 impl LogCell {
     pub(crate) fn of(place: &Place) -> Self {
-        let hash = blake3::hash(&place.row_key());
+        let hash = blake3::hash(&place.of_key().row_key());
         let number = u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]]);
         Self {
             row_key: [CELLS_PREFIX, &(number / CELLS_PER_ROW).to_be_bytes()].concat(),
@@ -98,10 +99,12 @@ pub(crate) fn log_erasure(step: &ReplicaStep<'_>, place: &Place, batch: &mut Bat
 pub(crate) fn recollect(step: &ReplicaStep<'_>, place: &Place, record: Record) -> Recollection {
     let cell = LogCell::of(place);
     let row = step.disk().read_meta(&cell.row_key).ok();
+    let erased_ms = row.and_then(|row| cell.time_in(row.as_ref())).unwrap_or(u64::MAX);
+    let is_hidden = step.is_planted(Planted::ErasureNotRecalled);
     Recollection {
         record,
         born_ms: step.disk().identity().born_ms,
-        erased_ms: row.and_then(|row| cell.time_in(row.as_ref())).unwrap_or(u64::MAX),
+        erased_ms: if is_hidden { 0 } else { erased_ms },
         unlogged_until_ms: read_kept(step.io().storage()).map_or(u64::MAX, |(_, until_ms)| until_ms),
     }
 }

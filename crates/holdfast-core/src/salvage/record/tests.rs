@@ -5,12 +5,12 @@ use alloc::sync::Arc;
 
 use super::*;
 use crate::layout::Member;
+use crate::types::amendment::AmendedHeader;
 use crate::types::content::{Content, SiblingKind};
 use crate::types::context::Context;
 use crate::types::ids::{ActorId, ClusterId, Dot, RequestId, Tick, VersionId};
 use crate::types::lock::LOCK_HEADER;
 use crate::types::place::Place;
-use crate::types::record::Sibling;
 use crate::wire::message::RecordCopy;
 use crate::wire::salvage::{OldDisk, SalvageBatch, SalvageOffer};
 
@@ -167,18 +167,46 @@ fn damage_to_the_old_disk_does_not_bring_back_what_was_deleted() {
     assert_eq!(damaged(upgraded), Verdict::Withheld);
 }
 
-#[test]
-fn a_lost_removal_leaves_a_version_that_is_locked_now() {
+/// The verdict on an old record of a version of which the surviving home has another.
+fn verdict_on_version(present: Sibling, old: Sibling) -> Verdict {
     let version = |sibling| Record::of_version(VersionId(500), sibling);
-    let verdict = |is_locked: bool| {
-        let mut kept = written_at(500).siblings()[0].clone();
-        let lock = is_locked.then(|| (LOCK_HEADER.into(), String::new()));
-        kept.content.headers.extend(lock);
-        let mut story = two_lost().where_member(3, |answer| answer.record = version(kept));
-        story.offer.copy.record = version(Sibling::removal(written_at(1_000).siblings()[0].dot));
-        story.verdict()
+    let mut story = two_lost().where_member(3, |answer| answer.record = version(present));
+    story.offer.copy.record = version(old);
+    story.verdict()
+}
+
+fn sibling_at(written_ms: u64) -> Sibling {
+    written_at(written_ms).siblings()[0].clone()
+}
+
+/// A client had renamed an object. The deletion returned and the copy did not, so the salvage destroyed the last one.
+#[test]
+fn a_lost_deletion_stays_out() {
+    let removal = Sibling::removal(sibling_at(1_000).dot);
+    assert_eq!(verdict_on_version(sibling_at(500), removal.clone()), Verdict::Withheld);
+    let mut story = two_lost().where_member(3, |answer| answer.record = written_at(500));
+    story.offer.copy.record = Record::from_parts(Context::new(), Vec::from([removal]));
+    assert_eq!(story.verdict(), Verdict::Withheld);
+}
+
+/// The lost revision had the higher number, so it overwrote the tags that were set after the loss.
+#[test]
+fn a_lost_amendment_leaves_a_version_that_is_amended_or_locked_now() {
+    let amended = |times| {
+        let mut sibling = sibling_at(500);
+        (0..times).for_each(|_| sibling.content.amend(AmendedHeader::Tags, "a=b", false));
+        sibling
     };
-    assert_eq!((verdict(false), verdict(true)), (Verdict::Returns, Verdict::Withheld));
+    let locked = |mut sibling: Sibling| {
+        sibling.content.set_header(LOCK_HEADER, "held");
+        sibling
+    };
+    assert_eq!(verdict_on_version(amended(0), amended(2)), Verdict::Returns);
+    assert_eq!(verdict_on_version(amended(1), amended(2)), Verdict::Withheld);
+    assert_eq!(
+        verdict_on_version(locked(amended(0)), locked(amended(2))),
+        Verdict::Withheld
+    );
 }
 
 #[test]

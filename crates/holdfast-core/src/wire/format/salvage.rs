@@ -166,6 +166,8 @@ impl Field for SalvageOutcome {
             Self::StoredRecord => Ok(5),
             Self::Withheld(_) => Ok(6),
             Self::Undecided => Ok(7),
+            Self::Undecryptable(_) => Ok(8),
+            Self::LacksBucket => Ok(9),
             Self::Refused(refusal) => Err(*refusal),
         };
         kind.write(to);
@@ -173,8 +175,8 @@ impl Field for SalvageOutcome {
             Self::Listed { is_fragile } => is_fragile.write(to),
             Self::WantsPieces(pieces) => pieces.write(to),
             Self::StoredPieces { count, bytes } => (*count, *bytes).write(to),
-            Self::WantsRecord(bucket) | Self::Withheld(bucket) => bucket.write(to),
-            Self::Unneeded | Self::StoredRecord | Self::Undecided | Self::Refused(_) => {}
+            Self::WantsRecord(bucket) | Self::Withheld(bucket) | Self::Undecryptable(bucket) => bucket.write(to),
+            Self::Unneeded | Self::StoredRecord | Self::LacksBucket | Self::Undecided | Self::Refused(_) => {}
         }
     }
 
@@ -193,6 +195,8 @@ impl Field for SalvageOutcome {
             Ok(5) => Self::StoredRecord,
             Ok(6) => Self::Withheld(String::read(from)?),
             Ok(7) => Self::Undecided,
+            Ok(8) => Self::Undecryptable(String::read(from)?),
+            Ok(9) => Self::LacksBucket,
             Ok(tag) => return Err(DecodeError::BadTag { what: "outcome", tag }),
             Err(refusal) => Self::Refused(refusal),
         })

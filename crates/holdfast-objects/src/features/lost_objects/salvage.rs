@@ -1,12 +1,13 @@
 //! Hands the offers of `holdfast salvage` to the core, which decides about them (rule R6).
 //!
 //! The core counts pieces by the members' indexes, which also list damaged ones. So a chunk that looks readable is read
-//! here if a home lacks its piece, if a record waits for it, or if its object is marked as lost.
+//! here if a home lacks its piece, if a record waits for it, or if its object is marked as lost. The core knows
+//! no encryption either, so the keys of a wanted record are checked here.
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::storage::ChunkHeader;
 use holdfast_core::wire::request::ReadFault;
-use holdfast_core::wire::salvage::{ChunkOffer, SalvageOffer, SalvageOutcome};
+use holdfast_core::wire::salvage::{ChunkOffer, RecordOffer, SalvageOffer, SalvageOutcome};
 use holdfast_node::runtime::RunningNode;
 
 use super::check::RANGE_BYTES;
@@ -28,9 +29,31 @@ pub async fn take_offers(
 }
 
 async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer) -> SalvageOutcome {
-    let SalvageOffer::Chunk(chunk) = offer else {
-        return node.salvage(offer).await;
+    match offer {
+        SalvageOffer::Chunk(chunk) => take_chunk_offer(lost, node, chunk).await,
+        SalvageOffer::Record(record) if record.is_preview => preview_record(lost, node, record).await,
+        other => node.salvage(other).await,
+    }
+}
+
+/// A record that the cluster cannot decrypt is not wanted, because it may replace a readable object.
+async fn preview_record(lost: &LostObjects, node: &RunningNode, offer: RecordOffer) -> SalvageOutcome {
+    let record = offer.copy.record.clone();
+    let outcome = node.salvage(SalvageOffer::Record(offer)).await;
+    let SalvageOutcome::WantsRecord(bucket) = outcome else {
+        return outcome;
     };
+    for sibling in record.siblings() {
+        match lost.keyring.can_decrypt(&sibling.content.headers).await {
+            Ok(true) => {}
+            Ok(false) => return SalvageOutcome::Undecryptable(bucket),
+            Err(_) => return SalvageOutcome::Undecided,
+        }
+    }
+    SalvageOutcome::WantsRecord(bucket)
+}
+
+async fn take_chunk_offer(lost: &LostObjects, node: &RunningNode, chunk: ChunkOffer) -> SalvageOutcome {
     let outcome = node.salvage(SalvageOffer::Chunk(chunk.clone())).await;
     let SalvageOutcome::Listed { is_fragile } = outcome else {
         return outcome;

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a record is sent only once the cluster can read its chunks, because it may replace a readable object.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::salvage::{OldRecordWalk, OldSource, chunks_of};
 use holdfast_core::types::place::Place;
@@ -52,6 +52,7 @@ pub async fn offer_records(
         RecordPass::Preview(_) => "Comparing records",
         RecordPass::WriteShown(_) | RecordPass::WriteAll => "Saving records",
     });
+    let old_buckets = BTreeMap::from_iter(sources.iter().flat_map(OldSource::bucket_names));
     let (mut walk, mut wanted) = (OldRecordWalk::new(&sources), WantedRecords::default());
     loop {
         let page = Vec::from_iter(walk.by_ref().take(PAGE_RECORDS));
@@ -69,6 +70,12 @@ pub async fn offer_records(
                 }
                 SalvageOutcome::WantsRecord(bucket) => report.list(ObjectFinding::Damaged, &name_of(bucket, &offer))?,
                 SalvageOutcome::Withheld(bucket) => report.list(ObjectFinding::Withheld, &name_of(bucket, &offer))?,
+                SalvageOutcome::Undecryptable(bucket) => {
+                    report.list(ObjectFinding::Undecryptable, &name_of(bucket, &offer))?;
+                }
+                SalvageOutcome::LacksBucket if let Some(bucket) = old_buckets.get(&offer.place.bucket) => {
+                    report.list(ObjectFinding::WithoutBucket, &name_of(bucket.clone(), &offer))?;
+                }
                 other => report.note_record_outcome(&other),
             }
             if wanted.body_bytes >= BODY_BYTES_MAX {

@@ -33,6 +33,10 @@ pub enum ObjectFinding {
     Withheld,
     /// The cluster would take the record, but the old disks lack a part of its data.
     Damaged,
+    /// The cluster would take the record, but lacks the key that has encrypted it.
+    Undecryptable,
+    /// The cluster lacks the record's bucket, or that bucket's versioning.
+    WithoutBucket,
     Lost,
     Unavailable,
 }
@@ -45,6 +49,8 @@ impl ObjectFinding {
             Self::Saved => ("saved", "brought back"),
             Self::Withheld => ("withheld", "left out:"),
             Self::Damaged => ("damaged", "incomplete on the old disks:"),
+            Self::Undecryptable => ("undecryptable", "encrypted by a key that the cluster lacks:"),
+            Self::WithoutBucket => ("without_bucket", "needs its bucket or its versioning:"),
             Self::Lost => ("lost", "still lost:"),
             Self::Unavailable => ("unavailable", "not readable now:"),
         }
@@ -215,7 +221,7 @@ impl SalvageReport {
         let count = Some(self.count(ObjectFinding::Previewed)).filter(|count| *count > 0)?;
         Some(format!(
             "this brings back {} that only the old disks have. An object among them may have been deleted since, if \
-             all members that knew of that are gone",
+             all members that knew of that are gone. Objects may return with the tags and the ACL of their upload",
             amount(count, "record")
         ))
     }
@@ -267,6 +273,14 @@ impl SalvageReport {
                 ),
                 "read the list above, and run the same command with --yes if you want them",
             ),
+            _ if self.count(ObjectFinding::WithoutBucket) > 0 => (
+                format!(
+                    "the cluster has lost the bucket or the versioning of {}",
+                    amount(self.count(ObjectFinding::WithoutBucket), "record")
+                ),
+                "create the buckets above again, enable versioning where a version is named, and run the same command \
+                 again",
+            ),
             Some(Refusal::DiskFull) => (
                 format!("the cluster had no room for {unsettled}"),
                 "free space or add a disk, and run the same command again",
@@ -284,7 +298,8 @@ impl SalvageReport {
                     "the objects of {} cannot be listed and checked",
                     some_of(&self.unlisted_buckets)
                 ),
-                "follow `holdfast cluster status` until the cluster serves listings, and run the same command again",
+                "bring the missing members back, or give them up as `holdfast recover` says; then run the same command \
+                 again",
             ),
             None => return None,
         })
@@ -294,8 +309,14 @@ impl SalvageReport {
         let unreadable = self.count(ObjectFinding::Lost)
             + self.count(ObjectFinding::Unavailable)
             + self.count(ObjectFinding::Damaged);
+        let undecryptable = self.count(ObjectFinding::Undecryptable);
         let failure = match self.reason_to_repeat() {
             Some((what, advice)) => Failure::new(what, advice).exit(Exit::Partly),
+            None if unreadable == 0 && undecryptable > 0 => Failure::new(
+                format!("the cluster cannot decrypt {}", amount(undecryptable, "record")),
+                "if the nodes lack their --master-key-file, give it to them and run the same command again. Otherwise \
+                 only the old disks have the key: keep them, and see \"Lost keys\" in docs/operate/damage.md",
+            ),
             None if unreadable == 0 => return None,
             None => Failure::new(
                 format!("{} cannot be read", amount(unreadable, "object")),
@@ -317,8 +338,9 @@ impl SalvageReport {
         if self.count(ObjectFinding::Withheld) > 0 {
             let count = amount(self.count(ObjectFinding::Withheld), "record");
             lines.push(format!(
-                "Left out {count} of objects that are locked, or may have been deleted since. Keep the old disks until \
-                 you have checked that you miss none of those."
+                "Left out {count}: deletions, which you can repeat yourself, and objects that are locked or may have \
+                 been deleted or changed since. If there are further old disks, name them all at once, which can prove \
+                 that an object was lost. Keep the old disks until you have checked that you miss none of those."
             ));
         }
         let (lost, unavailable) = (self.count(ObjectFinding::Lost), self.count(ObjectFinding::Unavailable));
@@ -327,7 +349,12 @@ impl SalvageReport {
             (_, 0) => format!("{} lost", grouped(lost)),
             _ => format!("{} lost, {} not readable now", grouped(lost), grouped(unavailable)),
         };
-        lines.push(format!("Checked {}: {found}.", amount(self.checked, "object")));
+        if self.checked > 0 || self.unlisted_buckets.is_empty() {
+            lines.push(format!("Checked {}: {found}.", amount(self.checked, "object")));
+        }
+        if !self.unlisted_buckets.is_empty() {
+            lines.push(format!("Could not check {}.", some_of(&self.unlisted_buckets)));
+        }
         lines.join("\n")
     }
 
@@ -338,6 +365,7 @@ impl SalvageReport {
             "records": {
                 "saved": count(ObjectFinding::Saved), "previewed": count(ObjectFinding::Previewed),
                 "withheld": count(ObjectFinding::Withheld), "damaged": count(ObjectFinding::Damaged),
+                "undecryptable": count(ObjectFinding::Undecryptable), "without_bucket": count(ObjectFinding::WithoutBucket),
             },
             "unsettled": { "records": self.unsettled_records.count, "chunks": self.unsettled_chunks.count },
             "objects": {

@@ -256,8 +256,8 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         "objects": { "checked": checked, "unchecked": unchecked }, "lost": { "count": lost, "keys": lost_keys },
     });
     let failure = if lost > 0 {
-        let advice = "run `holdfast salvage DIR...` on the disks that are out of service or were removed; restore what \
-                      `holdfast repair --lost` then lists from a backup";
+        let advice = "if disks are out of service or were removed, run `holdfast salvage DIR...` on them; restore what \
+                      `holdfast repair --lost` lists from a backup";
         let state = "lost objects stay listed, and reads of them fail".to_owned();
         Some(Failure::new(&sentence, advice).changes(Changes::Partial(state)))
     } else {
