@@ -18,7 +18,7 @@ use crate::replica::buckets::Buckets;
 use crate::replica::chunks::Chunks;
 use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, FingerprintKey, KeyRange, SEGMENT_ROWS, Segments};
-use crate::types::place::{after_key, after_prefix, bucket_of_row};
+use crate::types::place::{after_key, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::record::{bytes_digest, decode_row, row_digest};
@@ -89,12 +89,11 @@ pub(crate) fn load_whole(space: Space, range: &KeyRange) -> Load {
     Load::range(space, &range.from, end_of_scan(range), usize::MAX)
 }
 
-/// Where a scan resumes after damage: at the next partition.
+/// Where a scan resumes after damage: at the next partition. Empty: at the end of the keyspace.
 fn after_partition_of(key: &[u8]) -> Vec<u8> {
-    match key.get(..2) {
-        Some(partition) => after_prefix(partition.to_vec()),
-        None => Vec::from([0, 1]),
-    }
+    let byte = |at: usize| key.get(at).copied().unwrap_or(0);
+    let next = u16::from_be_bytes([byte(0), byte(1)]).checked_add(1);
+    next.map_or_else(Vec::new, |next| next.to_be_bytes().into())
 }
 
 /// Keeps the fingerprints of rows current, and knows which ranges are damaged.
@@ -391,5 +390,18 @@ impl Fingerprints<'_> {
         if let Some(segments) = self.state.of(space) {
             segments.mark_damaged(key);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After partition 255 the scan began again at 1, so a member with a wide damaged block never finished its start.
+    #[test]
+    fn skipping_damage_visits_each_partition_once() {
+        let next = |from: &Vec<u8>| Some(after_partition_of(from)).filter(|next| !next.is_empty());
+        let starts = core::iter::successors(Some(Vec::new()), next);
+        assert_eq!(starts.take(1 << 17).count(), 1 << 16);
     }
 }
