@@ -57,7 +57,8 @@ impl Gossip {
         if is_of_this_run && self.clocks.record(now, from, datagram.wall_ms) {
             self.judge_clock(now, effects);
         }
-        for stated in datagram.facts {
+        // It may also carry the goodbye of a member that has lost its disk since, and so has a lower generation now.
+        for stated in datagram.facts.into_iter().filter(|_| is_of_this_run) {
             // Only this node itself states facts about it.
             if self.peers.contains_key(&stated.node) {
                 let (node, generation, is_ending) = (stated.node, stated.generation, stated.facts.is_ending);

@@ -436,6 +436,26 @@ fn old_datagrams_change_nothing() {
     );
 }
 
+/// All members had restarted, so nobody remembered that the wiped member had once had a higher generation.
+#[test]
+fn a_late_datagram_of_an_earlier_run_takes_no_wiped_member_down() {
+    let mut cluster = Cluster::new(3);
+    (0..20).for_each(|_| cluster.start(1));
+    cluster.run(5);
+    cluster.stop(1);
+    let before = cluster.sent.len();
+    cluster.run(3);
+    let late = cluster.sent.split_off(before);
+    (cluster.boots[1], cluster.nodes[0], cluster.nodes[2]) = (0, None, None);
+    (0..3).for_each(|node| cluster.start(node));
+    cluster.run(15);
+    assert!(cluster.all_up());
+    for (from, to, bytes) in late.iter().filter(|(_, to, _)| *to != 1) {
+        cluster.deliver(*from, *to, bytes);
+    }
+    assert!((0..3).all(|observer| observer == 1 || !cluster.state(observer, 1).is_down()));
+}
+
 /// The clock of that run may have been wrong.
 #[test]
 fn datagrams_of_an_earlier_run_say_nothing_about_the_clock() {
