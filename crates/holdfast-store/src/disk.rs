@@ -4,8 +4,8 @@
 //! power-cut test omits them one at a time, and must fail for each. Do not add a sync without a
 //! name and a failing test: if no test notices its absence, it is useless.
 //!
-//! **Weak**: fjall owns the files in `rows/`. Only their journal is synced here. fjall syncs its
-//! tables and manifests itself, and the test relies on that.
+//! **Weak**: fjall syncs its tables, blob files and versions itself, and the test relies on that. It does not sync the
+//! directory of a new blob file.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};

@@ -46,7 +46,7 @@ use crate::nowait::{has_missed, is_cached_only};
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::row;
-use crate::watchdog::{Watchdog, WatchedCall};
+use crate::watchdog::{Watchdog, WatchedCall, is_disk_fault};
 pub(crate) use dead_bytes::KeyspaceUsage;
 use hot::HotRows;
 pub(crate) use keyspace_id::KeyspaceId;
@@ -57,6 +57,7 @@ pub(crate) use merge::{FullMerge, MergeError};
 const STALL: Duration = Duration::from_millis(50);
 /// Rows that a scan skips before it seeks. Opening an iterator costs as much as some dozen steps.
 const STEPS_BEFORE_SEEK: usize = 8;
+const FAILURE_LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// A row to set, or with `None` to remove.
 pub(crate) type Change = (KeyspaceId, Vec<u8>, Option<Bytes>);
@@ -97,6 +98,8 @@ pub(crate) struct RowStore {
     written: Mutex<Written>,
     has_peers: bool,
     has_damaged_table: AtomicBool,
+    /// When a failed read was last logged.
+    failure_logged: Mutex<Option<Instant>>,
     watchdog: Watchdog,
     /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
     directory_lock: Option<Arc<File>>,
@@ -148,6 +151,7 @@ impl RowStore {
             written: Mutex::default(),
             has_peers: options.has_peers,
             has_damaged_table: AtomicBool::new(false),
+            failure_logged: Mutex::default(),
             watchdog: disk.watchdog.clone(),
             directory_lock: None,
         })
@@ -182,7 +186,7 @@ impl RowStore {
 
     fn read(&self, id: KeyspaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         let stored = self.watch_read(|| self.keyspace(id).get(key));
-        match stored.map_err(|error| self.read_failed(id, key, &error))? {
+        match stored.map_err(|error| self.read_failed(id, &error))? {
             None => Ok(None),
             Some(stored) => match row::decode(id.number(), key, &Bytes::from(stored)) {
                 Some(value) => Ok(Some(value)),
@@ -201,12 +205,19 @@ impl RowStore {
         read()
     }
 
-    fn read_failed(&self, id: KeyspaceId, key: &[u8], error: &fjall::Error) -> ReadError {
-        let sorted = read_error(id, error);
+    fn read_failed(&self, id: KeyspaceId, error: &fjall::Error) -> ReadError {
+        if has_missed() {
+            return ReadError::Overloaded;
+        }
+        self.log_failed_read(id, error);
+        let sorted = read_error(error);
         if let fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) = error
             && sorted == ReadError::Io
+            && is_disk_fault(error)
         {
-            self.watchdog.count_failed_read((id, key), error);
+            // One bad sector fails the reads of many keys, so a keyspace counts as one place. No write heals it.
+            self.watchdog.count_failed_read(id, error);
+            self.has_damaged_table.store(true, Ordering::Relaxed);
         }
         // A body is only ever read by its key, so a peer's copy hides the damage from all later reads.
         let is_repairable = self.has_peers && matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies));
@@ -216,7 +227,16 @@ impl RowStore {
         sorted
     }
 
-    /// Whether a read has met a damaged block, which no write removes.
+    /// One damaged block can fail hundreds of reads a second, so most of them are not logged.
+    fn log_failed_read(&self, id: KeyspaceId, error: &fjall::Error) {
+        let mut logged = self.failure_logged.lock();
+        if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_EVERY) {
+            *logged = Some(Instant::now());
+            error!(keyspace = id.name(), %error, "a row cannot be read");
+        }
+    }
+
+    /// Whether a read has met a damaged or unreadable block, which no write removes.
     pub(crate) fn has_damaged_table(&self) -> bool {
         self.has_damaged_table.load(Ordering::Relaxed)
     }
@@ -257,7 +277,7 @@ impl RowStore {
         // The watchdog does not time these steps. One of them may skip millions of deleted rows, which takes
         // minutes on a sound but busy hard disk.
         while let Some(row) = rows.next() {
-            let (key, stored) = row.into_inner().map_err(|error| self.read_failed(id, from, &error))?;
+            let (key, stored) = row.into_inner().map_err(|error| self.read_failed(id, &error))?;
             if let Some(wanted) = &target
                 && *key < **wanted
             {
@@ -290,7 +310,7 @@ impl RowStore {
     pub(crate) fn keys(&self, id: KeyspaceId, from: &[u8], to: &[u8]) -> Result<Vec<Slice>, ReadError> {
         self.note_read();
         let rows = self.database.snapshot().range(self.keyspace(id), from..to);
-        rows.map(|row| row.key().map_err(|error| self.read_failed(id, from, &error)))
+        rows.map(|row| row.key().map_err(|error| self.read_failed(id, &error)))
             .collect()
     }
 
@@ -514,11 +534,7 @@ fn corrupt(id: KeyspaceId, key: &[u8]) -> ReadError {
     ReadError::Corrupt
 }
 
-fn read_error(id: KeyspaceId, error: &fjall::Error) -> ReadError {
-    if has_missed() {
-        return ReadError::Overloaded;
-    }
-    error!(keyspace = id.name(), %error, "a row cannot be read");
+fn read_error(error: &fjall::Error) -> ReadError {
     match error {
         // A table file that is missing or too short is damage: the row was there.
         fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => match error.kind() {

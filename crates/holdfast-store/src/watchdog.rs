@@ -8,6 +8,7 @@
 //!
 //! **Weak**: scans, and fjall's flushes and compactions, are not registered. If the whole disk hangs, the probe
 //! notices. If only a flush hangs, the store stops once writes have waited five minutes for it (`rows/flush.rs`).
+//! If only one of the store's own merges hangs, writes wait without a timeout.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,7 +22,7 @@ use rustix::io::Errno;
 
 use crate::completions::StoreFailure;
 
-/// Different chunks or rows whose reads must fail before the disk counts as failed. One bad sector is no reason
+/// Different chunks or keyspaces whose reads must fail before the disk counts as failed. One bad sector is no reason
 /// to give up a disk, however often clients read it.
 const UNREADABLE_PLACES_MAX: usize = 16;
 /// How long a failed read counts.
@@ -48,7 +49,7 @@ struct State {
     /// Oldest first.
     running: VecDeque<RunningCall>,
     next_id: u64,
-    /// For each chunk or row whose read has failed: a hash that identifies it, and the time of its first failure.
+    /// For each chunk or keyspace whose read has failed: a hash that identifies it, and the time of its first failure.
     unreadable: Vec<(u64, Instant)>,
     tolerates_failed_reads: bool,
     failure: Option<StoreFailure>,

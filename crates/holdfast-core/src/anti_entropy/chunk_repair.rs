@@ -6,7 +6,7 @@
 //! nodes whose copies are all damaged would ask each other without end.
 //!
 //! **Weak.** A chunk whose index entry is damaged, too, is not repaired, because nobody knows what
-//! it was. After an I/O error nothing is repaired either, because the chunk may be sound.
+//! it was.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ const CHUNK_REPAIRS_MAX: usize = 4;
 /// repair takes, together with the repairs that its requests begin on other nodes.
 const RETRY_MS: u64 = 300_000;
 
-/// The same if some node could not be asked: it may be back soon.
+/// The same if some node could not be asked, or after an I/O error. Both may pass soon.
 const RETRY_AWAY_MS: u64 = 30_000;
 
 /// Chunks for which a time of the next attempt is kept.
@@ -101,6 +101,13 @@ impl ChunkRepairs {
     }
 }
 
+pub(super) fn has_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -> bool {
+    let copies = step.buckets().copies_of(header.owner.bucket);
+    step.layout()
+        .homes(header.partition, copies)
+        .any(|home| home != step.me())
+}
+
 pub(crate) struct ChunkRepairOp(ChunkRepair);
 
 impl ChunkRepairOp {
@@ -121,6 +128,16 @@ impl ChunkRepairOp {
             Err(_) => {}
         }
         step.anti_entropy.chunk_repairs.end(id.chunk, false);
+    }
+
+    /// Repairs a piece that may be sound, such as one whose read has met an I/O error. A bad sector fails every read, and
+    /// a repair after a transient error is harmless. Without another home it is skipped, because it could never end.
+    pub(crate) fn spawn_for_suspect(step: &mut AntiEntropyStep<'_>, id: PieceId) {
+        let stored = step.chunks().stored(id.partition, id.chunk);
+        let is_only_copy = matches!(stored, Ok(Some(chunk)) if !has_other_home(step, &chunk.header));
+        if !is_only_copy || id.piece != Piece::Copy || step.chunks().pieces().is_damaged(id) {
+            Self::spawn(step, id);
+        }
     }
 
     /// Has damaged pieces repaired whose repair was skipped or has failed. Healthy reads touch no parity, so
@@ -185,7 +202,7 @@ impl ChunkRepairOp {
             "promise P8: a chunk has one repair at a time, and few chunks have one"
         );
         let is_repaired = outcome == RepairOutcome::Repaired;
-        if outcome == RepairOutcome::SourcesSkipped && !step.is_planted(Planted::ChunkRetryIgnoresAbsence) {
+        if outcome == RepairOutcome::Interrupted && !step.is_planted(Planted::ChunkRetryIgnoresAbsence) {
             let not_before_us = step.now().after_ms(RETRY_AWAY_MS);
             step.anti_entropy.chunk_repairs.end_incomplete(header.id, not_before_us);
         } else {

@@ -5,8 +5,6 @@
 //!
 //! **Invariant**: damage that was known counts until it is repaired, or until a whole scrub has not found it again.
 //! Only a marker is stored, so after a restart the disk counts as damaged until that scrub has ended.
-//!
-//! **Weak**: a piece whose read ends in an I/O error counts only if another member lacks it (rule E8).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -88,6 +86,11 @@ impl KnownDamage {
 
     pub(super) fn is_scrub_due(&self) -> bool {
         self.early_scrub == EarlyScrub::Due
+    }
+
+    /// Whether this disk counts as damaged until the running scrub has ended.
+    pub(super) const fn awaits_scrub(&self) -> bool {
+        self.is_unverified
     }
 
     pub(super) const fn is_lasting(&self) -> bool {

@@ -4,17 +4,19 @@
 //! restarts as an old copy (rule T7): it keeps its pieces, and refills its rows. Until that is safe, it abstains only for
 //! the damaged range.
 //!
-//! **Invariants**: the budget covers the loss of this member, and no other member is lost or damaged. Each member that
-//! waits here gossips its damage for [`WAIT_MS`] first, so two members never act at once.
+//! **Invariants**: no other member is down, and this one is refilling its rows already, or the budget covers its loss
+//! together with all members that are damaged or refilling. A member gossips its damage for [`WAIT_MS`] first, so members
+//! that act at once have counted each other.
 //!
-//! **Weak**: two members with such damage wait for each other, until an operator replaces one.
+//! **Weak**: if more members are damaged than the budget covers, they wait for an operator.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::layout::MemberRole;
+use crate::layout::{CodeFacts, MemberRole};
 use crate::membership::code_facts::code_facts;
 use crate::replica::parts::Parts;
 use crate::replica::serve::layout::ask_about_layout;
@@ -38,8 +40,8 @@ struct Preparation {
     begun_us: u64,
     /// The members whose rows were compared since then. They have what only this disk had, such as a write with W=1.
     compared: BTreeSet<NodeId>,
-    /// Another member has said that no bucket has N=1. The damage may hide such a bucket from this node's registry.
-    are_buckets_replicated: bool,
+    /// The N of all buckets, once a sound member has reported them. The damage may hide a bucket from this node's registry.
+    reported_copies: Option<Vec<u8>>,
     ends_us: u64,
 }
 
@@ -70,28 +72,28 @@ impl AntiEntropyStep<'_> {
             return;
         }
         self.anti_entropy.lasting.next_check_us = now.after_ms(CHECK_EVERY_MS);
-        if !self.may_lose_rows() {
+        let registry = self.buckets().registry();
+        let facts = code_facts(self.layout(), self.membership(), registry, self.config().planted);
+        let mut uncompared = BTreeSet::from_iter(self.other_holders());
+        let is_sound = |node: &NodeId| !facts.damaged.contains(node) && !facts.refilling.contains(node);
+        let witness = uncompared.iter().copied().find(is_sound);
+        let Some(witness) = witness.filter(|_| self.may_lose_rows(&facts)) else {
             self.anti_entropy.lasting.preparation = None;
             return;
-        }
-        let mut uncompared = BTreeSet::from_iter(self.other_holders());
+        };
         let preparation = (self.anti_entropy.lasting.preparation).get_or_insert_with(|| Preparation {
             begun_us: now.mono_us,
             compared: BTreeSet::new(),
-            are_buckets_replicated: false,
+            reported_copies: None,
             ends_us: now.after_ms(WAIT_MS),
         });
-        let witness = uncompared
-            .first()
-            .copied()
-            .filter(|_| !preparation.are_buckets_replicated);
         uncompared.retain(|node| !preparation.compared.contains(node));
         if let Some(next) = uncompared.first() {
             preparation.ends_us = now.after_ms(WAIT_MS);
             CompareOp::spawn(self, *next);
-        } else if let Some(to) = witness {
+        } else if preparation.reported_copies.is_none() {
             let id = self.new_op();
-            self.spawned.push(Box::new(CopiesQuestionOp { id, to }));
+            self.spawned.push(Box::new(CopiesQuestionOp { id, to: witness }));
         } else if preparation.ends_us <= now.mono_us {
             self.emit(Effect::PutDamagedRowsAside);
         }
@@ -106,23 +108,34 @@ impl AntiEntropyStep<'_> {
     }
 
     /// Whether every acknowledged write survives without this disk's rows, and their refill can finish.
-    fn may_lose_rows(&self) -> bool {
-        let (layout, registry) = (self.layout(), self.buckets().registry());
-        let facts = code_facts(layout, self.membership(), registry, self.config().planted);
-        let is_sound = |node| {
-            let is_whole = !facts.refilling.contains(&node) && !facts.damaged.contains(&node);
-            is_whole && self.is_up(node) && self.disk().trust_of(node) == Some(Trust::Sound)
-        };
+    fn may_lose_rows(&self, facts: &CodeFacts) -> bool {
+        // A refill may wait for this member, so this member must not wait for a refill that the budget covers.
+        let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
+        let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
         // A damaged hint may never be delivered, and the budget covers it like any other row of this disk.
         let awaits_handoff = self.hints().index().all().next().is_some() && self.hints().damaged().is_empty();
-        let lost = layout.lost_members(&BTreeSet::from([self.me()]), &facts);
-        // The damage keeps a refill from finishing, so a refilling member must begin again.
-        matches!(self.disk().trust().trust(), Trust::Sound | Trust::Filling)
-            && self.other_holders().next().is_some()
-            && self.other_holders().all(is_sound)
+        is_confirmed(Some(self.disk().trust().trust()))
+            && self.other_holders().all(is_present)
             && !awaits_handoff
             && !self.disk().is_full()
-            && layout.cover(&lost, &registry.quorums(layout), facts.planted).is_some()
+            && self.is_loss_covered(facts)
+    }
+
+    fn is_loss_covered(&self, facts: &CodeFacts) -> bool {
+        let layout = self.layout();
+        let mut quorums = self.buckets().registry().quorums(layout);
+        let preparation = self.anti_entropy.lasting.preparation.iter();
+        for n in preparation.flat_map(|preparation| preparation.reported_copies.iter().flatten()) {
+            if quorums.iter().all(|(known, _)| known != n) {
+                quorums.insert((*n, n / 2 + 1));
+            }
+        }
+        // The damage keeps a refill from finishing, so that must begin again. The budget has counted this loss already.
+        if self.disk().trust().is_filling() {
+            return quorums.iter().all(|(_, w)| *w > 1);
+        }
+        let lost = layout.unsound_members(&BTreeSet::from([self.me()]), facts);
+        layout.cover(&lost, &quorums, facts.planted).is_some()
     }
 }
 
@@ -149,7 +162,7 @@ impl Operation<AntiEntropyLayer> for CopiesQuestionOp {
         } = message
             && let Some(preparation) = &mut step.anti_entropy.lasting.preparation
         {
-            preparation.are_buckets_replicated = !report.copies.contains(&1);
+            preparation.reported_copies = Some(report.copies.clone());
         }
         Progress::Done
     }

@@ -10,14 +10,14 @@
 //! The disk checks the chunks itself, in the order in which it holds them, and names suspects. The scrub reads each
 //! suspect as any other piece, and only that read counts as evidence of damage.
 //!
-//! A scrub is background work: it reads some rows or some MiB of chunks, and then pauses. In a repair on
-//! demand the pauses are shorter.
+//! A scrub is background work: it reads some rows or some MiB of chunks, and then pauses. The pauses are shorter in a
+//! repair on demand, and while the failure budget waits for the scrub's end.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::chunk_repair::ChunkRepairOp;
+use crate::anti_entropy::chunk_repair::{ChunkRepairOp, has_other_home};
 use crate::anti_entropy::read_repair::REPAIRS_MAX;
 use crate::anti_entropy::scrub_memory::ScrubMemory;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
@@ -200,7 +200,7 @@ impl ScrubOp {
         }
         let Some(segment) = step.fingerprints().segment_after(space, after.as_deref()) else {
             self.stage = Stage::Rows(at + 1, None);
-            return Progress::Until(step.now().after_ms(self.pause_ms()));
+            return Progress::Until(step.now().after_ms(self.pause_ms(step)));
         };
         if self.is_on_demand {
             let rows = step.fingerprints().row_count_at(space, &segment.from);
@@ -216,7 +216,7 @@ impl ScrubOp {
                 }
             }
         }
-        let mut pause_ms = self.pause_ms();
+        let mut pause_ms = self.pause_ms(step);
         match space {
             Space::Rows => {
                 let found = check_bodies(step, &segment);
@@ -231,8 +231,12 @@ impl ScrubOp {
         Progress::Until(step.now().after_ms(pause_ms))
     }
 
-    const fn pause_ms(&self) -> u64 {
-        if self.is_on_demand {
+    const fn is_urgent(&self, step: &AntiEntropyStep<'_>) -> bool {
+        self.is_on_demand || step.anti_entropy.damage.awaits_scrub()
+    }
+
+    const fn pause_ms(&self, step: &AntiEntropyStep<'_>) -> u64 {
+        if self.is_urgent(step) {
             ON_DEMAND_PAUSE_MS
         } else {
             PAUSE_MS
@@ -274,7 +278,7 @@ impl ScrubOp {
     }
 
     fn pause_after(&self, step: &AntiEntropyStep<'_>, read_bytes: u64) -> Progress {
-        let per_mib_ms = if self.is_on_demand {
+        let per_mib_ms = if self.is_urgent(step) {
             ON_DEMAND_PAUSE_PER_MIB_MS
         } else {
             PAUSE_PER_MIB_MS
@@ -444,9 +448,11 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
         };
         match result {
             Ok(_) => {}
-            Err(ReadError::Corrupt) if step.anti_entropy.repair.is_repairing_chunk(header.id) => {}
+            Err(_) if step.anti_entropy.repair.is_repairing_chunk(header.id) => {}
             Err(ReadError::Corrupt) => self.to_repair = Some(header),
-            // The chunk may be sound, so nothing is written over it.
+            Err(ReadError::Io) if has_other_home(step, &header) => {
+                self.to_repair = Some(header);
+            }
             Err(ReadError::Io | ReadError::Overloaded) => {
                 step.anti_entropy.repair.count_unrepaired(Some(&header.owner))
             }

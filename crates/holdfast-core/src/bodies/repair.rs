@@ -31,10 +31,10 @@ const REPLY_WAIT_MS: u64 = 5_000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RepairOutcome {
     Repaired,
-    /// No node has a good copy, or this disk did not take it.
+    /// No node has a good copy, or this disk has no room for it.
     Failed,
-    /// The repair failed, but some node was down or did not answer. A retry may succeed soon.
-    SourcesSkipped,
+    /// The repair failed, but some node was down or did not answer, or a disk had an I/O error. A retry may succeed soon.
+    Interrupted,
 }
 
 /// The repair of one chunk.
@@ -99,13 +99,13 @@ impl ChunkRepair {
                 step.send(node, message, About::default());
                 return Self::wait(step);
             }
-            self.outcome = RepairOutcome::SourcesSkipped;
+            self.outcome = RepairOutcome::Interrupted;
         }
         Progress::Done
     }
 
     fn skip_source(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        self.outcome = RepairOutcome::SourcesSkipped;
+        self.outcome = RepairOutcome::Interrupted;
         self.ask_next(step)
     }
 
@@ -144,16 +144,22 @@ impl Operation<ReplicaLayer> for ChunkRepair {
                     self.ask_next(step)
                 }
             }
-            Message::ReadChunkReply { result: Err(_), .. } if self.waiting_for == Some(from) && !self.is_writing => {
-                self.ask_next(step)
+            Message::ReadChunkReply {
+                result: Err(refusal), ..
+            } if self.waiting_for == Some(from) && !self.is_writing => {
+                if refusal == Refusal::Io {
+                    self.skip_source(step)
+                } else {
+                    self.ask_next(step)
+                }
             }
             Message::PieceReply { reply, .. } => match *reply {
                 PieceReply::Made(_, MakeOutcome::Pending) => Self::wait(step),
                 PieceReply::Made(_, MakeOutcome::Confirmed(_) | MakeOutcome::Unconfirmed) => {
                     self.own_chunk_written(step, Ok(()))
                 }
-                PieceReply::Made(_, MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent)) => {
-                    self.outcome = RepairOutcome::SourcesSkipped;
+                PieceReply::Made(_, MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent | Refusal::Io)) => {
+                    self.outcome = RepairOutcome::Interrupted;
                     Progress::Done
                 }
                 _ => {
@@ -189,6 +195,8 @@ impl Operation<ReplicaLayer> for ChunkRepair {
             self.outcome = RepairOutcome::Repaired;
             let of = self.header.owner.clone();
             step.tell(ClusterEvent::Mended { of });
+        } else if result == Err(ChunkWriteError::Io) {
+            self.outcome = RepairOutcome::Interrupted;
         }
         Progress::Done
     }

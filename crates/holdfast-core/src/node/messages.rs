@@ -136,7 +136,7 @@ impl Turn<'_> {
     fn serve_request(&mut self, from: NodeId, envelope: Envelope) {
         match envelope.message {
             Message::Piece { op, ask } => match *ask {
-                PieceRequest::Suspect(id) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), id),
+                PieceRequest::Suspect(id) => ChunkRepairOp::spawn_for_suspect(self.step.anti_entropy_mut(), id),
                 ask if self.ask_read_only_disks(from, op, envelope.header.request, &ask) => {}
                 ask => serve_piece(self.step.replica_mut(), from, op, ask),
             },
@@ -269,11 +269,15 @@ impl Turn<'_> {
     /// Returns what was read, and has it repaired if it is damaged.
     fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
         let range = self.step.chunks_mut().take_read(token)?;
-        if error == Some(&ReadError::Corrupt) {
-            ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id);
-        }
-        if error.is_none() {
-            self.note_progress(self.step.me(), READS);
+        match error {
+            Some(ReadError::Corrupt) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id),
+            // A message to this node itself loads the piece's index entry.
+            Some(ReadError::Io) => {
+                let (me, op) = (self.step.me(), self.step.new_op());
+                self.step.ask_about_piece(me, op, PieceRequest::Suspect(range.id));
+            }
+            Some(ReadError::Overloaded) => {}
+            None => self.note_progress(self.step.me(), READS),
         }
         Some(range)
     }

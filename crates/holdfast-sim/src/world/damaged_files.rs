@@ -12,6 +12,7 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
+use super::reach::RECOVERED_US;
 use super::{Event, World};
 use crate::coverage::Situation;
 use crate::damaged_store;
@@ -137,6 +138,14 @@ impl World {
         monitor.coverage.note(Situation::TablesDamaged);
         of.disk.store.corrupt_block(space, block);
         of.disk.reads.note_damage(true);
+        self.table_damaged_us = Some(self.now_us);
+    }
+
+    /// Whether the victim has a damaged table of which gossip may not have told this member yet.
+    pub(super) fn is_table_damage_unknown_to(&self, reader: usize) -> bool {
+        let is_recent = (self.table_damaged_us).is_some_and(|at_us| self.now_us < at_us + RECOVERED_US);
+        self.members[self.victim()].disk.store.has_damaged_table
+            && (is_recent || !self.has_long_reached(reader, self.victim(), self.now_us))
     }
 
     fn lose_rows(&mut self, monitor: &mut Monitor, damage: &PlannedDamage, restart_after_us: u64) {

@@ -44,11 +44,12 @@ impl World {
         let mut losses = if takes_hosts { of_hosts } else { of_disks };
         // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
         // was refilled, because it may have copied a damaged register as damaged (rule C6).
-        let has_rotted =
-            monitor.coverage.count(Situation::Rotted) + monitor.coverage.count(Situation::TablesDamaged) > 0;
-        let has_spread = monitor.coverage.count(Situation::RegistersDamaged) > 0;
+        let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;
+        let is_hidden = has_rotted || self.is_table_damage_unknown_to(reader);
+        let has_spread =
+            (has_rotted || self.table_damaged_us.is_some()) && monitor.coverage.count(Situation::RegistersDamaged) > 0;
         let may_be_damaged =
-            |disk: &usize| has_rotted && (*disk == self.victim() || has_spread && self.members[*disk].is_disk_lost);
+            |disk: &usize| is_hidden && *disk == self.victim() || has_spread && self.members[*disk].is_disk_lost;
         let damaged = MachineSet::from_iter(self.unremoved().iter().filter(may_be_damaged));
         losses.retain(|loss| *loss != MachineSet::default() && loss.includes(damaged));
         if losses.is_empty() {

@@ -169,6 +169,8 @@ pub struct World {
     old_copy: Option<lost_disk::DiskBackup>,
     /// Damage that strikes right after the victim's next sync.
     aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
+    /// When a table of the victim was last damaged.
+    table_damaged_us: Option<u64>,
     /// Two disks that have died together, until the operator has replaced them.
     dead_disks: Option<[NodeId; 2]>,
     last_budget: Option<Budget>,
@@ -226,6 +228,7 @@ impl World {
             faults_left: plan.fault_count,
             old_copy: None,
             aimed_damage: None,
+            table_damaged_us: None,
             dead_disks: None,
             last_budget: None,
             loss: None,

@@ -46,7 +46,7 @@ impl ClusterHealth<'_> {
                         "{} has had damage, and reads its whole disk to find the rest.",
                         member.name
                     ),
-                    advice: "run `holdfast repair`, which reads it ten times as fast, or wait".to_owned(),
+                    advice: "keep everything running until that is done".to_owned(),
                 }),
                 count => Some(self.damaged_copies(member, count)),
             }
@@ -88,9 +88,9 @@ impl ClusterHealth<'_> {
             kind: FindingKind::CopiesMissing,
             text,
             advice: format!(
-                "keep everything running: {name} refills its records once it has room, all other {noun} are up and \
-                 undamaged, and no bucket has W=1. If this stays, make a backup, replace the disk, and run `holdfast \
-                 salvage OLD_DISK`"
+                "keep everything running: {name} refills its records once it has room, all other {noun} are up, and \
+                 every bucket can lose all damaged ones. If this stays, make a backup, replace the disk, and run \
+                 `holdfast salvage OLD_DISK`"
             ),
         }
     }

@@ -9,8 +9,8 @@
 //! A removal destroys the record's header before the index entry, so no scan restores a removed
 //! chunk.
 //!
-//! **Weak**: a record with a damaged header *and* a lost index entry counts as torn. Only a power cut loses an
-//! entry unnoticed, and the protocol does not promise to notice damage together with one.
+//! **Weak**: a record with a damaged header or body *and* a lost index entry counts as torn. Only a power cut loses
+//! an entry unnoticed, and the protocol does not promise to notice damage together with one.
 
 use std::fs::{self, File};
 use std::io;

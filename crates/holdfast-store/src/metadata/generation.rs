@@ -4,7 +4,8 @@
 //! then the segments the even one after it, and then the rows that one. So no crash leaves a difference above one.
 //! Each write overwrites part of one sector, and needs no free space.
 //!
-//! **Weak**: a snapshot from the last seconds before a crash passes. The scrub then finds the entries without a piece.
+//! **Weak**: a snapshot from the last seconds before a crash passes. The start finds old segments too short (rule R2),
+//! but only peers can expose old rows (rule S1).
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read};

@@ -6,7 +6,8 @@
 //! **Invariants**: nothing is written to the store. Every row and piece that is returned has passed its checksum.
 //! A row whose last change is lost appears as it was before, so callers must treat all rows as possibly outdated.
 //!
-//! **Weak**: the keys of the journal, and one key for each block of the tables in use, stay in memory.
+//! **Weak**: the keys of the journal, one key for each block of the tables in use, and the location of each piece that
+//! the index lacks stay in memory.
 
 mod blob;
 mod damage;

@@ -11,11 +11,13 @@ use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::old_copy::KeptData;
+use holdfast_core::types::place::after_key;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::request::{Put, PutValue};
 
 use super::budget::rack;
 use super::one_chunk::{
@@ -195,6 +197,22 @@ fn a_change_ends_although_every_copy_of_a_chunk_is_damaged() {
     wait_for_layout(&mut cluster, a, is_at_rest);
 }
 
+/// A bad sector was never repaired, so the status promised two disks that its chunk could not lose.
+#[test]
+fn a_piece_with_an_io_error_counts_as_damaged_until_it_is_written_again() {
+    let (mut cluster, [a, b, ..]) = rack::<4, 6, 1, 0>(None);
+    write(&mut cluster, b);
+    commit(&mut cluster, b);
+    cluster.failing_chunks = vec![a];
+    assert!(is_read(&mut cluster, b));
+    cluster.pass_ms(10_000);
+    assert_eq!(disks_to_lose(&cluster, b), 1);
+    cluster.failing_chunks.clear();
+    cluster.pass_ms(30_000);
+    cluster.restart(b);
+    assert!(happens(&mut cluster, MINUTE_MS, |cluster| disks_to_lose(cluster, b) == 2));
+}
+
 #[test]
 fn a_scrub_that_is_due_follows_the_start_once() {
     let (mut cluster, [a, ..]) = copied::<3>(None);
@@ -255,6 +273,99 @@ fn asks_to_set_rows_aside(cluster: &mut SmallCluster) -> bool {
     happens(cluster, 2 * MINUTE_MS, |cluster| !cluster.put_aside.is_empty())
 }
 
+/// Does what the runtime does when a member asks for it.
+fn set_rows_aside(cluster: &mut SmallCluster, at: usize) {
+    cluster.isolate(at);
+    cluster.nodes[at].1.set_rows_aside(KeptData::of_old_copy(None));
+    cluster.restart_as(at, true);
+    cluster.put_aside.remove(&at);
+}
+
+/// Damages the block that holds the record of `k`, and lets the member's scrub meet it.
+fn damage_table(cluster: &mut SmallCluster, at: usize) {
+    let key = place("k").row_key();
+    cluster.nodes[at]
+        .1
+        .corrupt_block(Space::Rows, key.clone()..after_key(&key));
+    cluster.repair(at);
+}
+
+/// Lets members set their rows aside until the cluster can lose so many disks. Returns how often they did.
+fn heal_tables(cluster: &mut SmallCluster, disks: usize) -> usize {
+    let is_healed = |cluster: &SmallCluster| {
+        let is_whole = |at: usize| !cluster.nodes[at].1.has_damaged_table && disks_to_lose(cluster, at) == disks;
+        (0..cluster.nodes.len()).all(is_whole)
+    };
+    for count in 0.. {
+        let is_due = |cluster: &SmallCluster| is_healed(cluster) || !cluster.put_aside.is_empty();
+        assert!(happens(cluster, 20 * MINUTE_MS, is_due), "stuck after {count}");
+        let Some(at) = cluster.put_aside.first().copied() else {
+            return count;
+        };
+        set_rows_aside(cluster, at);
+        cluster.pass_ms(10_000);
+    }
+    unreachable!("the range has no end")
+}
+
+/// Each waited until the other was undamaged, although the budget covered both.
+#[test]
+fn two_damaged_tables_heal_within_a_budget_of_two() {
+    let (mut cluster, _) = rack::<4, 6, 1, 0>(None);
+    let [a, b, ..] = settled_roles(&mut cluster)[..] else {
+        unreachable!("six disks")
+    };
+    write(&mut cluster, a);
+    must_put(&mut cluster, 1, a, value("kept"));
+    let record = stored(&cluster, a, "k");
+    [a, b].into_iter().for_each(|at| damage_table(&mut cluster, at));
+    assert_eq!(heal_tables(&mut cluster, 2), 2);
+    assert!(record.is_some() && [a, b].iter().all(|at| stored(&cluster, *at, "k") == record));
+    assert!(survives(&cluster, 2));
+}
+
+/// The member waited for the end of its refill, which the damage prevented.
+#[test]
+fn a_table_that_is_damaged_during_a_refill_goes_aside() {
+    let (mut cluster, [a, b, _]) = copied::<3>(None);
+    must_put(&mut cluster, 1, a, value("kept"));
+    set_rows_aside(&mut cluster, a);
+    cluster.pass_ms(10_000);
+    damage_table(&mut cluster, a);
+    assert!(asks_to_set_rows_aside(&mut cluster));
+    assert_eq!(cluster.nodes[a].0.trust(), Trust::Filling);
+    assert_eq!(heal_tables(&mut cluster, 1), 1);
+    assert_eq!(stored(&cluster, a, "k"), stored(&cluster, b, "k"));
+}
+
+/// The other homes have nothing of the key, as after they were given up, so no repair can end the damage.
+#[test]
+fn a_damaged_body_without_another_copy_counts_until_its_key_is_deleted() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    must_put(&mut cluster, 1, a, value("lost"));
+    damage(&mut cluster, a, Space::Bodies, &place("k"));
+    for at in [b, c] {
+        let mut batch = Batch::default();
+        batch.remove(Space::Rows, place("k").row_key());
+        cluster.nodes[at].1.write(batch);
+    }
+    [b, c].into_iter().for_each(|at| cluster.restart(at));
+    cluster.repair(a);
+    cluster.pass_ms(3 * MINUTE_MS);
+    assert!(is_damaged(&cluster, a));
+    let deletion = Put {
+        value: PutValue::Deletion,
+        ..value("")
+    };
+    must_put(&mut cluster, 2, b, deletion);
+    // The return of a member has the repair retried.
+    cluster.restart(c);
+    assert!(happens(&mut cluster, MINUTE_MS, |cluster| !is_damaged(cluster, a)));
+    cluster.repair(a);
+    cluster.pass_ms(MINUTE_MS);
+    assert!(!is_damaged(&cluster, a));
+}
+
 #[test]
 fn a_damaged_table_goes_aside_once_the_others_are_up_and_have_its_writes() {
     let (mut cluster, [a, b, c]) = copied::<3>(None);
@@ -271,9 +382,7 @@ fn a_damaged_table_goes_aside_once_the_others_are_up_and_have_its_writes() {
     assert_eq!(std::mem::take(&mut cluster.put_aside), [a].into());
     assert_eq!(stored(&cluster, c, "k"), stored(&cluster, a, "k"));
 
-    cluster.isolate(a);
-    cluster.nodes[a].1.set_rows_aside(KeptData::of_old_copy(None));
-    cluster.restart_as(a, true);
+    set_rows_aside(&mut cluster, a);
     cluster.pass_ms(10_000);
     assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| disks_to_lose(
         cluster, b
@@ -282,12 +391,12 @@ fn a_damaged_table_goes_aside_once_the_others_are_up_and_have_its_writes() {
 }
 
 #[test]
-fn a_damaged_table_stays_without_peers_beside_another_and_under_a_weak_bucket() {
+fn a_damaged_table_stays_without_peers_beyond_the_budget_and_under_a_weak_bucket() {
     let (mut alone, [a]) = copied::<1>(None);
     alone.nodes[a].1.has_damaged_table = true;
     assert!(!asks_to_set_rows_aside(&mut alone));
 
-    let (mut two, [a, b, ..]) = rack::<4, 6, 1, 0>(None);
+    let (mut two, [a, b, ..]) = rack::<0, 4, 1, 0>(None);
     two.nodes[a].1.has_damaged_table = true;
     two.pass_ms(15_000);
     two.nodes[b].1.has_damaged_table = true;

@@ -112,8 +112,8 @@ impl<W: io::Write> io::Write for EscapedJson<W> {
     }
 }
 
-/// The storage engine logs every table that it writes.
-const STORE_DIRECTIVES: &str = "fjall=warn,lsm_tree=warn";
+/// The storage engine logs every table that it writes, and every read of a damaged block, which the store reports itself.
+const STORE_DIRECTIVES: &str = "fjall=warn,lsm_tree=warn,lsm_tree::table::block=off";
 
 /// The filter of the settings, and directives for libraries that it does not mention.
 pub fn filter(written: &str) -> Result<EnvFilter, Failure> {
