@@ -16,6 +16,7 @@ use futures_util::FutureExt;
 use holdfast_core::registry::{RegistryEntry, unwritten_entry};
 use holdfast_core::types::bucket::{BucketState, KeyState};
 use holdfast_core::types::ids::Tick;
+use holdfast_core::wire::request::ReadFault;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout, timeout_at};
@@ -184,6 +185,8 @@ impl ClusterClient {
                 }
                 leases.grant(row_key.clone(), asked_at);
             }
+            // A majority may be up, and may have revoked the entry.
+            Ok(Err(ReadFault::Overloaded)) => return Err(ReadFault::Overloaded),
             // No lease: the next request asks again, and may find the connections restored.
             Ok(Err(_)) => {}
             // The timeout came from a freeze of this process, so it does not show that other members hang.

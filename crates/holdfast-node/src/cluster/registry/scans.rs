@@ -43,14 +43,6 @@ impl ClusterClient {
         Ok(registry.settings(prefix).filter(|(_, value)| counts(value)).count())
     }
 
-    /// Like [`Self::stored_access_keys`], but from memory where a lease allows it.
-    pub async fn leased_access_keys(&self) -> Result<Vec<AccessKey>, ReadFault> {
-        let Some(registry) = self.leased_registry().await else {
-            return self.stored_access_keys().await;
-        };
-        Ok(registry.stored_access_keys().cloned().collect())
-    }
-
     /// Whether a stored access key passes a test. Deleted keys are tested, too, but the root key is not.
     pub async fn any_access_key(&self, passes: &(dyn Fn(&AccessKey) -> bool + Sync)) -> Result<bool, ReadFault> {
         let Some(registry) = self.leased_registry().await else {
