@@ -32,7 +32,8 @@ impl Half {
 
     /// Whether guarantors prove that no write with so many copies lies on these silent members alone. They prove nothing
     /// while a disk of the half is silent, because only that one may hold their records.
-    pub(crate) fn is_guaranteed(&self, silent: &[NodeId], copies: usize) -> bool {
+    #[must_use]
+    pub fn is_guaranteed(&self, silent: &[NodeId], copies: usize) -> bool {
         !self.guarantors.is_empty()
             && silent.iter().all(|node| self.lost.contains(node))
             && silent.iter().filter(|node| !self.guarantors.contains(node)).count() < copies

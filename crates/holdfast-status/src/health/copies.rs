@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::layout::DEFAULT_COPIES;
+use holdfast_core::layout::{DEFAULT_COPIES, Half};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
@@ -191,8 +191,9 @@ impl ClusterHealth<'_> {
     /// How many homes a read needs. On a single machine that can be fewer than R, because the read also asks the
     /// stand-ins (rule Q6), or because the remaining half of the disks has every write (rule T5).
     fn homes_for_read(&self, replication: Replication) -> usize {
+        let is_in_doubt = |half: &Half| half.has_restarted && !half.is_guaranteed(&half.lost, replication.w);
         match &self.view.half {
-            Some(half) if half.may_be_outdated() || !replication.sloppy => replication.n + 1 - replication.w,
+            Some(half) if is_in_doubt(half) || !replication.sloppy => replication.n + 1 - replication.w,
             Some(_) => 1,
             _ if replication.sloppy && self.is_one_machine() && self.has_majority() => 1,
             _ => replication.r,
