@@ -1,12 +1,11 @@
 """One cell of the matrix: a fault in one file of one disk, and what must hold afterwards in each cluster.
 
-No cluster may ever lie. Where there are peers, only the cases of `may_need_operator` may need one.
+No cluster may ever lie. Where there are peers, only the case of `may_need_operator` may need one.
 """
 
 import json
 import random
 import re
-import shutil
 import time
 from dataclasses import dataclass
 from datetime import datetime
@@ -89,7 +88,7 @@ class Trial:
     def check(self, host="a", **options):
         """Fails at a lie, and returns the failures by subject."""
         verdict = self.rig.ledger.check(self.rig.machines[host].cluster.s3_endpoints[0], **options)
-        if lies := {subject: lie for subject, lie in verdict.lies.items() if subject not in self.reported}:
+        if lies := {subject: lie for subject, lie in verdict.lies.items() if subject not in self.reported - verdict.invented}:
             self.seen.add(LIES)
             raise AssertionError(f"after {self.damage}, {host} lies about {len(lies)} subjects: {lies}")
         if verdict.failures:
@@ -106,12 +105,9 @@ class Trial:
     def go_on_running(self):
         """Clients go on writing and reading, and then the process ends in one way or the other."""
         rig, ledger = self.rig, self.rig.ledger
-        ledger.failed_writes, before = [], dict(ledger.objects)
+        ledger.failed_writes = []
         ledger.put("small-late", "large-late", "medium-first-kept")
         ledger.delete("chunk-first-kept")
-        if self.cell.fault == "removed" and self.cell.kind in ("journal", "open-segment"):
-            # These went to a file that no longer has a name.
-            self.at_risk |= {key for key, generations in ledger.objects.items() if generations != before.get(key)}
         failures = self.check(retries_broken=True)
         if failures:
             self.seen.add(FAILS_READS)
@@ -120,24 +116,17 @@ class Trial:
             assert not failures and not refused, f"after {self.damage}, requests fail: {failures} {refused}"
         rig.end(self.draw.choice(["stopped", "killed"]))
 
-    def restore_identity(self):
-        """The manual advises one copy, made after the node has joined."""
-        shutil.rmtree(self.disk / "identity")
-        shutil.copytree(self.rig.home / "first" / self.disk.name / "identity", self.disk / "identity")
-
     def follow_advice(self):
         """The callers compare what is served before and afterwards with the ledger, so the operator need not read anything."""
-        by_hand = {"restore the identity": self.restore_identity}
-        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), set, by_hand, {"DIR": self.disk})
+        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), set, words={"DIR": self.disk})
 
     def has_noticed(self):
         return any(self.disk.glob("store/old-copy-*")) or NOTICED.search(self.rig.first.log.read_text(errors="replace"))
 
     def may_need_operator(self):
-        """No peer has this member's private key. And a flipped digit can make FORMAT that of a later release, which must stay shut."""
+        """A flipped digit can make FORMAT that of a later release, whose store must stay shut (rule R3)."""
         path = self.disk / "store/FORMAT"
-        is_later = self.cell.kind == "format" and path.exists() and re.fullmatch(rb"holdfast-store [4-9]\n", path.read_bytes())
-        return self.cell.kind == "identity" or is_later
+        return self.cell.kind == "format" and path.exists() and re.fullmatch(rb"holdfast-store [4-9]\n", path.read_bytes())
 
     def one_node(self):
         """It never lies. After the advice all that is intact is served, and `holdfast salvage` has reported whatever is wrong."""

@@ -21,6 +21,7 @@ MARK_LENGTH = 12
 SIZES = {"small": 200, "medium": 20 << 10, "chunk": 40 << 10, "large": 300 << 10}
 # Bodies of up to 32 KiB pass through the journal.
 FILLER = random.Random(0).randbytes(31 << 10)
+SECOND_WINNER = b"the second winner"
 SECRET = "a-secret-of-forty-characters-0123456789a"
 # Requests that wait for an absent member wait side by side.
 READERS = 12
@@ -49,6 +50,8 @@ class Verdict:
 
     lies: dict = field(default_factory=dict)
     failures: dict = field(default_factory=dict)
+    # The subjects of those lies that are no former state either: bytes or an ETag that nobody wrote.
+    invented: set = field(default_factory=set)
 
     def note(self, subject, request, answer):
         """Notes an answer that is not the right one."""
@@ -60,6 +63,8 @@ class Ledger:
     def __init__(self):
         # For each key of PLAIN, the generations that it may have: one, or more after a write whose outcome is unknown.
         self.objects = {}
+        # For each key of either bucket, all generations that it has ever had.
+        self.history = {}
         # For each key of VERSIONED, the ids and generations of its versions, oldest first. A delete marker has no generation.
         self.versions = {}
         # Whether each bucket and access key exists.
@@ -82,6 +87,7 @@ class Ledger:
 
     def change(self, name, generation, headers=None):
         key = marked(name)
+        self.history.setdefault(key, set()).add(generation)
         answer = self.write(key, "DELETE" if generation is None else "PUT", f"/{PLAIN}/{key}", body_of(key, generation) or b"", headers)
         self.objects[key] = {generation} | (set() if answer.status in (200, 204) else self.objects.get(key, {None}))
 
@@ -101,6 +107,7 @@ class Ledger:
     def add_version(self, name, is_marker=False):
         self.generation += 1
         key, generation = marked(name), None if is_marker else self.generation
+        self.history.setdefault(key, set()).add(generation)
         answer = self.write(key, "DELETE" if is_marker else "PUT", f"/{VERSIONED}/{key}", body_of(key, generation) or b"")
         self.versions.setdefault(key, []).append((answer.headers["x-amz-version-id"], generation))
 
@@ -181,15 +188,21 @@ class Ledger:
             list(pool.map(lambda check: check(asking, verdict), [check for subject, check in checks if only is None or subject in only]))
         return verdict
 
+    def former_bodies(self, key):
+        bodies = [body_of(key, generation) for generation in self.history.get(key, ()) if generation]
+        return bodies + [SECOND_WINNER] * (key in self.won) + [FILLER] * (key == marked("filler"))
+
     def check_get(self, key, target, allowed, asking, verdict):
         answer, bodies = asking("GET", target), [body_of(key, generation) for generation in allowed]
+        if answer.status in (0, 200) and not any(body.startswith(answer.body) for body in self.former_bodies(key)):
+            verdict.invented.add(key)
         if answer.status == 0 and answer.body and not any(body and body.startswith(answer.body) for body in bodies):
             verdict.lies[key] = "get: other bytes, before the connection broke"
         elif not (answer.status == 200 and answer.body in bodies or answer.code == "NoSuchKey" and None in bodies):
             verdict.note(key, "get", answer)
 
     def check_condition(self, key, asking, verdict):
-        answer = asking("PUT", f"/{PLAIN}/{key}", b"the second winner", {"if-none-match": "*"})
+        answer = asking("PUT", f"/{PLAIN}/{key}", SECOND_WINNER, {"if-none-match": "*"})
         if answer.status != 412:
             verdict.note(key, "a second put with If-None-Match", answer)
 
@@ -212,6 +225,8 @@ class Ledger:
                 etags = [generation and hashlib.md5(body_of(key, generation)).hexdigest() for generation in self.objects.get(key, {None})]
                 if listed.get(key) not in etags:
                     verdict.lies.setdefault(key, f"the listing has the ETag {listed.get(key)}, not {etags}")
+                    if key in listed and listed[key] not in (hashlib.md5(body).hexdigest() for body in self.former_bodies(key)):
+                        verdict.invented.add(key)
 
     def check_versions(self, asking, verdict):
         if answer := self.listing("the versions", VERSIONED, "?versions", asking, verdict):

@@ -47,6 +47,7 @@ class Rig:
         self.hosts, self.disk_count = CLUSTERS[cluster]
         self.live, self.work = home / "live", home / "live/files"
         self.machines, self.ledger, self.ledgers = {}, None, {}
+        self.compares_often = True
 
     @property
     def first(self):
@@ -60,7 +61,7 @@ class Rig:
         return [self.home / name / disk.name for name in ("flushed", "second", "first", "founded")]
 
     def launch(self, host="a", *flags):
-        if self.cluster != "one-node":
+        if self.cluster != "one-node" and self.compares_often:
             # A refilled member is catching up until it has compared with every other one.
             flags += (f"--compare-every-s={COMPARE_EVERY_S}",)
         if self.disk_count > 1:
@@ -112,6 +113,7 @@ class Rig:
 
     def clear(self):
         self.end("killed")
+        self.compares_often = True
         shutil.rmtree(self.live, ignore_errors=True)
         self.work.mkdir(parents=True)
         ports = [self.port_base + PORTS_PER_MACHINE * number for number in range(len(self.hosts))]
@@ -164,7 +166,8 @@ class Rig:
         self.start()
         for disk in self.all_disks():
             (self.home / "founded" / disk.name / "store").mkdir(parents=True, exist_ok=True)
-            shutil.copy(disk / "store/FORMAT", self.home / "founded" / disk.name / "store")
+            # A coded cluster is founded in the newest format, so its disks have never had an older FORMAT.
+            (self.home / "founded" / disk.name / "store/FORMAT").write_text("holdfast-store 1\n")
         self.ledger.create_buckets()
         for now, before in (("first", None), ("second", "first")):
             self.ledger.write_round(now, before)

@@ -2,7 +2,10 @@
 
 import files
 import pytest
-from cells import FAILS_READS, REFUSES, Cell, Trial
+from bad_sectors import BadSectors
+from cells import FAILS_READS, HEALS, REFUSES, Cell, Trial
+from fixtures.cluster import until
+from fixtures.pieces import PAGE_BYTES
 from ledger import body_of, marked
 
 pytestmark = pytest.mark.soak
@@ -36,7 +39,7 @@ def test_a_flipped_bit_in_the_journal_costs_one_node_only_that_batch(new_rig):
     rig.end("stopped")
     trial = flip_in_journal(rig, "small-hit")
     trial.one_node()
-    assert trial.outcome == REFUSES
+    assert trial.outcome == REFUSES and not trial.reported
 
 
 def test_a_flipped_bit_in_the_journal_makes_no_second_winner(new_rig):
@@ -84,3 +87,41 @@ def test_a_segment_that_fsck_has_dropped_is_logged_and_rebuilt(new_rig):
     ending = trial.follow_advice()
     assert ending.is_healthy and set(ending.steps) <= {"wait", "check the disk"}, ending
     trial.heal_and_lose_two()
+
+
+@pytest.mark.parametrize("kind", ["journal", "sealed-segment"])
+def test_a_disk_heals_with_the_default_time_between_comparisons(new_rig, kind):
+    """The matrix shortens that time, so it would not notice if a refill waited for the routine comparisons."""
+    rig = new_rig("six-disks")
+    rig.load("stopped")
+    rig.compares_often = False
+    trial = Trial(rig, Cell(rig.cluster, kind, "removed", "stopped"))
+    trial.strike()
+    trial.six_disks()
+    assert trial.outcome == HEALS
+
+
+def test_a_bad_sector_inside_a_table_heals(new_rig):
+    """The matrix has only small tables, whose bad sectors a start finds. One in the middle of a table stayed for ever."""
+    rig = new_rig("six-disks")
+    rig.load("running")
+    rig.start()
+    rig.ledger.put(*numbered("small-later", 150))
+    rig.end("killed")
+    disk = rig.disks()[0]
+    files.rotate_journal(disk)
+    rig.start()
+    until(lambda: not files.KINDS["sealed-journal"](disk))
+    rig.end("stopped")
+    table = max(files.tables_and_blobs(disk / "store/rows/keyspaces/2")[0], key=lambda path: path.stat().st_size)
+    assert table.stat().st_size > 5 * PAGE_BYTES
+    with BadSectors() as sectors:
+        rig.first.wrapper = sectors.wrapper
+        sectors.add(table, PAGE_BYTES)
+        trial = Trial(rig, Cell(rig.cluster, "table", "read-error", "stopped"), sectors)
+        trial.disk = disk
+        try:
+            trial.six_disks()
+        finally:
+            rig.end("killed")
+    assert any(disk.glob("store/old-copy-*"))
