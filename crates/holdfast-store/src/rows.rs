@@ -23,7 +23,7 @@ mod merge;
 mod merge_backlog;
 mod relocation;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -57,6 +57,8 @@ pub(crate) use merge::{FullMerge, MergeError};
 const STALL: Duration = Duration::from_millis(50);
 /// Rows that a scan skips before it seeks. Opening an iterator costs as much as some dozen steps.
 const STEPS_BEFORE_SEEK: usize = 8;
+/// An I/O error that recurs in a keyspace after this long counts as a bad sector, which no write heals.
+const TRANSIENT_FAULT_MAX: Duration = Duration::from_secs(10);
 const FAILURE_LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// A row to set, or with `None` to remove.
@@ -100,6 +102,8 @@ pub(crate) struct RowStore {
     has_damaged_table: AtomicBool,
     /// When a failed read was last logged.
     failure_logged: Mutex<Option<Instant>>,
+    /// When a read first met an I/O error, by the number of the keyspace.
+    first_faults: Mutex<HashMap<u8, Instant>>,
     watchdog: Watchdog,
     /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
     directory_lock: Option<Arc<File>>,
@@ -152,6 +156,7 @@ impl RowStore {
             has_peers: options.has_peers,
             has_damaged_table: AtomicBool::new(false),
             failure_logged: Mutex::default(),
+            first_faults: Mutex::default(),
             watchdog: disk.watchdog.clone(),
             directory_lock: None,
         })
@@ -215,9 +220,10 @@ impl RowStore {
             && sorted == ReadError::Io
             && is_disk_fault(error)
         {
-            // One bad sector fails the reads of many keys, so a keyspace counts as one place. No write heals it.
+            // One bad sector fails the reads of many keys, so a keyspace counts as one place.
             self.watchdog.count_failed_read(id, error);
-            self.has_damaged_table.store(true, Ordering::Relaxed);
+            let first = *self.first_faults.lock().entry(id.number()).or_insert_with(Instant::now);
+            (self.has_damaged_table).fetch_or(first.elapsed() >= TRANSIENT_FAULT_MAX, Ordering::Relaxed);
         }
         // A body is only ever read by its key, so a peer's copy hides the damage from all later reads.
         let is_repairable = self.has_peers && matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies));

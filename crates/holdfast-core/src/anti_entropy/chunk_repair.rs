@@ -14,11 +14,13 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::placement::chunk_partition;
+use crate::bodies::push::WHOLE_CHUNK;
 use crate::bodies::repair::{ChunkRepair, RepairOutcome};
+use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
-use crate::types::erasure::{Piece, PieceId};
+use crate::types::erasure::{Piece, PieceId, PieceRange};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
@@ -130,8 +132,8 @@ impl ChunkRepairOp {
         step.anti_entropy.chunk_repairs.end(id.chunk, false);
     }
 
-    /// Repairs a piece that may be sound, such as one whose read has met an I/O error. A bad sector fails every read, and
-    /// a repair after a transient error is harmless. Without another home it is skipped, because it could never end.
+    /// Repairs a piece that may be sound, such as one whose read has met an I/O error. A bad sector fails every read.
+    /// Without another home the repair is skipped, because it could never end.
     pub(crate) fn spawn_for_suspect(step: &mut AntiEntropyStep<'_>, id: PieceId) {
         let stored = step.chunks().stored(id.partition, id.chunk);
         let is_only_copy = matches!(stored, Ok(Some(chunk)) if !has_other_home(step, &chunk.header));
@@ -153,7 +155,18 @@ impl ChunkRepairOp {
                 chunk,
                 piece,
             };
-            step.ask_about_piece(step.me(), op, PieceRequest::Suspect(id));
+            if step.chunks().pieces().is_doubted(id) {
+                // The repair may lack sources without this very piece. If the read fails again, it begins the repair.
+                let whole = PieceRange {
+                    id,
+                    from: 0,
+                    length: WHOLE_CHUNK,
+                    with_checksums: true,
+                };
+                step.chunks_mut().read_piece(ChunkWaiter::Own(op), whole);
+            } else {
+                step.ask_about_piece(step.me(), op, PieceRequest::Suspect(id));
+            }
         }
     }
 

@@ -81,6 +81,8 @@ impl AntiEntropyStep<'_> {
             self.anti_entropy.lasting.preparation = None;
             return;
         };
+        let reported = (self.anti_entropy.lasting.preparation.as_ref()).and_then(|own| own.reported_copies.as_deref());
+        let is_report_covered = reported.is_some_and(|copies| self.is_loss_covered(&facts, copies));
         let preparation = (self.anti_entropy.lasting.preparation).get_or_insert_with(|| Preparation {
             begun_us: now.mono_us,
             compared: BTreeSet::new(),
@@ -91,7 +93,7 @@ impl AntiEntropyStep<'_> {
         if let Some(next) = uncompared.first() {
             preparation.ends_us = now.after_ms(WAIT_MS);
             CompareOp::spawn(self, *next);
-        } else if preparation.reported_copies.is_none() {
+        } else if !is_report_covered {
             let id = self.new_op();
             self.spawned.push(Box::new(CopiesQuestionOp { id, to: witness }));
         } else if preparation.ends_us <= now.mono_us {
@@ -118,14 +120,13 @@ impl AntiEntropyStep<'_> {
             && self.other_holders().all(is_present)
             && !awaits_handoff
             && !self.disk().is_full()
-            && self.is_loss_covered(facts)
+            && self.is_loss_covered(facts, &[])
     }
 
-    fn is_loss_covered(&self, facts: &CodeFacts) -> bool {
+    fn is_loss_covered(&self, facts: &CodeFacts, reported_copies: &[u8]) -> bool {
         let layout = self.layout();
         let mut quorums = self.buckets().registry().quorums(layout);
-        let preparation = self.anti_entropy.lasting.preparation.iter();
-        for n in preparation.flat_map(|preparation| preparation.reported_copies.iter().flatten()) {
+        for n in reported_copies {
             if quorums.iter().all(|(known, _)| known != n) {
                 quorums.insert((*n, n / 2 + 1));
             }

@@ -269,6 +269,7 @@ impl Turn<'_> {
     /// Returns what was read, and has it repaired if it is damaged.
     fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
         let range = self.step.chunks_mut().take_read(token)?;
+        self.step.chunks_mut().pieces_mut().note_read(&range, error);
         match error {
             Some(ReadError::Corrupt) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id),
             // A message to this node itself loads the piece's index entry.

@@ -10,7 +10,7 @@ use crate::replica::chunks::make_queue::MakeQueue;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
-use crate::types::erasure::{Piece, PieceId, PieceStats};
+use crate::types::erasure::{Piece, PieceId, PieceRange, PieceStats};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
@@ -47,6 +47,8 @@ pub(crate) struct PieceWork {
     /// The batch that deletes the stored refill marker. The refill lasts until this batch is synced.
     pub(crate) refill_ends_in: Option<WriteSeq>,
     damaged: BTreeSet<(ChunkId, Piece)>,
+    /// The pieces against which only an I/O error speaks. A good read of a whole one ends its count as damaged.
+    doubted: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
     short: BTreeSet<ChunkId>,
 }
@@ -107,6 +109,21 @@ impl PieceWork {
         remember(&mut self.damaged, id)
     }
 
+    pub(crate) fn is_doubted(&self, id: PieceId) -> bool {
+        self.doubted.contains(&(id.chunk, id.piece))
+    }
+
+    /// Tracks whether the I/O error of a piece was transient.
+    pub(crate) fn note_read(&mut self, range: &PieceRange, error: Option<&ReadError>) {
+        let (id, is_whole) = (range.id, range.from == 0 && range.length == u32::MAX);
+        match error {
+            Some(ReadError::Io) if !self.is_damaged(id) => _ = remember(&mut self.doubted, id),
+            Some(ReadError::Corrupt) => _ = self.doubted.remove(&(id.chunk, id.piece)),
+            None if is_whole && self.is_doubted(id) => self.forget(id.chunk, Some(id.piece)),
+            _ => {}
+        }
+    }
+
     pub(crate) fn note_unmade(&mut self, id: PieceId) {
         remember(&mut self.unmade, id);
     }
@@ -127,7 +144,7 @@ impl PieceWork {
         if piece.is_none() {
             self.forget_shortage(chunk);
         }
-        for set in [&mut self.damaged, &mut self.unmade] {
+        for set in [&mut self.damaged, &mut self.doubted, &mut self.unmade] {
             let of_chunk = set.range((chunk, Piece::Copy)..).take_while(|(of, _)| *of == chunk);
             let gone: Vec<_> = of_chunk
                 .filter(|(_, other)| piece.is_none_or(|piece| piece == *other))

@@ -213,6 +213,21 @@ fn a_piece_with_an_io_error_counts_as_damaged_until_it_is_written_again() {
     assert!(happens(&mut cluster, MINUTE_MS, |cluster| disks_to_lose(cluster, b) == 2));
 }
 
+/// The repair lacked a fourth fragment, so the sound piece counted as damaged for ever, and the autopilot waited.
+#[test]
+fn a_transient_io_error_beside_two_dead_disks_does_not_stop_their_rebuild() {
+    let (mut cluster, [a, b, c, d, e, _]) = rack::<4, 6, 1, 0>(None);
+    write(&mut cluster, d);
+    commit(&mut cluster, d);
+    [b, c].into_iter().for_each(|at| cluster.isolate(at));
+    cluster.failing_chunks = vec![a];
+    assert!(!is_read(&mut cluster, d) && is_damaged(&cluster, a));
+    cluster.failing_chunks.clear();
+    cluster.pass_ms(MINUTE_MS);
+    restart_without(&mut cluster, e, &[b, c]);
+    assert!(happens(&mut cluster, MINUTE_MS, |cluster| !is_damaged(cluster, a)));
+}
+
 #[test]
 fn a_scrub_that_is_due_follows_the_start_once() {
     let (mut cluster, [a, ..]) = copied::<3>(None);
