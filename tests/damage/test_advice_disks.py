@@ -378,5 +378,6 @@ def test_peers_name_the_frozen_and_the_dead_disk_of_a_node(bays, work):
         victim.power_off()
         remount_copy(disk)
         victim.launch([path], *flags)
+        victim.wait_for_members(3)
 
     assert follow_until_healthy(first, paths[:1], {"copy the disk": copy}, *flags)[0] == "copy the disk"

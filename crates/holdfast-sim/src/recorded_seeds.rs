@@ -68,7 +68,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::FragmentsCountedWithoutHosts, &[Erasure, Hosts], &[SlowDisk], 3),
     (Planted::RebuiltBlockUnchecked, &[Erasure], &[WrongCodec, WrongParity, Kill], 0),
     (Planted::ParityUntested, &[Erasure], &[WrongCodec], 0),
-    (Planted::ListsCombined, &[Erasure], &[WrongCodec, WrongParity, Kill], 1),
+    (Planted::ListsCombined, &[Erasure], &[WrongCodec, WrongParity, Kill], 2),
     (Planted::DropAtWriteQuorum, &[Erasure], &[Kill], 3),
     (Planted::ConfirmAnyPiece, &[Erasure], &[Kill], 0),
     (Planted::CollectsWantedOnly, &[Erasure, Collection], &[Partition], 0),
@@ -78,12 +78,12 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::FragmentStandInIgnoresHosts, &[FiveCopies, Hosts], &[HostPowerCut, Kill], 27),
     (Planted::FallbackNeedsThreeHosts, &[FiveCopies, BudgetSpent], &[HostCutOff], 9),
     (Planted::FillingWaitsForThree, &[FiveCopies, BudgetSpent], &[Kill], 9),
-    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 57),
+    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 35),
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 1),
     (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 8),
-    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 0),
+    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 1),
 ];
 
 #[must_use]
