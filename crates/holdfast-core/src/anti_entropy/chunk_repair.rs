@@ -36,7 +36,7 @@ const CHUNK_REPAIRS_MAX: usize = 4;
 /// repair takes, together with the repairs that its requests begin on other nodes.
 const RETRY_MS: u64 = 300_000;
 
-/// The same if some node could not be asked, or after an I/O error. Both may pass soon.
+/// The shorter retry delay after a transient failure: an unreachable node or an I/O error. In milliseconds.
 const RETRY_AWAY_MS: u64 = 30_000;
 
 /// Chunks for which a time of the next attempt is kept.
@@ -156,7 +156,8 @@ impl ChunkRepairOp {
                 piece,
             };
             if step.chunks().pieces().is_doubted(id) {
-                // The repair may lack sources without this very piece. If the read fails again, it begins the repair.
+                // A rebuild excludes the piece itself, and may then have too few fragments. So the read is retried
+                // first: success clears the damage, and another I/O error starts the repair.
                 let whole = PieceRange {
                     id,
                     from: 0,

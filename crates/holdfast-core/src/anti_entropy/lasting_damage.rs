@@ -40,7 +40,8 @@ struct Preparation {
     begun_us: u64,
     /// The members whose rows were compared since then. They have what only this disk had, such as a write with W=1.
     compared: BTreeSet<NodeId>,
-    /// The N of all buckets, once a sound member has reported them. The damage may hide a bucket from this node's registry.
+    /// The replication factors (N) in use, as a healthy member has reported them. This node cannot rely on its own
+    /// registry, because the damaged block may hold a bucket's row.
     reported_copies: Option<Vec<u8>>,
     ends_us: u64,
 }
@@ -131,7 +132,8 @@ impl AntiEntropyStep<'_> {
                 quorums.insert((*n, n / 2 + 1));
             }
         }
-        // The damage keeps a refill from finishing, so that must begin again. The budget has counted this loss already.
+        // A damaged block keeps this member's refill from finishing, so the refill must restart. The failure budget
+        // already counts a refilling member as lost.
         if self.disk().trust().is_filling() {
             return quorums.iter().all(|(_, w)| *w > 1);
         }

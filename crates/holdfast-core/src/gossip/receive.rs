@@ -57,7 +57,8 @@ impl Gossip {
         if is_of_this_run && self.clocks.record(now, from, datagram.wall_ms) {
             self.judge_clock(now, effects);
         }
-        // It may also carry the goodbye of a member that has lost its disk since, and so has a lower generation now.
+        // The facts in a datagram from the sender's earlier run are ignored. They may include an old goodbye whose
+        // generation is higher than that of a member whose disk has been wiped since.
         for stated in datagram.facts.into_iter().filter(|_| is_of_this_run) {
             // Only this node itself states facts about it.
             if self.peers.contains_key(&stated.node) {

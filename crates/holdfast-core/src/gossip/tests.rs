@@ -436,7 +436,8 @@ fn old_datagrams_change_nothing() {
     );
 }
 
-/// All members had restarted, so nobody remembered that the wiped member had once had a higher generation.
+/// A delayed datagram carried a member's goodbye from before its disk was wiped, and showed it as stopped. The whole
+/// cluster had restarted, so no peer had made the member raise its generation above that of the goodbye.
 #[test]
 fn a_late_datagram_of_an_earlier_run_takes_no_wiped_member_down() {
     let mut cluster = Cluster::new(3);

@@ -272,7 +272,8 @@ impl Turn<'_> {
         self.step.chunks_mut().pieces_mut().note_read(&range, error);
         match error {
             Some(ReadError::Corrupt) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id),
-            // A message to this node itself loads the piece's index entry.
+            // The repair needs the piece's index entry, which this step has not loaded (rule Q5). So this node sends
+            // itself a request, whose handling begins with that load.
             Some(ReadError::Io) => {
                 let (me, op) = (self.step.me(), self.step.new_op());
                 self.step.ask_about_piece(me, op, PieceRequest::Suspect(range.id));

@@ -141,7 +141,7 @@ impl World {
         self.table_damaged_us = Some(self.now_us);
     }
 
-    /// Whether the victim has a damaged table of which gossip may not have told this member yet.
+    /// Whether the machine that disk faults strike has a damaged table, and `reader` may not have heard that by gossip.
     pub(super) fn is_table_damage_unknown_to(&self, reader: usize) -> bool {
         let is_recent = (self.table_damaged_us).is_some_and(|at_us| self.now_us < at_us + RECOVERED_US);
         self.members[self.victim()].disk.store.has_damaged_table

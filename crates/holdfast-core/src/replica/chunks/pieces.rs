@@ -47,7 +47,7 @@ pub(crate) struct PieceWork {
     /// The batch that deletes the stored refill marker. The refill lasts until this batch is synced.
     pub(crate) refill_ends_in: Option<WriteSeq>,
     damaged: BTreeSet<(ChunkId, Piece)>,
-    /// The pieces against which only an I/O error speaks. A good read of a whole one ends its count as damaged.
+    /// The pieces that had an I/O error but no checksum mismatch. A successful read of a whole piece clears its damage.
     doubted: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
     short: BTreeSet<ChunkId>,

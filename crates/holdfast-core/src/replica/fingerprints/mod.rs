@@ -89,7 +89,7 @@ pub(crate) fn load_whole(space: Space, range: &KeyRange) -> Load {
     Load::range(space, &range.from, end_of_scan(range), usize::MAX)
 }
 
-/// Where a scan resumes after damage: at the next partition. Empty: at the end of the keyspace.
+/// The first key of the next partition, where a scan resumes after damage. Empty if there is no next partition.
 fn after_partition_of(key: &[u8]) -> Vec<u8> {
     let byte = |at: usize| key.get(at).copied().unwrap_or(0);
     let next = u16::from_be_bytes([byte(0), byte(1)]).checked_add(1);

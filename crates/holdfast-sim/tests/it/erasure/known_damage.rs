@@ -197,7 +197,7 @@ fn a_change_ends_although_every_copy_of_a_chunk_is_damaged() {
     wait_for_layout(&mut cluster, a, is_at_rest);
 }
 
-/// A bad sector was never repaired, so the status promised two disks that its chunk could not lose.
+/// A fragment on a bad sector was never repaired. The status said "Can lose 2 disks", but its chunk could lose only one.
 #[test]
 fn a_piece_with_an_io_error_counts_as_damaged_until_it_is_written_again() {
     let (mut cluster, [a, b, ..]) = rack::<4, 6, 1, 0>(None);

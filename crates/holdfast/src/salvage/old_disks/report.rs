@@ -35,7 +35,7 @@ pub enum ObjectFinding {
     Damaged,
     /// The cluster would take the record, but lacks the key that has encrypted it.
     Undecryptable,
-    /// The cluster lacks the record's bucket, or that bucket's versioning.
+    /// The record's bucket does not exist in the cluster, or the record is a version and the bucket is unversioned.
     WithoutBucket,
     Lost,
     Unavailable,
