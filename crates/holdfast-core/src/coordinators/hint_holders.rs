@@ -15,6 +15,7 @@ use crate::replica::step::Step;
 use crate::stand_ins::host_of;
 use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::ids::{NodeId, Partition};
+use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 
 /// Other nodes that may hold hints for a partition of which they are no home, best first. They
@@ -104,15 +105,17 @@ pub(crate) fn holders_deadline_us(asked_us: u64, deadline_us: u64) -> u64 {
     asked_us + READ_PATIENCE_US.min(deadline_us.saturating_sub(asked_us) / 2)
 }
 
-/// How many members are down that hold hints for a partition, or usually take them. Beside these, fewer slow members
-/// suffice to hide a write.
+/// Counts the known or likely holders of a partition's hints that are down, or may have lost their hints with their rows.
+/// Beside these, fewer slow members suffice to hide a write.
 pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> usize {
     if !settings.sloppy || step.is_planted(Planted::AbsentStandInIgnored) {
         return 0;
     }
     let mut stand_ins = BTreeSet::from_iter(likely_stand_ins(step, settings, partition));
     stand_ins.extend(holders_of(step, partition, settings.copies()));
-    stand_ins.into_iter().filter(|node| !step.is_up(*node)).count()
+    let is_unsound = |node| (step.membership().gossip.facts_of(node)).is_some_and(|facts| facts.trust != Trust::Sound);
+    let is_absent = |node: &NodeId| !step.is_up(*node) || is_unsound(*node);
+    stand_ins.into_iter().filter(is_absent).count()
 }
 
 /// The hint holders of one read.

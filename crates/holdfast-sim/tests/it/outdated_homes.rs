@@ -410,6 +410,24 @@ fn a_slow_home_is_waited_for_if_the_stand_ins_are_down() {
     }
 }
 
+/// A stand-in that had lost its rows knew of no hint, so it gave up on the only other holder within milliseconds.
+#[test]
+fn a_slow_home_is_waited_for_by_a_stand_in_that_has_lost_its_hint() {
+    holds_only_without(Planted::AbsentStandInIgnored, five_nodes, |cluster, [a, b, c, d, e]| {
+        [a, b, e].into_iter().for_each(|away| cluster.isolate(away));
+        must_put(cluster, 1, c, sloppy_value("new", 2));
+        stall_catching_up(cluster);
+        start(cluster, &[a, b, e], &[c, d]);
+        cluster.wipe(d, true);
+        cluster.pass_ms(3_000);
+        cluster.hold(c, d);
+        cluster.begin(2, d, get(settings(2)));
+        cluster.pass_ms(1_000);
+        cluster.release(c, d);
+        shown(cluster.answer()) == "new"
+    });
+}
+
 /// A spare kept its copy as a stray row. When the counted stand-in failed, gets served an older hint beside it.
 #[test]
 fn a_get_finds_the_write_that_a_spare_has_coordinated() {
