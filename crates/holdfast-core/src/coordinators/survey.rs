@@ -16,7 +16,7 @@ use crate::replica::step::{About, Step};
 use crate::stand_ins::host_of;
 use crate::types::bucket::BucketSettings;
 use crate::types::garbage::{GcReply, GcRequest};
-use crate::types::ids::{NodeId, Partition};
+use crate::types::ids::{NodeId, Partition, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
@@ -46,6 +46,12 @@ impl HintSurvey {
     /// `None`: the member has not answered, or runs a release before 0.4.0.
     pub(super) fn testimony_of(&self, node: NodeId) -> Option<&Testimony> {
         self.answers.get(&node)?.as_ref()
+    }
+
+    /// The highest tick that a former home has of the key that a get has named.
+    pub(super) fn former_tick(&self) -> Tick {
+        let ticks = self.answers.values().flatten().map(|testimony| testimony.former_tick);
+        ticks.max().unwrap_or_default()
     }
 
     pub(super) fn has_answered(&self, node: NodeId) -> bool {

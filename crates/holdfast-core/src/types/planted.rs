@@ -17,7 +17,7 @@ pub enum Planted {
     ReturnedHomesSuffice,
     /// Q3: a read does without a slow home, although the stand-in with the only other copy is down.
     AbsentStandInIgnored,
-    /// Q6: a minority serves a former home's row as if it had been written on its side.
+    /// Q6: a minority serves a former home's row as if it had been written on its side, or a hint that is older.
     FormerRowTakenForHint,
     /// Q6: a spare that coordinates a put keeps its copy where no read looks.
     SpareCopyHidden,

@@ -1,6 +1,5 @@
 //! An example of every message of garbage collection.
 
-use holdfast_core::types::context::Context;
 use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
 use holdfast_core::types::ids::{ActorId, NodeId, PartId, Partition, Tick, UploadId};
@@ -86,7 +85,21 @@ pub fn messages() -> Vec<(&'static str, Message)> {
                     compared: vec![NodeId(1), NodeId(2)],
                     seen_leaving: vec![NodeId(2)],
                     owed: vec![NodeId(3)],
-                    hinted: Context::new(),
+                    ..Testimony::default()
+                },
+            )),
+        ),
+        (
+            "testimony-of-former-home",
+            reply(GcReply::Testimony(
+                HintsHeld {
+                    run: 7,
+                    wall_ms: 1_700_000_000_123,
+                    partitions: vec![(Partition(513), true, 4)],
+                },
+                Testimony {
+                    former_tick: Tick(6),
+                    ..Testimony::default()
                 },
             )),
         ),

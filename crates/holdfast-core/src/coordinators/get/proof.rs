@@ -89,7 +89,7 @@ impl GetOp {
             return Some(ReadFault::Damaged);
         }
         let survey = self.survey.as_ref()?;
-        if self.is_written_on_this_side(step, survey) {
+        if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(step, survey) {
             return None;
         }
         // Where homes must stand in for each other, no member was there to take hints, and the proof relies on hints.
@@ -106,6 +106,13 @@ impl GetOp {
         let needed = self.tally.needed() as u8;
         let reached = (self.tally.homes().len() - down.len()) as u8;
         (self.refusal).map_or(ReadFault::Unavailable { needed, reached, down }, read_fault)
+    }
+
+    /// Whether a former home has stored a later change of the key. It answers from its hints, so no copy shows that change.
+    fn is_older_than_former_home(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
+        let mut records = self.copies.iter().filter_map(|(_, record)| record.as_ref());
+        !step.is_planted(Planted::FormerRowTakenForHint)
+            && records.all(|record| record.tick_max() < survey.former_tick())
     }
 
     /// Whether the record was written while the silent homes were away, so that it stays readable on this side of a

@@ -5,28 +5,23 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::replica::garbage::abandoned_key;
-use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::multipart::upload_key_of;
+use crate::replica::serve::testimony::{load_for_testimony, may_hold_former_rows, testify};
 use crate::replica::serve::tombstones::{differing_tombstones, erase_tombstones, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::BodyForm;
 use crate::types::garbage::{GcReply, GcRequest, HintsHeld, Tombstone};
 use crate::types::ids::{NodeId, PartId, Partition};
-use crate::types::member::testimony::Testimony;
-use crate::types::place::{Place, VERSION_TAG, after_prefix};
+use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit, WriteSeq};
 use crate::wire::format::garbage::decode_garbage;
-use crate::wire::format::hint::decode_hint;
 use crate::wire::format::record::decode_row;
 use crate::wire::format::rows::{decode_manifest, decode_part, decode_upload};
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::request::UploadState;
-
-/// A testimony reads the hints of at most so many versions of a key.
-const VERSION_HINTS_MAX: usize = 64;
 
 /// What [`forget_garbage`] reads.
 pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
@@ -61,10 +56,7 @@ pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Lo
         GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
         GcRequest::Forget(keys) => load_for_forgetting(keys),
-        GcRequest::Testimony(_, Some(place)) if step.hints().index().are_of(place.partition) => {
-            let [from, to] = version_range(place);
-            Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, VERSION_HINTS_MAX))
-        }
+        GcRequest::Testimony(_, Some(place)) => load_for_testimony(step, place),
         GcRequest::Hints(_) | GcRequest::Testimony(..) | GcRequest::Remove(_) => Load::NONE,
     }
 }
@@ -135,10 +127,7 @@ fn answer_gc_request(
         ),
         GcRequest::Hints(partitions) => (GcReply::Hints(hints_held(step, partitions)), WriteSeq(0)),
         GcRequest::Testimony(partitions, place) => {
-            let mut testimony = step.membership().witness.testimony();
-            if let Some(place) = place {
-                add_hints_of_key(step, place, &mut testimony)?;
-            }
+            let testimony = testify(step, from, place.as_deref())?;
             (GcReply::Testimony(hints_held(step, partitions), testimony), WriteSeq(0))
         }
         GcRequest::Tombstones(tombstones) => (
@@ -264,10 +253,8 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
 }
 
 fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
-    // A row on a former home could bring back what was deleted, as a hint could (rule G3). A joint
-    // layout drops no rows, even if its handover has gone on to the chunks.
-    let may_hold_strays = (step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows)
-        && !step.is_planted(Planted::CollectedBesideFormerHomes)
+    // A row on a former home could bring back what was deleted, as a hint could (rule G3).
+    let may_hold_strays = may_hold_former_rows(step) && !step.is_planted(Planted::CollectedBesideFormerHomes)
         || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().strays.count > 0;
     let held = partitions.iter().map(|partition| {
         (
@@ -281,40 +268,4 @@ fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
         wall_ms: step.now().wall_ms,
         partitions: held.collect(),
     }
-}
-
-/// The row keys of all versions of a key but the null version.
-fn version_range(place: &Place) -> [Vec<u8>; 2] {
-    let from = place.tagged_key(VERSION_TAG);
-    [from.clone(), after_prefix(from)]
-}
-
-/// Tells a get whether this node holds its key as a hint, and for which homes (rule Q6).
-fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testimony) -> Result<(), ReadError> {
-    // A new home answers from its rows, which include its hints only once it has redirected them (rule H2).
-    let is_redirecting =
-        step.layouts().handover() == HandoverStage::Hints && step.buckets().is_home_of(step.me(), place);
-    if is_redirecting || !step.hints().index().are_of(place.partition) {
-        return Ok(());
-    }
-    if let Some(hint) = step.hints().read(place)? {
-        (testimony.owed, testimony.hinted) = (hint.owed, hint.record.context().clone());
-    }
-    if !place.version.is_null() {
-        return Ok(());
-    }
-    // The get may be for the current version. If the key has too many hints to read them all, the index names the homes.
-    let [from, to] = version_range(place);
-    let (mut owed, mut count) = (BTreeSet::from_iter(testimony.owed.drain(..)), 0);
-    step.io().storage.scan(Space::Hints, &from, &to, &mut |_, row| {
-        owed.extend(decode_hint(row).into_iter().flat_map(|hint| hint.owed));
-        count += 1;
-        if count < VERSION_HINTS_MAX {
-            return Visit::Next;
-        }
-        owed.extend(step.hints().index().all().map(|owed| owed.home));
-        Visit::Stop
-    })?;
-    testimony.owed.extend(owed);
-    Ok(())
 }

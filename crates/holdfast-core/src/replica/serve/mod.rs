@@ -2,11 +2,12 @@
 //!
 //! The functions here have no state. They combine the parts of the replica. `write.rs` stores records and
 //! uploads, `layout.rs` serves changes of the layout, and `garbage.rs` and `tombstones.rs` answer
-//! collectors. Reads are answered here, and `loads.rs` names the rows that each request reads.
+//! collectors. Reads are answered here and in `testimony.rs`, and `loads.rs` names the rows that each request reads.
 
 pub(crate) mod garbage;
 pub(crate) mod layout;
 pub(crate) mod loads;
+mod testimony;
 pub(crate) mod tombstones;
 pub(crate) mod write;
 

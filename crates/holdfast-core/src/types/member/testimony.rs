@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::types::context::Context;
-use crate::types::ids::NodeId;
+use crate::types::ids::{NodeId, Tick};
 
 /// What a member has seen of the other members since its start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -16,4 +16,7 @@ pub struct Testimony {
     pub owed: Vec<NodeId>,
     /// The context of its hint for the named record. By this a get tells that hint from the row of a former home.
     pub hinted: Context,
+    /// The highest tick in the rows of that key which it still has as a former home, or zero. A hint below this tick
+    /// was written before the homes left.
+    pub former_tick: Tick,
 }

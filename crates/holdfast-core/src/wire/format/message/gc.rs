@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::fingerprint::Digest;
 use crate::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
-use crate::types::ids::{PartId, Partition};
+use crate::types::ids::{PartId, Partition, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
-use crate::wire::format::field::{Field, in_order, read_all, write_list};
+use crate::wire::format::field::{Field, read_all, write_list};
 use crate::wire::format::limit::ROW_KEY_BYTES_MAX;
 
 impl Field for TombstoneKind {
@@ -111,8 +111,15 @@ impl Field for HintsHeld {
     }
 }
 
-in_order! {
-    Testimony, 4: compared, seen_leaving, owed, hinted;
+/// Reads the fields that a testimony has at level 7.
+fn read_testimony(from: &mut Decoder<'_>) -> Result<Testimony, DecodeError> {
+    Ok(Testimony {
+        compared: Field::read(from)?,
+        seen_leaving: Field::read(from)?,
+        owed: Field::read(from)?,
+        hinted: Field::read(from)?,
+        former_tick: Tick::default(),
+    })
 }
 
 impl Field for GcRequest {
@@ -195,9 +202,16 @@ impl Field for GcReply {
                 held.write(to);
             }
             Self::Testimony(held, testimony) => {
-                to.u8(4);
+                let is_of_former_home = testimony.former_tick != Tick::default();
+                to.u8(if is_of_former_home { 5 } else { 4 });
                 held.write(to);
-                testimony.write(to);
+                testimony.compared.write(to);
+                testimony.seen_leaving.write(to);
+                testimony.owed.write(to);
+                testimony.hinted.write(to);
+                if is_of_former_home {
+                    testimony.former_tick.write(to);
+                }
             }
             Self::Done => to.u8(2),
             Self::Otherwise(records) => {
@@ -213,7 +227,12 @@ impl Field for GcReply {
             0 => Self::Named(Vec::read(from)?),
             1 => Self::Hints(Field::read(from)?),
             2 => Self::Done,
-            4 => Self::Testimony(Field::read(from)?, Field::read(from)?),
+            4 => Self::Testimony(Field::read(from)?, read_testimony(from)?),
+            5 => {
+                let (held, mut testimony) = (Field::read(from)?, read_testimony(from)?);
+                testimony.former_tick = Field::read(from)?;
+                Self::Testimony(held, testimony)
+            }
             3 => Self::Otherwise(read_all(from, 4, Decoder::u32)?),
             tag => {
                 return Err(DecodeError::BadTag {

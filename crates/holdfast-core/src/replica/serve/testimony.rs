@@ -1,0 +1,98 @@
+//! Gives this member's testimony to a read that cannot reach a quorum of homes (rule Q6).
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::replica::layouts::HandoverStage;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::held::Held;
+use crate::replica::step::Step;
+use crate::types::ids::{NodeId, Tick};
+use crate::types::member::testimony::Testimony;
+use crate::types::place::{Place, VERSION_TAG, after_prefix};
+use crate::types::storage::{ReadError, Space, Visit};
+use crate::wire::DAMAGE_LEVEL;
+use crate::wire::format::hint::decode_hint;
+use crate::wire::load::Load;
+
+/// A testimony reads the hints of at most so many versions of a key.
+const VERSION_HINTS_MAX: usize = 64;
+
+/// What [`testify`] reads for a get.
+pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load {
+    let mut load = Load::NONE;
+    if step.hints().index().are_of(place.partition) {
+        let [from, to] = version_range(place);
+        load = Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, VERSION_HINTS_MAX));
+    }
+    if may_be_former_home(step, place) {
+        let key = place.of_key();
+        load = load.and(Load::row(Space::Rows, &key.row_key())).and(Load::index(&key));
+    }
+    load
+}
+
+/// `place` is the record that a get wants. A listing names none.
+pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Place>) -> Result<Testimony, ReadError> {
+    let mut testimony = step.membership().witness.testimony();
+    if let Some(place) = place {
+        add_hints_of_key(step, place, &mut testimony)?;
+        if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, DAMAGE_LEVEL) {
+            testimony.former_tick = highest_tick_as_home(step, &place.of_key())?;
+        }
+    }
+    Ok(testimony)
+}
+
+/// Whether this member may have rows of which it is no home (rule L5). A joint layout drops no rows, even if its
+/// handover has gone on to the chunks.
+pub(super) fn may_hold_former_rows(step: &ReplicaStep<'_>) -> bool {
+    step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows
+}
+
+fn may_be_former_home(step: &ReplicaStep<'_>, place: &Place) -> bool {
+    may_hold_former_rows(step) && !step.buckets().is_home_of(step.me(), place)
+}
+
+/// The highest tick in this member's rows of a key, with all its versions.
+fn highest_tick_as_home(step: &ReplicaStep<'_>, key: &Place) -> Result<Tick, ReadError> {
+    let of_null = step.rows().read_copy(key)?.map(|copy| copy.record.tick_max());
+    let of_versions = step.rows().highest_dot(Held::AsHome, key)?.tick;
+    Ok(of_null.unwrap_or_default().max(of_versions))
+}
+
+/// The row keys of all versions of a key but the null version.
+fn version_range(place: &Place) -> [Vec<u8>; 2] {
+    let from = place.tagged_key(VERSION_TAG);
+    [from.clone(), after_prefix(from)]
+}
+
+/// Tells a get whether this node holds its key as a hint, and for which homes (rule Q6).
+fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testimony) -> Result<(), ReadError> {
+    // A new home answers from its rows, which include its hints only once it has redirected them (rule H2).
+    let is_redirecting =
+        step.layouts().handover() == HandoverStage::Hints && step.buckets().is_home_of(step.me(), place);
+    if is_redirecting || !step.hints().index().are_of(place.partition) {
+        return Ok(());
+    }
+    if let Some(hint) = step.hints().read(place)? {
+        (testimony.owed, testimony.hinted) = (hint.owed, hint.record.context().clone());
+    }
+    if !place.version.is_null() {
+        return Ok(());
+    }
+    // The get may be for the current version. If the key has too many hints to read them all, the index names the homes.
+    let [from, to] = version_range(place);
+    let (mut owed, mut count) = (BTreeSet::from_iter(testimony.owed.drain(..)), 0);
+    step.io().storage.scan(Space::Hints, &from, &to, &mut |_, row| {
+        owed.extend(decode_hint(row).into_iter().flat_map(|hint| hint.owed));
+        count += 1;
+        if count < VERSION_HINTS_MAX {
+            return Visit::Next;
+        }
+        owed.extend(step.hints().index().all().map(|owed| owed.home));
+        Visit::Stop
+    })?;
+    testimony.owed.extend(owed);
+    Ok(())
+}
