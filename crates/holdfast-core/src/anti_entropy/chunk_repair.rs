@@ -14,7 +14,6 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::placement::chunk_partition;
-use crate::bodies::push::WHOLE_CHUNK;
 use crate::bodies::repair::{ChunkRepair, RepairOutcome};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::Parts;
@@ -158,13 +157,8 @@ impl ChunkRepairOp {
             if step.chunks().pieces().is_doubted(id) {
                 // A rebuild excludes the piece itself, and may then have too few fragments. So the read is retried
                 // first: success clears the damage, and another I/O error starts the repair.
-                let whole = PieceRange {
-                    id,
-                    from: 0,
-                    length: WHOLE_CHUNK,
-                    with_checksums: true,
-                };
-                step.chunks_mut().read_piece(ChunkWaiter::Own(op), whole);
+                step.chunks_mut()
+                    .read_piece(ChunkWaiter::Own(op), PieceRange::whole(id));
             } else {
                 step.ask_about_piece(step.me(), op, PieceRequest::Suspect(id));
             }

@@ -56,7 +56,8 @@ impl AntiEntropyStep<'_> {
         }
         for home in homes {
             let due = self.hints().index().owed_to(*home) > 0 && self.is_up(*home);
-            if due && self.anti_entropy.handing_off.insert(*home) {
+            if due && !self.anti_entropy.handing_off.contains_key(home) {
+                self.anti_entropy.handing_off.insert(*home, false);
                 let op = HandoffOp::new(self, *home);
                 self.spawned.push(Box::new(op));
             }
@@ -212,6 +213,7 @@ impl HandoffOp {
         if step.hints().index().owed_to(self.home) == 0 {
             return self.finish(step);
         }
+        step.anti_entropy.handing_off.insert(self.home, true);
         (self.stage, self.from, self.chunk) = (Stage::Records, Vec::new(), None);
         self.paused_until_us = Some(step.now().after_ms(self.backoff_ms));
         self.backoff_ms = (self.backoff_ms * 2).min(BACKOFF_MS_MAX);

@@ -23,6 +23,7 @@ use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
+use crate::types::quorum::majority;
 use crate::wire::effect::Effect;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::message::{Message, OpId};
@@ -115,8 +116,8 @@ impl AntiEntropyStep<'_> {
         // A refill may wait for this member, so this member must not wait for a refill that the budget covers.
         let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
         let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
-        // A damaged hint may never be delivered, and the budget covers it like any other row of this disk.
-        let awaits_handoff = self.hints().index().all().next().is_some() && self.hints().damaged().is_empty();
+        // Each hint gets one attempt. The damage may hide it for ever, and the budget covers it like any other row.
+        let awaits_handoff = self.anti_entropy.handing_off.values().any(|has_tried| !has_tried);
         is_confirmed(Some(self.disk().trust().trust()))
             && self.other_holders().all(is_present)
             && !awaits_handoff
@@ -129,7 +130,7 @@ impl AntiEntropyStep<'_> {
         let mut quorums = self.buckets().registry().quorums(layout);
         for n in reported_copies {
             if quorums.iter().all(|(known, _)| known != n) {
-                quorums.insert((*n, n / 2 + 1));
+                quorums.insert((*n, majority(usize::from(*n)) as u8));
             }
         }
         // A damaged block keeps this member's refill from finishing, so the refill must restart. The failure budget

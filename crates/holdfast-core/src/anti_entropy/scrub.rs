@@ -21,7 +21,6 @@ use crate::anti_entropy::chunk_repair::{ChunkRepairOp, has_other_home};
 use crate::anti_entropy::read_repair::REPAIRS_MAX;
 use crate::anti_entropy::scrub_memory::ScrubMemory;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::push::WHOLE_CHUNK;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::fingerprints::{COMPARED_SPACES, end_of_scan, load_whole};
 use crate::replica::parts::Parts;
@@ -29,7 +28,7 @@ use crate::replica::rows::multipart::load_for_closed_uploads;
 use crate::replica::rows::versions::rebuild::load_for_scrub;
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
-use crate::types::erasure::{Piece, PieceRange};
+use crate::types::erasure::{Piece, PieceRange, WHOLE_CHUNK};
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::place::Place;
@@ -294,12 +293,7 @@ impl ScrubOp {
                 .read(waiter, header.partition, header.id, 0, WHOLE_CHUNK);
         } else {
             // Only the record of a fragment has the chunk's checksums, so they are checked, too.
-            let range = PieceRange {
-                id: header.piece_id(piece),
-                from: 0,
-                length: WHOLE_CHUNK,
-                with_checksums: true,
-            };
+            let range = PieceRange::whole(header.piece_id(piece));
             step.chunks_mut().read_piece(waiter, range);
         }
         self.reading = Some(header);

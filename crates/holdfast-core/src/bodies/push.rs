@@ -8,12 +8,10 @@ use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
+use crate::types::erasure::WHOLE_CHUNK;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::storage::{ChunkHeader, ReadError};
 use crate::wire::message::{Message, OpId};
-
-/// A length that covers every chunk.
-pub(crate) const WHOLE_CHUNK: u32 = u32::MAX;
 
 /// A chunk that is being read or sent.
 pub(crate) struct PushChunk {

@@ -11,12 +11,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::bodies::placement::sources;
-use crate::bodies::push::WHOLE_CHUNK;
 use crate::replica::ReplicaLayer;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
-use crate::types::erasure::Piece;
+use crate::types::erasure::{Piece, WHOLE_CHUNK};
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::types::storage::{ChunkHeader, ChunkWriteError};

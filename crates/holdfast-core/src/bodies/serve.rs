@@ -128,6 +128,10 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
 /// of a chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
 fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
+    // A spare is the home of no piece. Beside its hints, a lasting refill would keep a dead member from being replaced.
+    if layout.is_spare_or_drained_spare(step.me()) {
+        return None;
+    }
     let mut draining = layout.with_role(MemberRole::Leaving);
     draining
         .retain(|node| !layout.is_spare_or_drained_spare(*node) && !step.is_planted(Planted::RefillSkipsUndelivered));

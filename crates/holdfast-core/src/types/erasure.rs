@@ -196,6 +196,9 @@ impl PieceId {
     }
 }
 
+/// A length that covers every chunk.
+pub(crate) const WHOLE_CHUNK: u32 = u32::MAX;
+
 /// A read of a piece.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PieceRange {
@@ -206,6 +209,18 @@ pub struct PieceRange {
     pub length: u32,
     /// The header and the checksums are wanted, too.
     pub with_checksums: bool,
+}
+
+impl PieceRange {
+    /// All of a piece, with its header and its checksums.
+    pub(crate) const fn whole(id: PieceId) -> Self {
+        Self {
+            id,
+            from: 0,
+            length: WHOLE_CHUNK,
+            with_checksums: true,
+        }
+    }
 }
 
 /// What a node has done with pieces since its start, and what it knows to be wrong.

@@ -10,7 +10,7 @@ use crate::replica::chunks::make_queue::MakeQueue;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
-use crate::types::erasure::{Piece, PieceId, PieceRange, PieceStats};
+use crate::types::erasure::{Piece, PieceId, PieceRange, PieceStats, WHOLE_CHUNK};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
@@ -115,7 +115,7 @@ impl PieceWork {
 
     /// Tracks whether the I/O error of a piece was transient.
     pub(crate) fn note_read(&mut self, range: &PieceRange, error: Option<&ReadError>) {
-        let (id, is_whole) = (range.id, range.from == 0 && range.length == u32::MAX);
+        let (id, is_whole) = (range.id, range.from == 0 && range.length == WHOLE_CHUNK);
         match error {
             Some(ReadError::Io) if !self.is_damaged(id) => _ = remember(&mut self.doubted, id),
             Some(ReadError::Corrupt) => _ = self.doubted.remove(&(id.chunk, id.piece)),

@@ -25,7 +25,9 @@ use super::one_chunk::{
     wait_for, wait_for_layout, write,
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
-use crate::one_key::{damage, must_put, place, put_without, register_bucket, settled_roles, stored, value};
+use crate::one_key::{
+    damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, value,
+};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, node_at, settings};
 
@@ -351,6 +353,59 @@ fn a_table_that_is_damaged_during_a_refill_goes_aside() {
     assert_eq!(cluster.nodes[a].0.trust(), Trust::Filling);
     assert_eq!(heal_tables(&mut cluster, 1), 1);
     assert_eq!(stored(&cluster, a, "k"), stored(&cluster, b, "k"));
+}
+
+/// The peer's refill of its pieces waited for this member's rows, and this member waited for that refill.
+#[test]
+fn a_table_that_is_damaged_during_a_refill_goes_aside_while_a_peer_refills_its_pieces() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    set_rows_aside(&mut cluster, a);
+    erase(&mut cluster, b);
+    mark(&mut cluster, b, REFILLING_KEY);
+    cluster.restart(b);
+    cluster.pass_ms(10_000);
+    damage_table(&mut cluster, a);
+    assert_eq!(heal_tables(&mut cluster, 1), 1);
+    assert_eq!(stored(&cluster, a, "k"), stored(&cluster, c, "k"));
+    assert!(is_in_place(&cluster, c));
+}
+
+/// The block hid a hint, so the member waited for ever for its delivery.
+#[test]
+fn a_table_goes_aside_although_its_damage_hides_a_hint() {
+    let (mut cluster, _) = copied::<4>(None);
+    let [a, b, c, d] = settled_roles(&mut cluster)[..] else {
+        unreachable!("four nodes")
+    };
+    cluster.isolate(c);
+    must_put(&mut cluster, 1, a, sloppy_value("kept", 2));
+    cluster.pass_ms(2_000);
+    let key = place("k").row_key();
+    assert!(matches!(cluster.nodes[d].1.get(Space::Hints, &key), Ok(Some(_))));
+    cluster.nodes[d]
+        .1
+        .corrupt_block(Space::Hints, key.clone()..after_key(&key));
+    cluster.restart(c);
+    assert_eq!(heal_tables(&mut cluster, 1), 1);
+    assert_eq!(stored(&cluster, c, "k"), stored(&cluster, b, "k"));
+}
+
+/// The spare's refill waited for the dead member. With a hint it counted as a second loss, so no disk replaced that member.
+#[test]
+fn a_spare_ends_its_refill_beside_a_dead_member() {
+    let (mut cluster, [a, b, ..]) = rack::<4, 6, 1, 1>(None);
+    let spare = 6;
+    cluster.change(a, wait_minutes(60)).expect("chosen");
+    cluster.isolate(b);
+    cluster.isolate(spare);
+    cluster.nodes[spare].1.set_rows_aside(KeptData::of_old_copy(None));
+    cluster.start_alone(spare, true);
+    (0..spare).filter(|at| *at != b).for_each(|at| cluster.join(spare, at));
+    let is_refilling = |cluster: &SmallCluster| cluster.nodes[a].0.code_facts().refilling.contains(&node_at(spare));
+    assert!(happens(&mut cluster, MINUTE_MS, is_refilling));
+    assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| !is_refilling(cluster)));
 }
 
 /// The other homes have nothing of the key, as after they were given up, so no repair can end the damage.
