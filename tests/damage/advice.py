@@ -54,7 +54,6 @@ OPTIONAL = {"check the disk", "make a backup"}
 BUILT_IN = {
     "command": r"(?<!\()`holdfast ([^`]+)`",
     "rename": r"rename (/\S+) to ([\w.]+\w)",
-    "remove": r"(/\S+) is damaged: remove it",
     "stop": r"stop (?:the|this) (?:server|node)",
     "start with": r"start (?:\w+ )*?with `?(--disk-lost=[\w-]+)",
     "restart": r"restart (?:the|this) (?:server|node)|start (?:it|(?:the|this) (?:server|node))(?! once)|start again",
@@ -156,8 +155,6 @@ class Operator:
                 self.run(match[1])
             elif name == "rename":
                 Path(match[1]).rename(Path(match[1]).with_name(match[2]))
-            elif name == "remove":
-                Path(match[1]).unlink()
             elif name == "stop":
                 self.stop()
             elif name in ("start with", "restart"):

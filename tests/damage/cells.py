@@ -1,6 +1,6 @@
 """One cell of the matrix: a fault in one file of one disk, and what must hold afterwards in each cluster.
 
-No cluster may ever lie. Where there are peers, only the case of `may_need_operator` may need one.
+No cluster may ever lie. Where there are peers, no fault may need an operator.
 """
 
 import json
@@ -26,6 +26,8 @@ SCRUB_EVERY_S = 30
 REFILL_MAY_END_S = 10
 # How long the status may take to report what a read has found.
 STATUS_LAG_S = 10
+# With peers, the status may ask only for these steps.
+HARMLESS_STEPS = {"bring back", "wait", *advice.OPTIONAL}
 NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|checksum|cannot be read)")
 
 
@@ -116,17 +118,12 @@ class Trial:
             assert not failures and not refused, f"after {self.damage}, requests fail: {failures} {refused}"
         rig.end(self.draw.choice(["stopped", "killed"]))
 
-    def follow_advice(self):
+    def follow_advice(self, by_hand=None):
         """The callers compare what is served before and afterwards with the ledger, so the operator need not read anything."""
-        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), set, words={"DIR": self.disk})
+        return advice.follow(self.rig.first, lambda *flags: self.rig.launch("a", *flags), set, by_hand, words={"DIR": self.disk})
 
     def has_noticed(self):
         return any(self.disk.glob("store/old-copy-*")) or NOTICED.search(self.rig.first.log.read_text(errors="replace"))
-
-    def may_need_operator(self):
-        """A flipped digit can make FORMAT that of a later release, whose store must stay shut (rule R3)."""
-        path = self.disk / "store/FORMAT"
-        return self.cell.kind == "format" and path.exists() and re.fullmatch(rb"holdfast-store [4-9]\n", path.read_bytes())
 
     def one_node(self):
         """It never lies. After the advice all that is intact is served, and `holdfast salvage` has reported whatever is wrong."""
@@ -176,11 +173,11 @@ class Trial:
             time.sleep(max(0, began + REFILL_MAY_END_S - time.monotonic()))
             if self.check_both(only=failures):
                 self.seen.add(FAILS_READS)
-        rig.launch("b")
         if not is_up(rig.first):
             self.seen.add(REFUSES)
-            assert self.may_need_operator(), f"after {self.damage}, a member with peers needs an operator: {advice.refusal(rig.first)}"
-            assert self.follow_advice().is_healthy
+            raise AssertionError(f"after {self.damage}, a member with peers needs an operator: {advice.refusal(rig.first)}")
+        ending = self.follow_advice({"bring back": lambda: rig.launch("b")})
+        assert ending.is_healthy and set(ending.steps) <= HARMLESS_STEPS, f"after {self.damage}, the advice was {ending}"
         rig.wait_until_healthy()
         for host in rig.hosts:
             self.check_until_served(host)
@@ -208,9 +205,6 @@ class Trial:
         if failures:
             self.seen.add(FAILS_READS)
         assert not failures, f"after {self.damage}, requests fail: {failures}"
-        if self.may_need_operator() and self.is_refused():
-            self.seen.add(REFUSES)
-            assert self.follow_advice().is_healthy
         if is_latent:
             machine.wait_for(self.scrub_ended_s, lambda ended_s: ended_s > began)
         self.heal_and_lose_two()
@@ -225,12 +219,6 @@ class Trial:
         for other in self.draw.sample([disk for disk in rig.disks() if disk != self.disk], 2):
             rig.lose(other)
         self.check_until_served("a")
-
-    def is_refused(self):
-        def state():
-            return self.disk in self.rig.first.members(), [disk["path"] for disk in self.rig.first.status()["idle_disks"]]
-
-        return not self.rig.first.wait_for(state, lambda found: found[0] or str(self.disk) in found[1])[0]
 
     def scrub_ended_s(self):
         member = self.rig.first.members().get(self.disk)

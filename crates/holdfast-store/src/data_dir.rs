@@ -24,6 +24,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -36,6 +37,8 @@ use crate::rows_link::LINK_FILE;
 
 /// The number in the file `FORMAT`. A store keeps the oldest format that its contents allow, so that an operator
 /// can go back to an earlier release.
+///
+/// The next format must be numbered 1000 or higher, because released programs take the [`UNUSED_NUMBERS`] for damage.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u32)]
 pub enum StoreFormat {
@@ -61,6 +64,10 @@ impl StoreFormat {
 pub(crate) const NEXT_ROWS: &str = "rows.next";
 /// Added to the number in `FORMAT` while the rows lie on a metadata device, so that earlier releases refuse the store.
 const SPLIT_FORMAT_OFFSET: u32 = 100;
+/// Damage cannot lengthen the number in `FORMAT`. No release uses these others of one and three digits, so a flipped
+/// bit never looks like a later release (rule R3).
+const UNUSED_NUMBERS: [RangeInclusive<u32>; 3] = [4..=9, 100..=100, 104..=999];
+const _: () = assert!(matches!(StoreFormat::NEWEST as u32, 3 | 1000..));
 const FORMAT_PREFIX: &str = "holdfast-store ";
 
 /// Whether a directory contains a store, complete or damaged.
@@ -353,9 +360,10 @@ fn read_format(root: &Path) -> Result<Option<u32>, OpenError> {
         .ok()
         .and_then(|text| text.strip_prefix(FORMAT_PREFIX))
         .and_then(|rest| rest.strip_suffix('\n'))
-        .and_then(|number| number.parse().ok());
+        .filter(|digits| digits.starts_with(|first| matches!(first, '1'..='9')))
+        .and_then(|digits| digits.parse().ok());
     match number {
-        Some(number) if number > 0 => Ok(Some(number)),
+        Some(number) if !UNUSED_NUMBERS.iter().any(|unused| unused.contains(&number)) => Ok(Some(number)),
         _ => Err(OpenError::damaged(&path, "it does not contain a format number")),
     }
 }

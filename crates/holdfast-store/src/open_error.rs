@@ -57,7 +57,7 @@ pub enum MetadataFault {
     NotConfigured,
     #[error("are missing")]
     Missing,
-    #[error("belong to another disk, or their file OWNER is damaged")]
+    #[error("belong to another disk")]
     Foreign,
     #[error("lie on a metadata device, but the file METADATA that names their directory is lost or damaged")]
     Unlinked,
@@ -189,10 +189,7 @@ impl OpenError {
             }
             Self::NotADirectory { .. } => "choose a data directory that exists or can be created".to_owned(),
             Self::Locked { .. } => "stop that process first, or give this one a data directory of its own".to_owned(),
-            Self::NewerFormat { path, .. } => format!(
-                "run that version or a later one. If no later version has ever run here, {} is damaged: remove it",
-                path.join("FORMAT").display()
-            ),
+            Self::NewerFormat { .. } => "run that version or a later one".to_owned(),
             Self::Damaged { store, .. } => format!(
                 "check the disk, and run `holdfast salvage {}`, which saves what is intact",
                 store.parent().unwrap_or(store).display()

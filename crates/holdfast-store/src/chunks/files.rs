@@ -67,9 +67,8 @@ impl SegmentFiles {
         for entry in fs::read_dir(&self.directory)? {
             let name = entry?.file_name();
             let number = name.to_str().and_then(|name| name.strip_suffix(".seg"));
-            if let Some(number) = number.and_then(|number| number.parse().ok()) {
-                numbers.push(SegmentNumber(number));
-            }
+            let number = number.and_then(|number| number.parse().ok()).map(SegmentNumber);
+            numbers.extend(number.filter(|number| self.path(*number).ends_with(&name)));
         }
         numbers.sort_unstable();
         Ok(numbers)

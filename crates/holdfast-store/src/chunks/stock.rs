@@ -56,13 +56,16 @@ impl Stock {
     }
 
     fn read(files: &SegmentFiles, rows: &RowStore) -> Result<Self, OpenError> {
-        let mut lengths = BTreeMap::new();
+        let (mut lengths, mut sealed, mut extents) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         for number in read_twice(files.directory(), || files.list())? {
             let path = files.path(number);
-            let length = fs::metadata(&path).map_err(|error| OpenError::from_io(&path, error))?;
-            lengths.insert(number, length.len());
+            match read_twice(&path, || fs::metadata(&path)) {
+                Ok(found) => lengths.insert(number, found.len()),
+                // A segment with a damaged inode counts as missing, but its name is taken.
+                Err(OpenError::Damaged { .. }) => extents.insert(number, 0),
+                Err(error) => return Err(error),
+            };
         }
-        let (mut sealed, mut extents) = (BTreeSet::new(), BTreeMap::new());
         for (from, to) in [index::seal_range(), index::extent_range()] {
             let scanned = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
                 sealed.extend(index::sealed_segment(key));

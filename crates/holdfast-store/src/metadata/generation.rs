@@ -7,8 +7,9 @@
 //! **Weak**: a snapshot from the last seconds before a crash passes. The start finds old segments too short (rule R2),
 //! but only peers can expose old rows (rule S1).
 
-use std::fs::{File, TryLockError};
-use std::io::{self, Read};
+use std::ffi::OsStr;
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::disk::{Disk, WhichSync};
-use crate::open_error::{MetadataFault, OpenError};
+use crate::open_error::{MetadataFault, OpenError, read_twice};
 use crate::rows_link::{LINK_FILE, generation_line, split_generation};
 
 pub(super) const OWNER_FILE: &str = "OWNER";
@@ -39,7 +40,7 @@ impl MetadataDir {
     /// `None`: it is missing or was never completed.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
         let (failed, path) = (|error| OpenError::from_io(path, error), path.to_owned());
-        let mut owner = match File::options().read(true).write(true).open(path.join(OWNER_FILE)) {
+        let owner = match File::options().read(true).write(true).open(path.join(OWNER_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(failed)?,
         };
@@ -48,15 +49,17 @@ impl MetadataDir {
             Err(TryLockError::WouldBlock) => return Err(OpenError::Locked { path }),
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
-        let mut bytes = Vec::new();
-        owner.read_to_end(&mut bytes).map_err(failed)?;
-        match split_generation(&String::from_utf8_lossy(&bytes)) {
-            Some((generation, name)) if path.file_name() == Some(name.as_ref()) => Ok(Some(Self {
+        let file = path.join(OWNER_FILE);
+        let bytes = read_twice(&file, || fs::read(&file))?;
+        let own_name = path.file_name().unwrap_or_default();
+        match str::from_utf8(&bytes).ok().and_then(split_generation) {
+            Some((generation, name)) if own_name == name => Ok(Some(Self {
                 path,
                 generation,
                 owner,
             })),
-            _ => Err(MetadataFault::Foreign.at(&path)),
+            Some((_, name)) if !is_misspelled(own_name, name.as_ref()) => Err(MetadataFault::Foreign.at(&path)),
+            _ => Err(OpenError::damaged(&file, "it does not name its directory")),
         }
     }
 
@@ -72,6 +75,12 @@ impl MetadataDir {
         disk.sync_dir(WhichSync::Root, path)?;
         disk.sync_ancestors(path)
     }
+}
+
+/// Whether two names of directories differ as after a flipped bit. Those of two stores differ in 16 random digits.
+pub(super) fn is_misspelled(one: &OsStr, other: &OsStr) -> bool {
+    let pairs = one.as_encoded_bytes().iter().zip(other.as_encoded_bytes());
+    one.len() == other.len() && pairs.filter(|(one, other)| one != other).count() == 1
 }
 
 /// The counter of an open store. It writes through open files, which stay on their devices after a lazy unmount.

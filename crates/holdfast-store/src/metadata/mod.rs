@@ -33,7 +33,7 @@ use crate::options::{MetadataPlace, MetadataRepair, Options};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::{RowsLink, is_link_lost};
 pub(crate) use generation::Generation;
-use generation::MetadataDir;
+use generation::{MetadataDir, is_misspelled};
 
 /// Sorts above every key of the index.
 const END: &[u8] = &[u8::MAX; 32];
@@ -123,10 +123,7 @@ impl RowsPlacer<'_> {
             Some(MetadataPlace::Device(directory)) => directory.join(linked.file_name().unwrap_or_default()),
         };
         // The device may be mounted elsewhere by now.
-        self.locked = match self.lock(&wanted)? {
-            None => self.lock(&linked)?,
-            found => found,
-        };
+        self.locked = self.find_rows(&[&wanted, &linked])?;
         let home = self.locked.as_ref().map_or(wanted, |found| found.path.clone());
         self.data_dir.rows_home.clone_from(&home);
         let (of_rows, of_segments) = (self.locked.as_ref().map(|found| found.generation), self.link.generation);
@@ -147,6 +144,40 @@ impl RowsPlacer<'_> {
         self.link.generation = of_segments.max(of_rows.unwrap_or(0).next_multiple_of(2));
         self.complete(&home)?;
         self.save_link(&home, self.link.discard.clone())
+    }
+
+    /// Locks the first of these directories that is complete. Failing that, it looks for rows whose file `OWNER`, or
+    /// whose name in the link, is damaged.
+    fn find_rows(&self, homes: &[&Path; 2]) -> Result<Option<MetadataDir>, OpenError> {
+        for home in homes {
+            match self.lock(home) {
+                Ok(None) | Err(OpenError::Damaged { .. }) => {}
+                found => return found,
+            }
+        }
+        let find = || {
+            let candidates = homes
+                .iter()
+                .map(|home| home.to_path_buf())
+                .chain(misspellings(homes[0]));
+            candidates
+                .filter(|home| home != self.root)
+                .find(|home| home.join("rows").exists())
+        };
+        let Some(home) = self.disk.watchdog.watch("opening the metadata", find) else {
+            return Ok(None);
+        };
+        if matches!(self.lock(&home), Ok(None) | Err(OpenError::Damaged { .. })) {
+            warn!(path = %home.display(), "the file OWNER was lost or damaged, and is written again");
+            self.write_owner(&home)?;
+        }
+        self.lock(&home)
+    }
+
+    fn write_owner(&self, home: &Path) -> Result<(), OpenError> {
+        let complete = || MetadataDir::complete(self.disk, home, self.link.generation);
+        let completed = self.disk.watchdog.watch("opening the metadata", complete);
+        completed.map_err(|error| OpenError::from_io(home, error))
     }
 
     fn lock(&self, home: &Path) -> Result<Option<MetadataDir>, OpenError> {
@@ -223,9 +254,7 @@ impl RowsPlacer<'_> {
     /// Gives a home on a metadata device the generation of the link, and locks it.
     fn complete(&mut self, home: &Path) -> Result<(), OpenError> {
         if home != self.root {
-            let complete = || MetadataDir::complete(self.disk, home, self.link.generation);
-            let completed = self.disk.watchdog.watch("opening the metadata", complete);
-            completed.map_err(|error| OpenError::from_io(home, error))?;
+            self.write_owner(home)?;
             self.locked = Some(self.lock(home)?.ok_or_else(|| MetadataFault::Missing.at(home))?);
         }
         Ok(())
@@ -254,6 +283,14 @@ impl RowsPlacer<'_> {
         let written = self.link.write(self.disk, self.root);
         written.map_err(|error| OpenError::from_io(self.root, error))
     }
+}
+
+/// The directories beside `home` whose names differ from its own by one damaged byte.
+fn misspellings(home: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = home.parent().and_then(|device| fs::read_dir(device).ok());
+    let name = home.file_name().unwrap_or_default();
+    let similar = (entries.into_iter().flatten().flatten()).filter(|entry| is_misspelled(&entry.file_name(), name));
+    similar.map(|entry| entry.path())
 }
 
 /// The seals sort first, so even an index that is only partly cleared is rebuilt.

@@ -1,13 +1,15 @@
 //! The pieces of an old store. Its index finds them quickly, and the segments make up for what the index has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use holdfast_core::types::erasure::{ChecksumsDigest, Piece, PieceBody, PieceId};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ChunkHeader, ReadError};
 
-use super::OldStore;
+use super::{OldStore, RowLoss};
 use crate::chunks::{ChunkLocation, SegmentNumber, index, read_whole, records_in};
 use crate::piece::piece_id;
 use crate::rows::KeyspaceId;
@@ -66,7 +68,7 @@ impl OldStore {
     }
 
     /// The pieces of the index whose segment is missing or ends before them, each with the path of that file.
-    pub(crate) fn cut_off_pieces(&self) -> impl Iterator<Item = (std::path::PathBuf, OldPiece)> {
+    pub(crate) fn cut_off_pieces(&self) -> impl Iterator<Item = (PathBuf, OldPiece)> {
         let mut lengths = BTreeMap::new();
         let entries = self.entries(&index::entry_range(Partition(0), None).0);
         entries.filter_map(move |entry| {
@@ -85,6 +87,24 @@ impl OldStore {
         let seals = std::iter::once(()).flat_map(|()| self.trusted_seals());
         (entries.take_while(move |(key, _)| *key < extents))
             .chain(seals.map(|number| (index::seal_key(number).into(), Bytes::new())))
+    }
+
+    /// The paths of the segment files.
+    pub(crate) fn segment_paths(&self) -> Vec<PathBuf> {
+        Vec::from_iter(self.segments().into_iter().map(|number| self.files.path(number)))
+    }
+
+    /// The files of a directory that cannot be listed may still open by their names, which the index knows.
+    fn segments(&self) -> Vec<SegmentNumber> {
+        self.files.list().unwrap_or_else(|error| {
+            if error.kind() != ErrorKind::NotFound {
+                let what = format!("it cannot be listed ({error}), so only the files that the index names are read");
+                self.context.findings.note(self.files.directory(), what, RowLoss::None);
+            }
+            let entries = self.entries(&index::entry_range(Partition(0), None).0);
+            let named = BTreeSet::from_iter(entries.map(|entry| entry.segment));
+            Vec::from_iter(named.into_iter().filter(|number| self.files.path(*number).exists()))
+        })
     }
 
     fn entries<'a>(&'a self, from: &[u8]) -> impl Iterator<Item = ChunkLocation> + use<'a> {
@@ -117,7 +137,7 @@ impl OldStore {
 
     fn unindexed(&self) -> &BTreeMap<PieceId, ChunkLocation> {
         self.unindexed.get_or_init(|| {
-            let (sealed, segments) = (self.trusted_seals(), self.files.list().unwrap_or_default());
+            let (sealed, segments) = (self.trusted_seals(), self.segments());
             let unsealed = segments.into_iter().filter(|number| !sealed.contains(number));
             let is_unindexed = |record: &ChunkLocation| {
                 let key = index::entry_key(record.id());

@@ -50,7 +50,6 @@ pub struct MendOptions<'a> {
 
 #[derive(Clone, Copy, Debug)]
 pub enum MendProgress {
-    Checking,
     Rows { copied: u64 },
     Segments { done_bytes: u64, total_bytes: u64 },
     Reconciling,
@@ -70,7 +69,6 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
     let (source, disk) = (options.source, Options::default().disk());
     let root = options.target.unwrap_or(source);
     let failed = |error| OpenError::from_io(root, error);
-    (options.progress)(MendProgress::Checking);
     let found_format = read_known_format(source).ok().flatten();
     if is_link_lost(source, found_format.is_some_and(|(_, is_split)| is_split)) {
         return Err(MetadataFault::Unlinked.at(source));
@@ -110,6 +108,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
     let (paths, cut_off): (BTreeSet<_>, _) = (sources.iter().take(1).flat_map(OldStore::cut_off_pieces))
         .map(|(path, piece)| (path, piece.header().owner.clone()))
         .unzip();
+    let segments = sources[0].segment_paths();
     let mut of_rows: Vec<Damage> = sources.iter().flat_map(OldStore::damage).collect();
     if of_rows.is_empty() {
         of_rows.extend(refusal.map(|refusal| Damage::of_error(source, refusal, RowLoss::None)));
@@ -119,14 +118,14 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
     damage.extend((paths.iter()).map(|path| Damage::new(path, "it is missing or too short", RowLoss::None)));
     let mut aside = None;
     if options.target.is_some() {
-        let (from, to) = (source.join("segments"), root.join("segments"));
+        let to = root.join("segments");
         let mut report = |done_bytes, total_bytes| {
             progress(MendProgress::Segments {
                 done_bytes,
                 total_bytes,
             });
         };
-        let copied = ensure_dir(&disk, &to).and_then(|()| copy_segments(&disk, &from, &to, &mut report));
+        let copied = ensure_dir(&disk, &to).and_then(|()| copy_segments(&disk, &segments, &to, &mut report));
         damage.extend(copied.map_err(failed)?);
         put_in_place(&disk, &home).map_err(failed)?;
         write_format(&disk, root, format, false).map_err(failed)?;

@@ -3,12 +3,10 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::chunks::SegmentFiles;
 use crate::disk::{Disk, WhichSync};
 use crate::old_store::{Damage, RowLoss, read_or_zero};
-use crate::watchdog::Watchdog;
 
 const STEP_BYTES: usize = 1 << 20;
 
@@ -16,19 +14,17 @@ const STEP_BYTES: usize = 1 << 20;
 /// done, and the total.
 pub(super) fn copy_segments(
     disk: &Disk,
-    from: &Path,
+    sources: &[PathBuf],
     to: &Path,
     progress: &mut dyn FnMut(u64, u64),
 ) -> io::Result<Vec<Damage>> {
     static ZEROS: [u8; STEP_BYTES] = [0; STEP_BYTES];
-    let files = SegmentFiles::new(from.to_owned(), Watchdog::default());
-    let sources = Vec::from_iter(files.list().unwrap_or_default().into_iter().map(|it| files.path(it)));
     let length_of = |path: &Path| path.metadata().map_or(0, |found| found.len());
     let (mut done, total) = (0, sources.iter().map(|path| length_of(path)).sum());
     let (mut damage, mut buffer) = (Vec::new(), vec![0; STEP_BYTES]);
     for path in sources {
         let copy = to.join(path.file_name().unwrap_or_default());
-        let (source, length, target) = (File::open(&path), length_of(&path), File::create(&copy)?);
+        let (source, length, target) = (File::open(path), length_of(path), File::create(&copy)?);
         let mut is_whole = true;
         for offset in (0..length).step_by(STEP_BYTES) {
             let step = &mut buffer[..STEP_BYTES.min((length - offset) as usize)];
@@ -45,7 +41,7 @@ pub(super) fn copy_segments(
         disk.sync_data(WhichSync::SegmentData, &copy, &target)?;
         if !is_whole {
             let what = "parts of it cannot be read, so the large objects in them are damaged";
-            damage.push(Damage::new(&path, what, RowLoss::Rows));
+            damage.push(Damage::new(path, what, RowLoss::Rows));
         }
     }
     disk.sync_dir(WhichSync::SegmentDirectory, to).map(|()| damage)

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -246,6 +247,42 @@ fn the_pieces_of_a_missing_segment_leave_the_index_and_return_with_the_file() {
         intact_chunks(&mut try_open(&subject.directory, true).expect("opens")),
         CHUNK_COUNT
     );
+}
+
+/// A damaged inode leaves a name that `stat` fails on, as a dangling link does. It kept the whole member down.
+#[test]
+fn a_segment_that_is_listed_but_cannot_be_found_counts_as_missing() {
+    let (subject, _) = filled("bad-inode");
+    let file = segment(&subject, 1);
+    fs::remove_file(&file).expect("removed");
+    std::os::unix::fs::symlink("nowhere", &file).expect("linked");
+    fs::write(file.with_file_name("77.seg"), "a stranger").expect("written");
+    let mut member = try_open(&subject.directory, true).expect("opens");
+    let (header, body) = chunk(0, CHUNK_BYTES);
+    assert_eq!(member.read_chunk(&header, 0, 1), Ok(None));
+    assert!(has_meta(&mut member, REFILLING_KEY));
+    assert_eq!(member.write_chunk(&header, &body), Ok(()));
+}
+
+/// The copy had no segments, and its report named no loss. The fault has no effect for root.
+#[test]
+fn segments_that_cannot_be_listed_are_copied_by_their_names() {
+    let (subject, _) = filled("unlisted");
+    let (segments, target) = (
+        subject.directory.join("segments"),
+        subject.directory.with_file_name("mended"),
+    );
+    fs::set_permissions(&segments, fs::Permissions::from_mode(0o100)).expect("set");
+    let (is_listed, report) = (
+        fs::read_dir(&segments).is_ok(),
+        mended(&subject.directory, Some(&target)),
+    );
+    fs::set_permissions(&segments, fs::Permissions::from_mode(0o700)).expect("set");
+    assert_eq!(
+        intact_chunks(&mut try_open(&target, false).expect("opens")),
+        CHUNK_COUNT
+    );
+    assert_eq!(report.damage.iter().any(|damage| damage.path == segments), !is_listed);
 }
 
 /// fjall removes a journal once its rows are flushed, so a missing one is usually no damage.

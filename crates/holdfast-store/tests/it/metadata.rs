@@ -267,3 +267,30 @@ fn a_lost_or_damaged_link_is_written_again() {
         devices.assert_opens_at("a");
     }
 }
+
+/// Each refusal advised to rename the directory or to give up its rows, although they were intact.
+#[test]
+fn a_damaged_owner_or_name_of_the_rows_is_written_again() {
+    let devices = Devices::new("a");
+    let (data, link) = (devices.path("data"), devices.path("data/METADATA"));
+    let owner = rows_home(&data).expect("read").join("OWNER");
+    let flip = |file: &Path, from_end: usize, bit: u8| {
+        let mut bytes = fs::read(file)?;
+        let at = bytes.len() - from_end;
+        bytes[at] ^= bit;
+        fs::write(file, bytes)
+    };
+    let faults: [&dyn Fn() -> io::Result<()>; 6] = [
+        &|| fs::remove_file(&owner),
+        &|| fs::write(&owner, ""),
+        &|| fs::write(&owner, [0; 40]),
+        &|| flip(&owner, 3, 1),
+        &|| flip(&owner, 3, 0x80),
+        &|| flip(&link, 4, 1),
+    ];
+    for damage in faults {
+        damage().expect("damaged");
+        devices.assert_opens_at("a");
+        assert!(owner.exists() && rows_home(&data).expect("read").join("OWNER") == owner);
+    }
+}

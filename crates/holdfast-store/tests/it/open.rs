@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdfast_core::types::storage::{Batch, Space, Storage, WriteSeq};
+use holdfast_store::salvage::OldStore;
 use holdfast_store::{Engine, OpenError, Options};
 
 use crate::subject::{OnDisk, Recorder, Subject, TempDir, chunk, open_engine};
@@ -87,11 +88,11 @@ fn a_directory_that_must_not_be_touched_is_refused() {
 fn a_newer_format_is_refused() {
     let mut subject = OnDisk::new("newer");
     subject.close();
-    fs::write(subject.directory.join("FORMAT"), "holdfast-store 4\n").expect("written");
+    fs::write(subject.directory.join("FORMAT"), "holdfast-store 10\n").expect("written");
     assert!(matches!(
         refused(&subject.directory),
         OpenError::NewerFormat {
-            found: 4,
+            found: 10,
             supported: 3,
             ..
         }
@@ -239,6 +240,26 @@ fn an_unreadable_format_is_damage() {
             OpenError::Damaged { .. }
         ));
     }
+}
+
+/// A member with peers heals damage by itself, but must never open the store of a later release.
+#[test]
+fn no_flipped_bit_makes_the_format_that_of_a_later_release() {
+    let mut subject = OnDisk::new("flipped-format");
+    subject.close();
+    for number in [1, 2, 3, 101, 102, 103] {
+        let text = format!("holdfast-store {number}\n").into_bytes();
+        for bit in 8 * "holdfast-store".len()..8 * text.len() {
+            let mut flipped = text.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            fs::write(subject.directory.join("FORMAT"), &flipped).expect("written");
+            let opened = OldStore::open(&subject.directory).map(drop);
+            assert!(opened.is_ok(), "{flipped:?}: {opened:?}");
+        }
+    }
+    fs::write(subject.directory.join("FORMAT"), "holdfast-store 1000\n").expect("written");
+    let opened = OldStore::open(&subject.directory);
+    assert!(matches!(opened, Err(OpenError::NewerFormat { .. })));
 }
 
 #[test]

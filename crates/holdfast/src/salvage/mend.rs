@@ -8,10 +8,10 @@ use std::path::Path;
 use holdfast_core::node::{Reconciled, reconcile};
 use holdfast_store::salvage::{MendOptions, MendProgress, mend};
 use holdfast_terminal::failure::{Changes, Failure};
-use holdfast_terminal::progress::Spinner;
 use holdfast_terminal::wording::grouped;
 
 use super::mend_report::MendReport;
+use super::progress::Progress;
 use crate::server::data_dir::{self, DataDir};
 
 /// The progress line is rewritten after this many rows.
@@ -30,16 +30,16 @@ pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool
         Some(new) => open_new(new)?,
         None => DataDir::open(data).map_err(|failure| failure.with_advice(&elsewhere))?,
     };
-    let (spinner, mut reconciled) = (Spinner::new(json), Reconciled::default());
+    let (mut shown, mut reconciled) = (Progress::begin("checking the files", json), Reconciled::default());
     let (source, target) = (data.join("store"), to.map(|new| new.join("store")));
     let mended = mend(MendOptions {
         source: &source,
         target: target.as_deref(),
         is_forced: is_last_copy,
         reconcile: &mut |storage| reconcile(storage).map(|found| reconciled = found),
-        progress: &mut |progress| show(&spinner, progress),
+        progress: &mut |progress| show(&mut shown, progress),
     });
-    drop(spinner);
+    drop(shown);
     if to.is_none() {
         give_to_owner(data, data)?;
     }
@@ -63,20 +63,19 @@ pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool
     MendReport::new(to.unwrap_or(data), &mended, &reconciled, is_last_copy).print(json)
 }
 
-fn show(spinner: &Spinner, progress: MendProgress) {
+fn show(shown: &mut Progress, progress: MendProgress) {
     match progress {
-        MendProgress::Checking => spinner.show("checking the files"),
         MendProgress::Rows { copied } if copied % ROWS_PER_UPDATE == 1 => {
-            spinner.show(&format!("saving rows: {}", grouped(copied)));
+            shown.show(&format!("saving rows: {}", grouped(copied)));
         }
         MendProgress::Rows { .. } => {}
-        MendProgress::Reconciling => spinner.show("comparing records with their bodies"),
+        MendProgress::Reconciling => shown.show("comparing records with their bodies"),
         MendProgress::Segments {
             done_bytes,
             total_bytes,
         } => {
             let (done, total) = (grouped(done_bytes >> 20), grouped(total_bytes >> 20));
-            spinner.show(&format!("copying large objects: {done} of {total} MiB"));
+            shown.show(&format!("copying large objects: {done} of {total} MiB"));
         }
     }
 }
@@ -144,6 +143,9 @@ fn copy_identity(data: &Path, new: &Path) -> io::Result<()> {
         for entry in fs::read_dir(from)? {
             let (path, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
             if path.is_file() && name != "lock" && (from != data || data_dir::is_known_name(&name.to_string_lossy())) {
+                if fs::read(&path).is_err() && has_readable_twin(&path) {
+                    continue;
+                }
                 fs::copy(&path, to.join(&name))?;
                 File::open(to.join(&name))?.sync_all()?;
             }
@@ -152,4 +154,13 @@ fn copy_identity(data: &Path, new: &Path) -> io::Result<()> {
     File::open(&staged)?.sync_all()?;
     fs::rename(&staged, new.join("identity"))?;
     File::open(new)?.sync_all()
+}
+
+/// A start restores a file of the identity from `NAME.copy`, and that copy from the file.
+fn has_readable_twin(path: &Path) -> bool {
+    let twin = match path.extension() {
+        Some(extension) if extension == "copy" => path.with_extension(""),
+        _ => path.with_added_extension("copy"),
+    };
+    fs::read(twin).is_ok()
 }

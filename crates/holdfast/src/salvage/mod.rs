@@ -7,6 +7,7 @@ mod directory;
 mod mend;
 mod mend_report;
 mod old_disks;
+mod progress;
 
 use std::path::{Path, PathBuf};
 

@@ -4,25 +4,20 @@
 //! fields and the exit codes.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, stderr};
-use std::time::{Duration, Instant};
 
 use holdfast_core::wire::message::Refusal;
 use holdfast_core::wire::salvage::SalvageOutcome;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, note};
-use holdfast_terminal::progress::Spinner;
 use holdfast_terminal::wording::{amount, grouped, some_of};
 use serde_json::{Value, json};
 
 use super::source::SourceDisk;
+use crate::salvage::progress::Progress;
 
 /// Text names this many objects of each finding, so that the result stays in sight. JSON names all.
 const LISTED_MAX: u64 = 50;
-
-/// Without a terminal, a line of progress is printed this often.
-const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectFinding {
@@ -68,11 +63,10 @@ pub struct ObjectName {
 /// One pass through a disk or the cluster.
 struct Stage {
     title: String,
-    spinner: Spinner,
+    progress: Progress,
     done_count: u64,
     /// From 0 to 1, if the end is known.
     share: Option<f64>,
-    noted: Instant,
 }
 
 /// The offers that the cluster could not settle.
@@ -125,27 +119,17 @@ impl SalvageReport {
         self.counts.get(&finding).copied().unwrap_or(0)
     }
 
-    /// Whether progress goes into lines, because no spinner can show it.
-    fn logs_progress(&self) -> bool {
-        !self.out.is_json() && !stderr().is_terminal()
-    }
-
     pub fn begin_stage(&mut self, title: &str) {
-        if self.logs_progress() {
-            note(title);
-        }
         self.stage = Some(Stage {
             title: title.to_owned(),
-            spinner: Spinner::new(self.out.is_json()),
+            progress: Progress::begin(title, self.out.is_json()),
             done_count: 0,
             share: None,
-            noted: Instant::now(),
         });
         self.advance(0, None);
     }
 
     pub fn advance(&mut self, count: u64, share: Option<f64>) {
-        let logs_progress = self.logs_progress();
         let Some(stage) = &mut self.stage else { return };
         stage.done_count += count;
         // The pieces that an index has lost follow the others, and begin at the first partition again.
@@ -158,11 +142,7 @@ impl SalvageReport {
             grouped(stage.done_count),
             show_bytes(self.saved_bytes)
         );
-        stage.spinner.show(&line);
-        if logs_progress && stage.noted.elapsed() >= PROGRESS_EVERY {
-            stage.noted = Instant::now();
-            note(line);
-        }
+        stage.progress.show(&line);
     }
 
     pub fn end_stage(&mut self) {
@@ -189,7 +169,7 @@ impl SalvageReport {
         };
         let mut print = || self.out.line(&text, value).and_then(|()| self.out.flush());
         match &self.stage {
-            Some(stage) => stage.spinner.suspend(print),
+            Some(stage) => stage.progress.spinner.suspend(print),
             None => print(),
         }
     }
