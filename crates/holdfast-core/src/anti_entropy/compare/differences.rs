@@ -234,6 +234,9 @@ impl CompareOp {
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
             match task {
+                // With a guessed N, the repair could leave the record on a member that is no home, for ever.
+                Task::Repair(place)
+                    if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() => {}
                 Task::Repair(place) => {
                     if step.anti_entropy.repairing.len() >= REPAIRS_MAX {
                         self.tasks.push_front(Task::Repair(place));

@@ -154,6 +154,11 @@ impl DiskTrust {
         (self.filling.as_ref()).is_some_and(|filling| filling.done.contains(&node))
     }
 
+    /// Whether the disk is being filled, and no comparison that counts has brought it the registry yet.
+    pub(crate) fn may_lack_buckets(&self) -> bool {
+        (self.filling.as_ref()).is_some_and(|filling| filling.missing.is_empty())
+    }
+
     /// From when on comparisons count, in monotonic microseconds.
     pub(crate) fn fills_from_us(&self) -> Option<u64> {
         self.filling.as_ref().and_then(|filling| filling.from_us)

@@ -8,10 +8,10 @@ use holdfast_core::node::{AutopilotObstacle, Input};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
 use holdfast_core::types::erasure::{Piece, PieceId};
-use holdfast_core::types::ids::BucketId;
+use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::old_copy::KeptData;
-use holdfast_core::types::place::after_key;
+use holdfast_core::types::place::{Place, after_key};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
@@ -26,10 +26,10 @@ use super::one_chunk::{
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{
-    damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, value,
+    damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, node_at, settings};
 
 fn rot(cluster: &mut SmallCluster, at: usize) {
     let id = PieceId {
@@ -406,6 +406,38 @@ fn a_spare_ends_its_refill_beside_a_dead_member() {
     let is_refilling = |cluster: &SmallCluster| cluster.nodes[a].0.code_facts().refilling.contains(&node_at(spare));
     assert!(happens(&mut cluster, MINUTE_MS, is_refilling));
     assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| !is_refilling(cluster)));
+}
+
+/// Two members had lost their rows and guessed three copies. One repaired the other, which was no home and kept the row.
+#[test]
+fn a_refill_leaves_no_record_on_a_member_that_is_no_home() {
+    let (mut cluster, _) = copied::<5>(None);
+    let settings = BucketSettings {
+        id: BucketId(6),
+        n: 2,
+        ..settings(2)
+    };
+    register_bucket(&mut cluster, "two", settings);
+    cluster.pass_ms(20_000);
+    let place = Place::of(&settings, "k", PARTITION_BITS);
+    let list = Vec::from_iter(cluster.layout.preference_list(place.partition));
+    let [a, b, c] = [0, 1, 2].map(|rank| list[rank].0 as usize - 1);
+    let mut put = Put {
+        settings,
+        ..value("kept")
+    };
+    put.key.bucket = settings.id;
+    must_put(&mut cluster, 1, a, put);
+    cluster.loses = |_, _, message| match message {
+        Message::Read { place, .. } => place.bucket == SYSTEM_BUCKET,
+        _ => false,
+    };
+    [a, c].into_iter().for_each(|at| cluster.wipe(at, true));
+    cluster.pass_ms(8_000);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(3 * MINUTE_MS);
+    let holds = [a, b, c].map(|at| stored_at(&cluster, at, &place).is_some());
+    assert_eq!(holds, [true, true, false]);
 }
 
 /// The other homes have nothing of the key, as after they were given up, so no repair can end the damage.
