@@ -1,9 +1,11 @@
 """`holdfast salvage` on a node's own store (rule R4), beyond the single faults of the matrix."""
 
 import json
+import subprocess
 
 import files
 import pytest
+from bad_sectors import BadSectors
 from fixtures.cluster import until
 from fixtures.machine import contents
 from ledger import body_of, marked
@@ -54,6 +56,30 @@ def test_a_failing_disk_is_saved_to_another_without_a_write_to_it(new_rig):
     assert salvage(rig, source, "--to", disk)[0] == 2
     rig.start()
     assert_everything_is_served(rig)
+
+
+def test_an_unreadable_identity_file_is_saved_by_its_copy(new_rig):
+    rig = new_rig("one-node")
+    rig.load("stopped")
+    (disk,) = rig.disks()
+    source = disk.rename(disk.with_name("failing"))
+    with BadSectors() as sectors:
+        sectors.add(min(source.glob("identity/*.copy")).with_suffix(""), 0)
+        done = subprocess.run([*sectors.wrapper, rig.first.binary, "salvage", source, "--to", disk], capture_output=True, text=True)
+        assert done.returncode == 0 and sectors.failed_reads and "checking the files" in done.stderr, done
+    rig.start()
+    assert_everything_is_served(rig)
+
+
+def test_recover_names_the_salvage_while_a_single_node_cannot_start(new_rig):
+    rig = new_rig("one-node")
+    rig.load("stopped")
+    files.damage(*rig.disks(), "journal", "emptied")
+    rig.launch()
+    assert not rig.has_started()
+    for command in (["recover"], ["cluster", "status"]):
+        done = rig.first.holdfast(*command, check=False)
+        assert "holdfast salvage" in done.stdout + done.stderr, done
 
 
 def test_a_missing_segment_shows_in_the_status_of_a_single_node_and_can_be_put_back(new_rig):

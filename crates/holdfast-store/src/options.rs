@@ -25,7 +25,7 @@ pub enum MetadataPlace {
 /// The operator's consent to open a store whose metadata are missing, or of another age than its segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MetadataRepair {
-    /// A store with old segments counts as an old copy (rule T7).
+    /// A store with old segments counts as an old copy (rule T7), if it has peers.
     Refill,
     /// It keeps its rows.
     KeepRows,

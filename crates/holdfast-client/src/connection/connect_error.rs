@@ -7,7 +7,7 @@ use crate::connection::error_chain;
 use crate::error::{Changes, Error, ErrorKind};
 
 const CHECK_NODES_RUN: &str = "check that the nodes run (`systemctl status holdfast`, or `holdfast dev status --data DIR`), and that the endpoint is \
-                               right";
+                               right. A node that refuses to start logs the next step, such as `holdfast salvage` for a damaged store";
 
 /// Why there is no answer.
 #[derive(Debug)]

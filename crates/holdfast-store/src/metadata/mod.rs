@@ -200,7 +200,9 @@ impl RowsPlacer<'_> {
             remove_empty_journal(&rows).map_err(failed)?;
         }
         // The other members notice old rows (rule S1), but not missing pieces, which must count as a loss too (rule T1).
-        if fault == MetadataFault::Newer && self.options.metadata.repair == Some(MetadataRepair::Refill) {
+        // A node without peers has no other source of rows, so it keeps them.
+        let refills = self.options.has_peers && self.options.metadata.repair == Some(MetadataRepair::Refill);
+        if fault == MetadataFault::Newer && refills {
             ensure_dir(disk, &home.join(NEXT_ROWS)).map_err(failed)?;
         }
         set_rows_aside(disk, self.data_dir, self.options, self.loss)?;

@@ -196,10 +196,11 @@ fn missing_and_foreign_metadata_are_refused_and_a_new_mount_point_is_not() {
 
 #[test]
 fn a_device_that_went_back_alone_is_refused_and_its_repair_leaves_a_true_index() {
-    for (device, fault, repair, expected) in [
-        ("a", MetadataFault::Older, Refill, (true, vec![1])),
-        ("data", MetadataFault::Newer, Refill, (false, vec![0])),
-        ("data", MetadataFault::Newer, KeepRows, (true, vec![0])),
+    for (device, fault, repair, has_peers, expected) in [
+        ("a", MetadataFault::Older, Refill, false, (true, vec![1])),
+        ("data", MetadataFault::Newer, Refill, true, (false, vec![0])),
+        ("data", MetadataFault::Newer, Refill, false, (true, vec![0])),
+        ("data", MetadataFault::Newer, KeepRows, true, (true, vec![0])),
     ] {
         let devices = Devices::new("a");
         let (mut store, (header, body)) = (devices.open("a"), chunk(1, 2 * BLOCK));
@@ -210,7 +211,7 @@ fn a_device_that_went_back_alone_is_refused_and_its_repair_leaves_a_true_index()
         store.close();
         restore(&devices.path("snapshot"), &devices.path(device));
         assert_eq!(["a", "b", "off"].map(|place| devices.refusal(place)), [fault; 3]);
-        store.options.metadata.repair = Some(repair);
+        (store.options.metadata.repair, store.options.has_peers) = (Some(repair), has_peers);
         store.open();
         store.close();
         assert_eq!(contents(&mut devices.open("a")), expected);
