@@ -325,7 +325,7 @@ pub(crate) fn read_known_format(root: &Path) -> Result<Option<(StoreFormat, bool
     let Some(number) = read_format(root)? else {
         return Ok(None);
     };
-    let is_split = number > SPLIT_FORMAT_OFFSET;
+    let is_split = (SPLIT_FORMAT_OFFSET..2 * SPLIT_FORMAT_OFFSET).contains(&number);
     let (found, supported) = (number - format_offset(is_split), StoreFormat::NEWEST as u32);
     if found > supported {
         let path = root.to_path_buf();

@@ -59,6 +59,9 @@ pub enum MetadataFault {
     Missing,
     #[error("belong to another disk")]
     Foreign,
+    /// A start repairs this by itself.
+    #[error("have lost their file OWNER, or it is damaged")]
+    Ownerless,
     #[error("lie on a metadata device, but the file METADATA that names their directory is lost or damaged")]
     Unlinked,
     #[error("are older than their data disk")]
@@ -84,6 +87,7 @@ impl MetadataFault {
                 "mount the metadata device; only if it is lost, mount an empty one and start once with --disk-lost=fill"
             }
             Self::Foreign => "give that directory the name in its file OWNER, or move it away",
+            Self::Ownerless => "check the metadata device, and start the server",
             Self::Unlinked => {
                 "mount the metadata device, leave only the current directory of this member on it, and start the server \
                  with --metadata"

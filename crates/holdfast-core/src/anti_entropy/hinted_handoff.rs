@@ -47,7 +47,33 @@ const BACKOFF_MS_MAX: u64 = 60_000;
 /// A hint that is not confirmed within this time waits for the next walk, in milliseconds.
 const CONFIRM_WAIT_MS: u64 = 5_000;
 
+/// What the walks over the hints for one home have found.
+#[derive(Default)]
+pub(super) struct Handoff {
+    /// Whether the present walk could read and send any hint.
+    has_sent: bool,
+    /// How many hints were owed throughout the last walk that could read none.
+    unreadable_count: u64,
+}
+
 impl AntiEntropyStep<'_> {
+    /// Whether a home is owed hints that damage does not keep this node from delivering.
+    pub(super) fn owes_readable_hints(&self) -> bool {
+        let unreadable_count = |home| {
+            self.anti_entropy
+                .handing_off
+                .get(&home)
+                .map_or(0, |handoff| handoff.unreadable_count)
+        };
+        (self.hints().index().all()).any(|owed| owed.count > unreadable_count(owed.home))
+    }
+
+    fn note_hint_sent(&mut self, home: NodeId) {
+        if let Some(handoff) = self.anti_entropy.handing_off.get_mut(&home) {
+            handoff.has_sent = true;
+        }
+    }
+
     /// Begins handoff to those of these homes that are up and have hints here, unless it is
     /// running.
     pub(crate) fn begin_handoffs(&mut self, homes: &[NodeId]) {
@@ -57,7 +83,7 @@ impl AntiEntropyStep<'_> {
         for home in homes {
             let due = self.hints().index().owed_to(*home) > 0 && self.is_up(*home);
             if due && !self.anti_entropy.handing_off.contains_key(home) {
-                self.anti_entropy.handing_off.insert(*home, false);
+                self.anti_entropy.handing_off.insert(*home, Handoff::default());
                 let op = HandoffOp::new(self, *home);
                 self.spawned.push(Box::new(op));
             }
@@ -82,6 +108,8 @@ struct HandoffOp {
     /// The walk pauses until then, in monotonic microseconds.
     paused_until_us: Option<u64>,
     backoff_ms: u64,
+    /// How many hints the home was owed before this walk began.
+    owed_count: u64,
     /// The key of the next chunk to deliver, while its header is loaded.
     next_hint: Option<Vec<u8>>,
     /// The chunk being delivered.
@@ -98,6 +126,7 @@ impl HandoffOp {
             from: Vec::new(),
             paused_until_us: Some(step.now().after_ms(FIRST_WAIT_MS)),
             backoff_ms: FIRST_WAIT_MS,
+            owed_count: step.hints().index().owed_to(home),
             next_hint: None,
             chunk: None,
             timeout_us: 0,
@@ -213,7 +242,13 @@ impl HandoffOp {
         if step.hints().index().owed_to(self.home) == 0 {
             return self.finish(step);
         }
-        step.anti_entropy.handing_off.insert(self.home, true);
+        let owed_count = step.hints().index().owed_to(self.home);
+        let owed_throughout = core::mem::replace(&mut self.owed_count, owed_count).min(owed_count);
+        if let Some(handoff) = step.anti_entropy.handing_off.get_mut(&self.home)
+            && !core::mem::take(&mut handoff.has_sent)
+        {
+            handoff.unreadable_count = owed_throughout;
+        }
         (self.stage, self.from, self.chunk) = (Stage::Records, Vec::new(), None);
         self.paused_until_us = Some(step.now().after_ms(self.backoff_ms));
         self.backoff_ms = (self.backoff_ms * 2).min(BACKOFF_MS_MAX);
@@ -271,6 +306,7 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
             let _ = step.hints_mut().strike_off_chunk(&chunk.key(), self.home);
         }
         if PushChunk::take_body(&mut self.chunk, result) {
+            step.note_hint_sent(self.home);
             self.send_chunk(step)
         } else {
             self.walk(step)
@@ -346,6 +382,7 @@ impl DeliverOp {
 
     fn send(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if let Some(write) = &self.write {
+            step.note_hint_sent(self.home);
             step.send(self.home, Message::Write(write.clone()), About::as_of(self.content_ms));
         }
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us))

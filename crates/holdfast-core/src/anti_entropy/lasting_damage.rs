@@ -116,8 +116,8 @@ impl AntiEntropyStep<'_> {
         // A refill may wait for this member, so this member must not wait for a refill that the budget covers.
         let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
         let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
-        // Each hint gets one attempt. The damage may hide it for ever, and the budget covers it like any other row.
-        let awaits_handoff = self.anti_entropy.handing_off.values().any(|has_tried| !has_tried);
+        // An unreadable hint is never delivered, and the budget covers it like any other row of this disk.
+        let awaits_handoff = self.owes_readable_hints();
         is_confirmed(Some(self.disk().trust().trust()))
             && self.other_holders().all(is_present)
             && !awaits_handoff

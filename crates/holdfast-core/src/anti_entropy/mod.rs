@@ -93,8 +93,8 @@ pub(crate) struct AntiEntropy {
     damage: KnownDamage,
     lasting: LastingDamage,
     chunk_repairs: ChunkRepairs,
-    /// Homes to which a handoff is running, and whether it has tried each of their hints once.
-    handing_off: BTreeMap<NodeId, bool>,
+    /// Homes to which a handoff is running.
+    handing_off: BTreeMap<NodeId, hinted_handoff::Handoff>,
     /// Records being delivered to a home, so that none is sent twice at once.
     delivering: BTreeSet<(NodeId, Place)>,
     /// Rows and chunks that comparisons found to differ.

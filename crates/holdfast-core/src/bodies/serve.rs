@@ -128,7 +128,8 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
 /// of a chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
 fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
-    // A spare is the home of no piece. Beside its hints, a lasting refill would keep a dead member from being replaced.
+    // A spare is the home of no piece. With hints, a refilling spare counts as a loss, which would block the replacement
+    // of the dead member that it waits for.
     if layout.is_spare_or_drained_spare(step.me()) {
         return None;
     }

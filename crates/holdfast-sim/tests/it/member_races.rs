@@ -13,15 +13,14 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::layout_message::LayoutRequest::{Accept, Adopt, Lacks, Report};
-use holdfast_core::wire::message::{Message, WritePurpose};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteFault};
 use holdfast_core::wire::round_message::RoundRequest;
 
 use crate::members::{
     BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, wait_minutes, with_bucket_and_spares, write,
 };
-use crate::one_key::stored_at;
-use crate::outdated_homes::get;
+use crate::one_key::{must_put, stored_at};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SmallCluster, collect_soon, node_at};
 
@@ -324,44 +323,70 @@ fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
     });
 }
 
-/// All homes were away. A stand-in served its undelivered version, while a former home with the next one answered
-/// that it had no hint.
+/// All homes were away. A stand-in served its undelivered version, while a former home with a later version, or with the
+/// removal of that one, answered that it had no hint.
 #[test]
 fn a_hint_is_not_served_beside_the_newer_row_of_a_former_home() {
     let setting = |fault| (cluster(6, 0, fault), ());
-    holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
-        let settings = BucketSettings {
-            versioning: Versioning::Enabled,
-            sloppy: true,
-            ..BUCKET
-        };
-        let partition = Place::of(&BUCKET, "k", PARTITION_BITS).partition;
-        let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(partition));
-        let [a, b, c, d, e, f] = [0, 1, 2, 3, 4, 5].map(|rank| list[rank].0 as usize - 1);
-        let change_copies = |cluster: &mut SmallCluster, to| {
-            let (bucket, from) = (BUCKET.id, BUCKET.n);
-            let change = edits(&[Copies { bucket, from, to }]);
-            cluster.change(0, change).expect("chosen");
-            cluster.pass_ms(20_000);
-        };
-        cluster.loses = |_, _, message| match message {
-            Message::Write(write) => write.purpose == WritePurpose::Handoff,
-            other => matches!(asked(other), Some(Lacks(..))),
-        };
-        cluster.isolate(f);
-        let version = |w| Put {
-            settings,
-            w,
-            ..object("k")
-        };
-        write(cluster, f, version(Some(1)));
-        [a, b, c, d, e].into_iter().for_each(|other| cluster.join(f, other));
-        cluster.pass_ms(5_000);
-        change_copies(cluster, 5);
-        write(cluster, a, version(None));
-        change_copies(cluster, 3);
-        assert!(!cluster.nodes[f].0.layout().is_joint());
-        [a, b, c].into_iter().for_each(|home| cluster.isolate(home));
-        matches!(cluster.ask(f, get(settings)), Answer::ReadFailed(_))
-    });
+    let settings = BucketSettings {
+        versioning: Versioning::Enabled,
+        sloppy: true,
+        ..BUCKET
+    };
+    for is_removed in [false, true] {
+        holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
+            let partition = Place::of(&BUCKET, "k", PARTITION_BITS).partition;
+            let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(partition));
+            let [a, b, c, d, e, f] = [0, 1, 2, 3, 4, 5].map(|rank| list[rank].0 as usize - 1);
+            let change_copies = |cluster: &mut SmallCluster, to| {
+                let (bucket, from) = (BUCKET.id, BUCKET.n);
+                let change = edits(&[Copies { bucket, from, to }]);
+                cluster.change(0, change).expect("chosen");
+                cluster.pass_ms(20_000);
+            };
+            // The homes store the hint, but its holder never hears of that. The former homes keep their rows.
+            cluster.delay(move |_, to, message| {
+                to == f && matches!(message, Message::WriteReply { .. }) || matches!(asked(message), Some(Lacks(..)))
+            });
+            cluster.isolate(f);
+            let mut put = Put {
+                settings,
+                ..object("k")
+            };
+            let version = must_put(
+                cluster,
+                1,
+                f,
+                Put {
+                    w: Some(1),
+                    ..put.clone()
+                },
+            )
+            .version;
+            [a, b, c, d, e].into_iter().for_each(|other| cluster.join(f, other));
+            cluster.pass_ms(5_000);
+            change_copies(cluster, 5);
+            if is_removed {
+                put.value = PutValue::Removal {
+                    version,
+                    bypasses_governance: false,
+                    by_import: false,
+                };
+            }
+            write(cluster, a, put);
+            change_copies(cluster, 3);
+            [a, b, c].into_iter().for_each(|home| cluster.isolate(home));
+            let mut is_served = |version| {
+                let get = Get {
+                    settings,
+                    key: object("k").key,
+                    r: None,
+                    bodies: WantedBodies::None,
+                    version,
+                };
+                matches!(cluster.ask(f, Request::Get(get)), Answer::Got(got) if got.record.visible().is_some())
+            };
+            !is_served(None) && is_served(Some(version)) != is_removed
+        });
+    }
 }

@@ -37,7 +37,7 @@ pub(super) struct MetadataDir {
 }
 
 impl MetadataDir {
-    /// `None`: it is missing or was never completed.
+    /// `None`: it is missing or was never completed, or its file `OWNER` is damaged.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
         let (failed, path) = (|error| OpenError::from_io(path, error), path.to_owned());
         let owner = match File::options().read(true).write(true).open(path.join(OWNER_FILE)) {
@@ -50,7 +50,10 @@ impl MetadataDir {
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
         let file = path.join(OWNER_FILE);
-        let bytes = read_twice(&file, || fs::read(&file))?;
+        let bytes = match read_twice(&file, || fs::read(&file)) {
+            Err(OpenError::Damaged { .. }) => return Ok(None),
+            read => read?,
+        };
         let own_name = path.file_name().unwrap_or_default();
         match str::from_utf8(&bytes).ok().and_then(split_generation) {
             Some((generation, name)) if own_name == name => Ok(Some(Self {
@@ -59,7 +62,7 @@ impl MetadataDir {
                 owner,
             })),
             Some((_, name)) if !is_misspelled(own_name, name.as_ref()) => Err(MetadataFault::Foreign.at(&path)),
-            _ => Err(OpenError::damaged(&file, "it does not name its directory")),
+            _ => Ok(None),
         }
     }
 
@@ -78,7 +81,7 @@ impl MetadataDir {
 }
 
 /// Whether two names of directories differ as after a flipped bit. Those of two stores differ in 16 random digits.
-pub(super) fn is_misspelled(one: &OsStr, other: &OsStr) -> bool {
+fn is_misspelled(one: &OsStr, other: &OsStr) -> bool {
     let pairs = one.as_encoded_bytes().iter().zip(other.as_encoded_bytes());
     one.len() == other.len() && pairs.filter(|(one, other)| one != other).count() == 1
 }

@@ -19,10 +19,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_core::types::damage::REFILLING_KEY;
 use holdfast_core::types::place::after_key;
 use holdfast_core::types::storage::Visit;
 use tracing::{info, warn};
 
+use crate::chunks::meta_row;
 use crate::data_dir::{DataDir, NEXT_ROWS, remove_empty_journal};
 use crate::disk::{Disk, WhichSync};
 use crate::journal::Journal;
@@ -33,7 +35,7 @@ use crate::options::{MetadataPlace, MetadataRepair, Options};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::{RowsLink, is_link_lost};
 pub(crate) use generation::Generation;
-use generation::{MetadataDir, is_misspelled};
+use generation::MetadataDir;
 
 /// Sorts above every key of the index.
 const END: &[u8] = &[u8::MAX; 32];
@@ -81,18 +83,7 @@ fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsL
     if !is_link_lost(root, data_dir.is_split()) {
         return RowsLink::read(root).map_err(failed);
     }
-    let lost = || MetadataFault::Unlinked.at(root);
-    let Some(MetadataPlace::Device(device)) = &options.metadata.place else {
-        return Err(lost());
-    };
-    let mut homes = Vec::new();
-    for entry in fs::read_dir(device).map_err(|error| OpenError::from_io(device, error))? {
-        let entry = entry.map_err(failed)?;
-        if (entry.file_name().to_string_lossy()).starts_with(&format!("{}-", options.metadata.member)) {
-            homes.extend(MetadataDir::open(&entry.path())?);
-        }
-    }
-    let [home] = homes.as_slice() else { return Err(lost()) };
+    let home = only_home_on_device(options)?.ok_or_else(|| MetadataFault::Unlinked.at(root))?;
     warn!(path = %home.path.display(), "the file METADATA was lost or damaged, and now names these rows again");
     let link = RowsLink {
         generation: home.generation.next_multiple_of(2),
@@ -100,6 +91,22 @@ fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsL
         discard: None,
     };
     link.write(disk, root).map(|()| link).map_err(failed)
+}
+
+/// Locks the member's directory on the device, if it has exactly one that is complete.
+fn only_home_on_device(options: &Options) -> Result<Option<MetadataDir>, OpenError> {
+    let Some(MetadataPlace::Device(device)) = &options.metadata.place else {
+        return Ok(None);
+    };
+    let failed = |error| OpenError::from_io(device, error);
+    let mut homes = Vec::new();
+    for entry in fs::read_dir(device).map_err(failed)? {
+        let entry = entry.map_err(failed)?;
+        if (entry.file_name().to_string_lossy()).starts_with(&format!("{}-", options.metadata.member)) {
+            homes.extend(MetadataDir::open(&entry.path())?);
+        }
+    }
+    Ok(homes.pop().filter(|_| homes.is_empty()))
 }
 
 struct RowsPlacer<'a> {
@@ -123,11 +130,20 @@ impl RowsPlacer<'_> {
             Some(MetadataPlace::Device(directory)) => directory.join(linked.file_name().unwrap_or_default()),
         };
         // The device may be mounted elsewhere by now.
-        self.locked = self.find_rows(&[&wanted, &linked])?;
-        let home = self.locked.as_ref().map_or(wanted, |found| found.path.clone());
+        let homes = [wanted.as_path(), &linked];
+        self.locked = self.find_rows(homes)?;
+        // Rows that have lost their file `OWNER` are of unknown age, so their index is rebuilt, but nothing is given up.
+        let has_rows = |home: &&Path| *home != self.root && home.join("rows").exists();
+        let is_unasked = self.locked.is_none() && self.options.metadata.repair.is_none();
+        let ownerless = (self.disk.watchdog).watch("opening the metadata", || {
+            homes.into_iter().filter(|_| is_unasked).find(has_rows)
+        });
+        let found = self.locked.as_ref().map(|found| found.path.as_path()).or(ownerless);
+        let home = found.unwrap_or(&wanted).to_owned();
         self.data_dir.rows_home.clone_from(&home);
         let (of_rows, of_segments) = (self.locked.as_ref().map(|found| found.generation), self.link.generation);
         let fault = match of_rows {
+            None if ownerless.is_some() => MetadataFault::Ownerless,
             None => MetadataFault::Missing,
             Some(of_rows) if of_rows + 1 < of_segments => MetadataFault::Older,
             Some(of_rows) if of_rows > of_segments + 1 => MetadataFault::Newer,
@@ -135,7 +151,7 @@ impl RowsPlacer<'_> {
             Some(_) => return self.save_link(&home, self.link.discard.clone()),
         };
         let error = fault.at(if of_rows.is_some() { &home } else { &linked });
-        if self.options.metadata.repair.is_none() {
+        if self.options.metadata.repair.is_none() && fault != MetadataFault::Ownerless {
             return Err(error);
         }
         warn!(%error, "the index of large objects is rebuilt, which reads the whole disk before this member starts");
@@ -146,38 +162,19 @@ impl RowsPlacer<'_> {
         self.save_link(&home, self.link.discard.clone())
     }
 
-    /// Locks the first of these directories that is complete. Failing that, it looks for rows whose file `OWNER`, or
-    /// whose name in the link, is damaged.
-    fn find_rows(&self, homes: &[&Path; 2]) -> Result<Option<MetadataDir>, OpenError> {
+    /// Locks the first of these directories that is complete. Failing that, it takes the member's only directory on the
+    /// device if that is of the link's age, because the name in the link may be damaged.
+    fn find_rows(&self, homes: [&Path; 2]) -> Result<Option<MetadataDir>, OpenError> {
         for home in homes {
-            match self.lock(home) {
-                Ok(None) | Err(OpenError::Damaged { .. }) => {}
-                found => return found,
+            if let Some(found) = self.lock(home)? {
+                return Ok(Some(found));
             }
         }
-        let find = || {
-            let candidates = homes
-                .iter()
-                .map(|home| home.to_path_buf())
-                .chain(misspellings(homes[0]));
-            candidates
-                .filter(|home| home != self.root)
-                .find(|home| home.join("rows").exists())
+        let only = (self.disk.watchdog).watch("opening the metadata", || only_home_on_device(self.options));
+        let is_current = |only: &MetadataDir| {
+            only.generation.abs_diff(self.link.generation) <= 1 && self.link.discard.as_ref() != Some(&only.path)
         };
-        let Some(home) = self.disk.watchdog.watch("opening the metadata", find) else {
-            return Ok(None);
-        };
-        if matches!(self.lock(&home), Ok(None) | Err(OpenError::Damaged { .. })) {
-            warn!(path = %home.display(), "the file OWNER was lost or damaged, and is written again");
-            self.write_owner(&home)?;
-        }
-        self.lock(&home)
-    }
-
-    fn write_owner(&self, home: &Path) -> Result<(), OpenError> {
-        let complete = || MetadataDir::complete(self.disk, home, self.link.generation);
-        let completed = self.disk.watchdog.watch("opening the metadata", complete);
-        completed.map_err(|error| OpenError::from_io(home, error))
+        Ok(only.ok().flatten().filter(is_current))
     }
 
     fn lock(&self, home: &Path) -> Result<Option<MetadataDir>, OpenError> {
@@ -201,12 +198,17 @@ impl RowsPlacer<'_> {
         }
         // The other members notice old rows (rule S1), but not missing pieces, which must count as a loss too (rule T1).
         // A node without peers has no other source of rows, so it keeps them.
-        let refills = self.options.has_peers && self.options.metadata.repair == Some(MetadataRepair::Refill);
-        if fault == MetadataFault::Newer && refills {
+        let wants_refill = self.options.metadata.repair == Some(MetadataRepair::Refill);
+        if fault == MetadataFault::Newer && wants_refill && self.options.has_peers {
             ensure_dir(disk, &home.join(NEXT_ROWS)).map_err(failed)?;
         }
         set_rows_aside(disk, self.data_dir, self.options, self.loss)?;
         let store = RowStore::open(disk, &rows, is_missing, self.options, self.loss)?;
+        // The segments may be older than the rows. So may the list of members beside them, from which `has_peers` is known.
+        if fault == MetadataFault::Ownerless || fault == MetadataFault::Newer && wants_refill {
+            let marked = store.commit([meta_row(REFILLING_KEY)]);
+            marked.map_err(|failure| failed(failure.into_io()))?;
+        }
         clear_index(&store, &rows)?;
         // The rows may lack writes although their last run has ended on this kernel (rule D2).
         self.loss.set();
@@ -256,7 +258,9 @@ impl RowsPlacer<'_> {
     /// Gives a home on a metadata device the generation of the link, and locks it.
     fn complete(&mut self, home: &Path) -> Result<(), OpenError> {
         if home != self.root {
-            self.write_owner(home)?;
+            let complete = || MetadataDir::complete(self.disk, home, self.link.generation);
+            let completed = self.disk.watchdog.watch("opening the metadata", complete);
+            completed.map_err(|error| OpenError::from_io(home, error))?;
             self.locked = Some(self.lock(home)?.ok_or_else(|| MetadataFault::Missing.at(home))?);
         }
         Ok(())
@@ -285,14 +289,6 @@ impl RowsPlacer<'_> {
         let written = self.link.write(self.disk, self.root);
         written.map_err(|error| OpenError::from_io(self.root, error))
     }
-}
-
-/// The directories beside `home` whose names differ from its own by one damaged byte.
-fn misspellings(home: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = home.parent().and_then(|device| fs::read_dir(device).ok());
-    let name = home.file_name().unwrap_or_default();
-    let similar = (entries.into_iter().flatten().flatten()).filter(|entry| is_misspelled(&entry.file_name(), name));
-    similar.map(|entry| entry.path())
 }
 
 /// The seals sort first, so even an index that is only partly cleared is rebuilt.

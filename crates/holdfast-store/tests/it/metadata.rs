@@ -281,13 +281,15 @@ fn a_damaged_owner_or_name_of_the_rows_is_written_again() {
         bytes[at] ^= bit;
         fs::write(file, bytes)
     };
-    let faults: [&dyn Fn() -> io::Result<()>; 6] = [
+    let faults: [&dyn Fn() -> io::Result<()>; 7] = [
         &|| fs::remove_file(&owner),
         &|| fs::write(&owner, ""),
         &|| fs::write(&owner, [0; 40]),
         &|| flip(&owner, 3, 1),
         &|| flip(&owner, 3, 0x80),
         &|| flip(&link, 4, 1),
+        // The hyphen before the 16 random digits becomes a slash.
+        &|| flip(&link, 19, 2),
     ];
     for damage in faults {
         damage().expect("damaged");

@@ -259,7 +259,7 @@ fn no_flipped_bit_makes_the_format_that_of_a_later_release() {
     }
     fs::write(subject.directory.join("FORMAT"), "holdfast-store 1000\n").expect("written");
     let opened = OldStore::open(&subject.directory);
-    assert!(matches!(opened, Err(OpenError::NewerFormat { .. })));
+    assert!(matches!(opened, Err(OpenError::NewerFormat { found: 1000, .. })));
 }
 
 #[test]

@@ -116,7 +116,11 @@ pub fn warnings(config: &ServerConfig) -> Vec<String> {
             home.display()
         ));
     }
-    let advice = "remove it only once `holdfast cluster status` is green and no object is missing";
+    let advice = if warnings.is_empty() {
+        "remove it only once `holdfast cluster status` is green and no object is missing"
+    } else {
+        "keep it, because it may hold the metadata that are not found"
+    };
     warnings.extend(
         unused
             .iter()

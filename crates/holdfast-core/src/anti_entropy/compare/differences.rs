@@ -236,7 +236,10 @@ impl CompareOp {
             match task {
                 // With a guessed N, the repair could leave the record on a member that is no home, for ever.
                 Task::Repair(place)
-                    if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() => {}
+                    if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() =>
+                {
+                    self.is_partial = true
+                }
                 Task::Repair(place) => {
                     if step.anti_entropy.repairing.len() >= REPAIRS_MAX {
                         self.tasks.push_front(Task::Repair(place));

@@ -402,6 +402,7 @@ impl CompareOp {
         let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
         if are_rows_compared {
             step.anti_entropy.lasting.rows_compared(self.peer, self.begun_us);
+            step.disk_mut().registry_compared(self.peer, self.begun_us);
         }
         let missing = self.missing.take().filter(|_| are_rows_compared);
         if step.disk_mut().compared(self.peer, self.begun_us, missing) {

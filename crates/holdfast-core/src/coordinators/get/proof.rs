@@ -108,8 +108,13 @@ impl GetOp {
         (self.refusal).map_or(ReadFault::Unavailable { needed, reached, down }, read_fault)
     }
 
-    /// Whether a former home has stored a later change of the key. It answers from its hints, so no copy shows that change.
+    /// Whether a former home has stored a later change of the key. Such a member answers a read from its hints, so no
+    /// copy shows that change.
     fn is_older_than_former_home(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
+        // The testimony on the null version covers all versions, which do not change it.
+        if self.versions.is_none() && self.place.version.is_null() && self.settings.versioning.has_versions() {
+            return false;
+        }
         let mut records = self.copies.iter().filter_map(|(_, record)| record.as_ref());
         !step.is_planted(Planted::FormerRowTakenForHint)
             && records.all(|record| record.tick_max() < survey.former_tick())

@@ -71,6 +71,8 @@ pub(crate) struct DiskTrust {
 struct Filling {
     /// Comparisons that begin at or after this count, in monotonic microseconds.
     from_us: Option<u64>,
+    /// Whether a comparison that counts has covered all rows, and with them the registry.
+    has_registry: bool,
     /// What the last comparison that counts found missing, by member.
     missing: BTreeMap<NodeId, BTreeSet<MissingRow>>,
     /// Members whose rows are all here, and whose acceptor states are being copied (rule C6).
@@ -156,7 +158,7 @@ impl DiskTrust {
 
     /// Whether the disk is being filled, and no comparison that counts has brought it the registry yet.
     pub(crate) fn may_lack_buckets(&self) -> bool {
-        (self.filling.as_ref()).is_some_and(|filling| filling.missing.is_empty())
+        (self.filling.as_ref()).is_some_and(|filling| !filling.has_registry)
     }
 
     /// From when on comparisons count, in monotonic microseconds.
@@ -382,6 +384,14 @@ impl Disk<'_> {
     pub(crate) fn trust_of(&self, node: NodeId) -> Option<Trust> {
         let facts = self.membership().gossip.facts_of(node)?;
         (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
+    }
+
+    /// Notes that a comparison has covered all rows, however many of them were missing.
+    pub(crate) fn registry_compared(&mut self, node: NodeId, begun_us: u64) {
+        let is_sound = self.trust_of(node) == Some(Trust::Sound);
+        if let Some(filling) = &mut self.state.trust.filling {
+            filling.has_registry |= is_sound && filling.from_us.is_some_and(|from_us| begun_us >= from_us);
+        }
     }
 
     /// A comparison with a member has ended. `missing` holds the rows that this node lacked; `None`

@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
-use crate::replica::rows::held::Held;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::member::testimony::Testimony;
@@ -26,8 +25,9 @@ pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load 
         load = Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, VERSION_HINTS_MAX));
     }
     if may_be_former_home(step, place) {
-        let key = place.of_key();
-        load = load.and(Load::row(Space::Rows, &key.row_key())).and(Load::index(&key));
+        load = load
+            .and(Load::row(Space::Rows, &place.row_key()))
+            .and(Load::for_current(place, true));
     }
     load
 }
@@ -38,7 +38,8 @@ pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Pla
     if let Some(place) = place {
         add_hints_of_key(step, place, &mut testimony)?;
         if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, DAMAGE_LEVEL) {
-            testimony.former_tick = highest_tick_as_home(step, &place.of_key())?;
+            // Damage to a former row must not withhold the testimony on a sound hint.
+            testimony.former_tick = former_tick(step, place).unwrap_or_default();
         }
     }
     Ok(testimony)
@@ -54,11 +55,18 @@ fn may_be_former_home(step: &ReplicaStep<'_>, place: &Place) -> bool {
     may_hold_former_rows(step) && !step.buckets().is_home_of(step.me(), place)
 }
 
-/// The highest tick in this member's rows of a key, with all its versions.
-fn highest_tick_as_home(step: &ReplicaStep<'_>, key: &Place) -> Result<Tick, ReadError> {
-    let of_null = step.rows().read_copy(key)?.map(|copy| copy.record.tick_max());
-    let of_versions = step.rows().highest_dot(Held::AsHome, key)?.tick;
-    Ok(of_null.unwrap_or_default().max(of_versions))
+/// A record below this tick is older than this member's rows. A get of the null version may be
+/// for the current one, so all versions count for it. A removal takes no tick of its own, and counts as the next one.
+fn former_tick(step: &ReplicaStep<'_>, place: &Place) -> Result<Tick, ReadError> {
+    let record = step.rows().read_copy(place)?.unwrap_or_default().record;
+    if place.version.is_null() {
+        return Ok(record.tick_max().max(step.rows().tick_of_last_change(place)?));
+    }
+    Ok(if record.is_tombstone() {
+        record.tick_max().next()
+    } else {
+        record.tick_max()
+    })
 }
 
 /// The row keys of all versions of a key but the null version.

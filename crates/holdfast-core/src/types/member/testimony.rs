@@ -16,7 +16,7 @@ pub struct Testimony {
     pub owed: Vec<NodeId>,
     /// The context of its hint for the named record. By this a get tells that hint from the row of a former home.
     pub hinted: Context,
-    /// The highest tick in the rows of that key which it still has as a former home, or zero. A hint below this tick
-    /// was written before the homes left.
+    /// A hint below this tick may be outdated, by the rows of that key which the member still has as a former home.
+    /// It is zero without such rows.
     pub former_tick: Tick,
 }
