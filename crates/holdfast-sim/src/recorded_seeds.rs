@@ -53,7 +53,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::OlderStampTaken, &[Members], &[Loss], 1),
     (Planted::CoordinatorKeepsOldHomes, &[Members], &[Loss], 0),
     (Planted::DroppedUnconfirmed, &[Members], &[Loss], 13),
-    (Planted::HintsNotRedirected, &[Members], &[Partition], 5),
+    (Planted::HintsNotRedirected, &[Members], &[Partition], 13),
     (Planted::GoodbyeAfterFailure, &[Plain], &[DiskRefusesWrites], 0),
     (Planted::VersionIdIgnoresContent, &[Versions], &[Loss], 0),
     (Planted::VersionNotLifted, &[Versions], &[Loss, ClockJump], 4),
