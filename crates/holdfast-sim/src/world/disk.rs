@@ -11,7 +11,7 @@ use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, IndexEntry, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
-use holdfast_core::wire::format::rows::decode_manifest;
+use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
 use crate::checkers::loaded::ReadWatch;
@@ -113,6 +113,14 @@ impl RecordingDisk {
     /// The chunks of a removal that has ended, and the stamp under which it began.
     pub fn take_drop(&mut self, token: ChunkToken) -> Option<(Vec<ChunkId>, LayoutStamp)> {
         self.drops.remove(&token)
+    }
+
+    /// The parts that its manifests and uploads name.
+    pub(super) fn named_parts(&self) -> BTreeSet<PartId> {
+        let manifests = (self.store.rows(Space::Bodies)).filter_map(|(_, body)| decode_manifest(body).ok());
+        let uploaded = (self.store.rows(Space::Parts)).filter_map(|(_, row)| Some(decode_part(row).ok()?.part.part));
+        let committed = manifests.flat_map(|manifest| manifest.parts).map(|part| part.id);
+        committed.chain(uploaded).collect()
     }
 
     /// Notes the parts of a body that goes while its record stays. In a handover the record goes, too.

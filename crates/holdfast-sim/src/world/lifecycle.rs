@@ -169,6 +169,8 @@ impl World {
         let Process::Up(mut node) = std::mem::replace(&mut of.process, Process::Down) else {
             return;
         };
+        // This goodbye is true, although an observer may still hold the facts of a run that has failed.
+        of.failed_run.take_if(|_| cause == EndCause::Operator);
         let mut goodbyes = Vec::new();
         let until = node.stop(of.clock.read(self.now_us), cause, &mut of.disk, &mut goodbyes);
         of.restart_after_us = restart_after_us;

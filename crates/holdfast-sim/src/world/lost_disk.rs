@@ -88,6 +88,11 @@ impl World {
         self.kill(monitor, member, false, restart_after_us);
         monitor.truth.copies[member].replaced(copies);
         self.note_lost_pieces(monitor, member);
+        // The other homes may have dropped their notes of these parts, because this one still named them (rule D10).
+        let named = self.members[member].disk.named_parts();
+        for other in &mut self.members {
+            other.disk.replaced_parts.retain(|part| !named.contains(part));
+        }
         let of = &mut self.members[member];
         let pieces = store.pieces().map(|piece| piece.id());
         let revived = pieces.filter(|id| of.disk.stored((id.partition, id.chunk)).is_none());

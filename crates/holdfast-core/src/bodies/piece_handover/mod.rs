@@ -446,8 +446,10 @@ impl PieceHandover {
                 let is_safe = droppable
                     .iter()
                     .all(|stray| self.stamp == step.layout().stamp() && offer.is_complete_without(step, stray.piece));
-                let may_drop =
-                    step.permits_deletion(DeletionCheck::Stray, is_safe, || chunk_key(header.partition, header.id));
+                // Damage may have hidden the bucket since the homes were asked. Its strays then wait for a later pass.
+                let is_placed = droppable.is_empty() || Placement::of_header(step.buckets(), header).is_some();
+                let may_drop = is_placed
+                    && step.permits_deletion(DeletionCheck::Stray, is_safe, || chunk_key(header.partition, header.id));
                 if may_drop {
                     strays.extend(droppable);
                 }
