@@ -176,7 +176,9 @@ class Trial:
         if not is_up(rig.first):
             self.seen.add(REFUSES)
             raise AssertionError(f"after {self.damage}, a member with peers needs an operator: {advice.refusal(rig.first)}")
-        ending = self.follow_advice({"bring back": lambda: rig.launch("b")})
+        # A node that has just started gives the others some seconds to answer.
+        rig.first.wait_for(rig.first.status, advice.of_status)
+        ending = self.follow_advice({"bring back": lambda: is_up(rig.machines["b"]) or rig.launch("b")})
         assert ending.is_healthy and set(ending.steps) <= HARMLESS_STEPS, f"after {self.damage}, the advice was {ending}"
         rig.wait_until_healthy()
         for host in rig.hosts:

@@ -3,8 +3,8 @@
 /// The newest format level that this program understands (rule L8).
 pub const FORMAT_LEVEL: u16 = DAMAGE_LEVEL;
 
-/// The level from which a member reads the gossiped flag of known damage (rule R5), and the testimony of a former
-/// home (rule Q6).
+/// The level from which a member reads the gossiped flag of known damage (rule R5), the testimony of a former
+/// home (rule Q6), and a layout with recalled members (rule L5).
 pub const DAMAGE_LEVEL: u16 = 8;
 
 /// The level of release 0.4.0, which has messages and settings that older members would drop or ignore.

@@ -148,10 +148,16 @@ impl Layout {
             lists: self.lists.clone(),
             changing_copies: BTreeMap::new(),
             gives_up: false,
+            recalled: BTreeSet::new(),
         });
         for edit in &change.edits {
             next.edit(edit, self.old.as_ref(), &mut old.changing_copies, facts)?;
         }
+        let former = self
+            .chunk_holders()
+            .filter(|_| self.is_moving_chunks() && !facts.has_earlier_release);
+        let is_recalled = |node: &NodeId| next.is_serving(*node) && !old.lists[0].contains(node);
+        old.recalled = former.filter(is_recalled).collect();
         // A removal that was allowed must not block other edits because a member has begun to refill since.
         let removes = change.edits.iter().any(|edit| matches!(edit, LayoutEdit::Remove(_)));
         let gone = next.with_role(MemberRole::Gone);
@@ -179,7 +185,8 @@ impl Layout {
         next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
         next.forget_gone(self);
         // A member that was still joining is no old home, but it has been a stand-in for them (rule T1).
-        let has_left = |node: &&NodeId| self.is_serving(**node) && next.role(**node).is_none();
+        let was_joining = |node: NodeId| self.is_serving(node) && self.recalled().all(|counted| counted != node);
+        let has_left = |node: &&NodeId| was_joining(**node) && next.role(**node).is_none();
         next.count_as_removed(facts.stray_holders.iter().filter(has_left).count());
         next.finish_take_over()?;
         if next.voters().next().is_none() {
@@ -323,7 +330,8 @@ impl Layout {
                     .filter(|old| !old.gives_up)
                     .ok_or(LayoutRefusal::NothingToCancel)?;
                 for node in self.with_role(Serving) {
-                    self.roles.insert(node, Spare);
+                    self.roles
+                        .insert(node, if old.recalled.contains(&node) { Leaving } else { Spare });
                 }
                 for member in &old.members {
                     self.put_member(member)?;

@@ -24,7 +24,7 @@ mod stored_codes;
 mod stored_lists;
 mod survival;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -179,6 +179,9 @@ struct OldHomes {
     changing_copies: BTreeMap<BucketId, [u8; 2]>,
     /// The homes that are left count as all (rule G4).
     gives_up: bool,
+    /// The members that were leaving, and serve again in the new homes. They may still hold chunks, so a cancelled
+    /// change lets them go on leaving (rule L5).
+    recalled: BTreeSet<NodeId>,
 }
 
 impl Layout {
@@ -363,7 +366,12 @@ impl Layout {
     pub fn chunk_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         let leaving = self.roles.iter().filter(|(_, role)| **role == MemberRole::Leaving);
         let former = leaving.map(|(node, _)| *node).filter(|node| !self.was_serving(*node));
-        self.old_list(Partition(0), N_ALL).iter().copied().chain(former)
+        (self.old_list(Partition(0), N_ALL).iter().copied().chain(former)).chain(self.recalled())
+    }
+
+    /// The members that were leaving when the change began, and serve again now.
+    pub(crate) fn recalled(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.old.iter().flat_map(|old| old.recalled.iter().copied())
     }
 
     /// Whether a member is a spare, or was one until it was drained. A leaving member that has served keeps the

@@ -3,7 +3,7 @@
 //! The lists of a changed layout depend on its history, so they are stored. Only the node that
 //! proposes a layout computes them.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::layout::encode::{read_members, write_members};
@@ -23,6 +23,8 @@ const JOINT: u8 = 1;
 const MOVING_CHUNKS: u8 = 2;
 const MEMBERS_ARE_DISKS: u8 = 4;
 const THROTTLE_PER_MEMBER: u8 = 8;
+/// The joint layout lists recalled members, which is of format level 8.
+const LISTS_RECALLED: u8 = 128;
 /// Of format level 7. It makes older programs refuse the default's N, which they would take for a bucket's.
 const NAMES_DEFAULT_N: u8 = 32;
 /// The layout lists its earlier eras, which is of format level 7.
@@ -42,7 +44,9 @@ impl Layout {
         to.u64(self.settings.replace_after_ms);
         write_lists(to, &self.lists, &self.serving().cloned().collect::<Vec<_>>());
         write_copies(to, self.copies.iter().map(|(bucket, n)| (*bucket, [*n])));
+        let recalled = Vec::from_iter(self.recalled());
         to.u8(u8::from(self.is_joint()) * JOINT
+            + u8::from(!recalled.is_empty()) * LISTS_RECALLED
             + u8::from(self.lists_eras()) * LISTS_ERAS
             + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS
             + u8::from(self.names_default_n()) * NAMES_DEFAULT_N
@@ -56,6 +60,10 @@ impl Layout {
             write_members(to, &old.members);
             write_lists(to, &old.lists, &old.members);
             write_copies(to, self.changing_copies());
+            if !recalled.is_empty() {
+                to.count(recalled.len());
+                recalled.iter().for_each(|node| to.u64(node.0));
+            }
         }
         if self.lists_eras() {
             self.write_lineage(to);
@@ -84,8 +92,9 @@ impl Layout {
         let state = from.u8()?;
         self.settings.members_are_disks = state & MEMBERS_ARE_DISKS != 0;
         self.settings.is_throttle_per_member = state & THROTTLE_PER_MEMBER != 0;
-        if state & !(JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER | NAMES_DEFAULT_N | LISTS_ERAS)
-            != 0
+        let known = JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER | NAMES_DEFAULT_N | LISTS_ERAS;
+        let of_joint = if state & JOINT == 0 { 0 } else { LISTS_RECALLED };
+        if state & !(known | of_joint) != 0
             || (self.settings.is_throttle_per_member && !self.settings.members_are_disks)
         {
             let (what, tag) = ("state of a layout", state);
@@ -102,6 +111,10 @@ impl Layout {
                 lists,
                 changing_copies: read_copies(from)?,
                 gives_up,
+                recalled: (state & LISTS_RECALLED != 0)
+                    .then(|| self.read_recalled(from))
+                    .transpose()?
+                    .unwrap_or_default(),
             });
         }
         if self.names_default_n() != (state & NAMES_DEFAULT_N != 0) {
@@ -111,6 +124,22 @@ impl Layout {
             self.read_lineage(from)?;
         }
         Ok(())
+    }
+
+    /// There must be at least one, all must serve, and their ids must ascend.
+    fn read_recalled(&self, from: &mut Decoder<'_>) -> Result<BTreeSet<NodeId>, DecodeError> {
+        let nodes = (0..from.count(8)?)
+            .map(|_| from.u64().map(NodeId))
+            .collect::<Result<Vec<_>, _>>()?;
+        if nodes.is_empty()
+            || !nodes.is_sorted_by(|one, next| one < next)
+            || !nodes.iter().all(|node| self.is_serving(*node))
+        {
+            return Err(DecodeError::NotCanonical {
+                what: "recalled members",
+            });
+        }
+        Ok(nodes.into_iter().collect())
     }
 
     /// Each list must name each of these members once.

@@ -7,6 +7,7 @@ use crate::membership::Membership;
 use crate::registry::Registry;
 use crate::types::member::facts::{Hinted, Trust};
 use crate::types::planted::Planted;
+use crate::wire::DAMAGE_LEVEL;
 
 pub(crate) fn code_facts(
     layout: &Layout,
@@ -32,6 +33,7 @@ pub(crate) fn code_facts(
     }
     for node in layout.members().iter().map(|member| member.id) {
         let told = membership.gossip.facts_of(node);
+        facts.has_earlier_release |= !membership.is_known_to_have(node, DAMAGE_LEVEL);
         // A joining member is a stand-in, and keeps its hints if a cancelled change makes it a spare again.
         let holds_hints =
             told.is_some_and(|told| told.hinted != Hinted::of(&[])) && layout.voters().all(|voter| voter != node);

@@ -65,6 +65,22 @@ pub fn joint() -> Arc<Layout> {
     Arc::new(settled().changed(&change, &QuorumsInUse::new()).expect("a layout"))
 }
 
+/// The second of two members was drained, and is added again while its chunks are moving.
+fn recalled() -> Arc<Layout> {
+    let edited = |layout: Layout, edit| {
+        let change = LayoutChange {
+            edits: vec![edit],
+            ..LayoutChange::default()
+        };
+        layout.changed(&change, &QuorumsInUse::new()).expect("a layout")
+    };
+    let drained = edited(
+        Layout::new((1..=2).map(member).collect(), 0),
+        LayoutEdit::Drain(NodeId(2)),
+    );
+    Arc::new(edited(drained.settled(), LayoutEdit::Add(NodeId(2))))
+}
+
 /// Seven members were removed while its chunks were moving. Only a running node makes such a layout.
 fn moving() -> Arc<Layout> {
     let mut bytes = settled().encode();
@@ -148,6 +164,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
     vec![
         ("layout-adopt", ask(LayoutRequest::Adopt(settled()))),
         ("layout-adopt-moving", ask(LayoutRequest::Adopt(moving()))),
+        ("layout-adopt-recalled", ask(LayoutRequest::Adopt(recalled()))),
         ("layout-adopt-disks", ask(LayoutRequest::Adopt(of_disks()))),
         ("layout-adopt-coded", ask(LayoutRequest::Adopt(coded()))),
         ("layout-adopt-converting", ask(LayoutRequest::Adopt(converting()))),

@@ -88,6 +88,34 @@ fn cancelling_undoes_every_plan_since_the_last_settled_layout() {
     );
 }
 
+/// It became a spare. Its chunks were then not awaited, and the budget did not count its loss.
+#[test]
+fn a_leaving_member_that_was_added_again_goes_on_leaving_after_a_cancel() {
+    let former = NodeId(1);
+    let moving = edited(&base(), &[Drain(former)]).settled();
+    let recalled = edited(&edited(&moving, &[Add(former)]), &[Add(NodeId(5))]);
+    assert!(recalled.chunk_holders().any(|node| node == former));
+    assert_eq!(Layout::decode(&recalled.encode()).as_ref(), Ok(&recalled));
+    let stamp = moving.stamp;
+    assert_eq!(
+        Layout {
+            stamp,
+            ..edited(&recalled, &[Cancel])
+        },
+        moving
+    );
+
+    let facts = CodeFacts {
+        has_earlier_release: true,
+        ..CodeFacts::default()
+    };
+    let mixed = moving.changed_with(&change(&[Add(former)]), &QuorumsInUse::new(), &facts);
+    assert_eq!(
+        [mixed.expect("allowed"), recalled].map(|layout| layout.format_level()),
+        [1, 8]
+    );
+}
+
 #[test]
 fn refusals_by_table() {
     use LayoutRefusal::{NameTaken, NoMemberLeft, NoSuchMember, NothingToCancel, Outdated, TooLarge, WrongRole};

@@ -7,7 +7,7 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::wire::format::field::{Field, in_order};
 use crate::wire::format::limit::BODY_ROW_BYTES_MAX;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote, MovedRows};
-use crate::wire::{DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL};
+use crate::wire::{DAMAGE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL};
 
 in_order! {
     LayoutVote, 17: promised, accepted;
@@ -73,7 +73,9 @@ impl Layout {
     /// The format level that every member needs for this layout, apart from the one for changing layouts (rule L8).
     #[must_use]
     pub fn format_level(&self) -> u16 {
-        if self.names_default_n() || self.lists_eras() {
+        if self.recalled().next().is_some() {
+            DAMAGE_LEVEL
+        } else if self.names_default_n() || self.lists_eras() {
             EVIDENCE_LEVEL
         } else if self.has_codes() {
             ERASURE_LEVEL
