@@ -14,8 +14,10 @@ use bytes::Bytes;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::push::PushChunk;
+use crate::layout::MemberRole;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::hints::{Role, load_for_owed_keys};
+use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::context::Context;
@@ -52,7 +54,7 @@ const CONFIRM_WAIT_MS: u64 = 5_000;
 pub(super) struct Handoff {
     /// Whether the present walk could read and send any hint.
     has_sent: bool,
-    /// How many hints were owed throughout the last walk that could read none.
+    /// How many hints the last walk has left although it could read none. It is zero again once a hint is sent.
     unreadable_count: u64,
 }
 
@@ -65,12 +67,15 @@ impl AntiEntropyStep<'_> {
                 .get(&home)
                 .map_or(0, |handoff| handoff.unreadable_count)
         };
-        (self.hints().index().all()).any(|owed| owed.count > unreadable_count(owed.home))
+        // The hints for a removed member are redirected (rule H2), unless damage hides them.
+        let is_redirected = self.layouts().handover() > HandoverStage::Hints;
+        let is_awaited = |home| !is_redirected || self.layout().role(home).is_some_and(|role| role != MemberRole::Gone);
+        (self.hints().index().all()).any(|owed| owed.count > unreadable_count(owed.home) && is_awaited(owed.home))
     }
 
     fn note_hint_sent(&mut self, home: NodeId) {
         if let Some(handoff) = self.anti_entropy.handing_off.get_mut(&home) {
-            handoff.has_sent = true;
+            (handoff.has_sent, handoff.unreadable_count) = (true, 0);
         }
     }
 

@@ -153,9 +153,8 @@ impl Layout {
         for edit in &change.edits {
             next.edit(edit, self.old.as_ref(), &mut old.changing_copies, facts)?;
         }
-        let former = self
-            .chunk_holders()
-            .filter(|_| self.is_moving_chunks() && !facts.has_earlier_release);
+        let may_list = |node: &NodeId| old.recalled.contains(node) || !facts.has_earlier_release;
+        let former = (self.chunk_holders()).filter(|node| self.is_moving_chunks() && may_list(node));
         let is_recalled = |node: &NodeId| next.is_serving(*node) && !old.lists[0].contains(node);
         old.recalled = former.filter(is_recalled).collect();
         // A removal that was allowed must not block other edits because a member has begun to refill since.

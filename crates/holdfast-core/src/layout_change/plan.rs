@@ -9,6 +9,7 @@ use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
+use crate::wire::DAMAGE_LEVEL;
 
 /// The layout that a change would give.
 pub(crate) fn plan(
@@ -73,7 +74,7 @@ pub(crate) fn plan(
         _ => None,
     });
     match newcomers.find(is_older) {
-        Some(older) if next.has_codes() => Err(LayoutRefusal::NeedsUpgrade(older)),
+        Some(older) if next.has_codes() || level >= DAMAGE_LEVEL => Err(LayoutRefusal::NeedsUpgrade(older)),
         _ => Ok(next),
     }
 }

@@ -49,6 +49,7 @@ pub(super) fn plan_forced(
         return Err(LayoutRefusal::WouldLoseData(layout.partitions().collect()));
     }
     // The old homes hold every write, so a running change is cancelled. Its new disks become spares, and are used again.
+    // A recalled disk goes on leaving.
     let cancel = LayoutChange {
         edits: alloc::vec![LayoutEdit::Cancel],
         ..LayoutChange::default()

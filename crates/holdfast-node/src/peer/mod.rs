@@ -272,8 +272,8 @@ impl Shared {
         let is_gateway = matches!(theirs.lane, Lane::GatewaySmall | Lane::GatewayBulk);
         if !is_gateway && theirs.format_levels.1 < self.receiver.member_level_min() {
             return Some(format!(
-                "the cluster uses versions or several disks for each node, or erasure coding, and node {} runs a release \
-                 without them; upgrade that node",
+                "the cluster uses versions or several disks for each node, or erasure coding, or a later kind of layout, \
+                 and node {} runs a release without them; upgrade that node",
                 theirs.node
             ));
         }

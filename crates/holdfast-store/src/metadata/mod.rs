@@ -14,10 +14,10 @@
 mod files;
 mod generation;
 
-use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use holdfast_core::types::damage::REFILLING_KEY;
 use holdfast_core::types::place::after_key;
@@ -132,11 +132,10 @@ impl RowsPlacer<'_> {
         // The device may be mounted elsewhere by now.
         let homes = [wanted.as_path(), &linked];
         self.locked = self.find_rows(homes)?;
-        // Rows that have lost their file `OWNER` are of unknown age, so their index is rebuilt, but nothing is given up.
+        // Rows that have lost their file `OWNER` are of unknown age. They are kept, and only their index is rebuilt.
         let has_rows = |home: &&Path| *home != self.root && home.join("rows").exists();
-        let is_unasked = self.locked.is_none() && self.options.metadata.repair.is_none();
         let ownerless = (self.disk.watchdog).watch("opening the metadata", || {
-            homes.into_iter().filter(|_| is_unasked).find(has_rows)
+            homes.into_iter().filter(|_| self.locked.is_none()).find(has_rows)
         });
         let found = self.locked.as_ref().map(|found| found.path.as_path()).or(ownerless);
         let home = found.unwrap_or(&wanted).to_owned();
@@ -174,7 +173,10 @@ impl RowsPlacer<'_> {
         let is_current = |only: &MetadataDir| {
             only.generation.abs_diff(self.link.generation) <= 1 && self.link.discard.as_ref() != Some(&only.path)
         };
-        Ok(only.ok().flatten().filter(is_current))
+        match only {
+            Err(OpenError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            only => Ok(only?.filter(is_current)),
+        }
     }
 
     fn lock(&self, home: &Path) -> Result<Option<MetadataDir>, OpenError> {
@@ -187,7 +189,9 @@ impl RowsPlacer<'_> {
     fn repair(&mut self, fault: MetadataFault, home: &Path) -> Result<(), OpenError> {
         let (disk, rows) = (self.disk, self.data_dir.rows());
         let failed = |error| OpenError::from_io(home, error);
-        let is_missing = fault == MetadataFault::Missing;
+        // A crash during the repair of missing rows leaves incomplete ones without `OWNER`.
+        let is_resumed = fault == MetadataFault::Ownerless && self.options.metadata.repair.is_some();
+        let is_missing = fault == MetadataFault::Missing || is_resumed;
         if is_missing {
             self.discard()?;
             let _call = disk.watchdog.begin("opening the metadata");
@@ -204,7 +208,8 @@ impl RowsPlacer<'_> {
         }
         set_rows_aside(disk, self.data_dir, self.options, self.loss)?;
         let store = RowStore::open(disk, &rows, is_missing, self.options, self.loss)?;
-        // The segments may be older than the rows. So may the list of members beside them, from which `has_peers` is known.
+        // The segments may be older than the rows, and lack pieces. `has_peers` cannot decide whether that matters, because
+        // it is read from the same old disk.
         if fault == MetadataFault::Ownerless || fault == MetadataFault::Newer && wants_refill {
             let marked = store.commit([meta_row(REFILLING_KEY)]);
             marked.map_err(|failure| failed(failure.into_io()))?;
