@@ -8,7 +8,9 @@ use holdfast_core::node::Input;
 use holdfast_core::registry::Registry;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::ReadError;
+use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::load::{Load, LoadToken};
+use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_store::LoadedRows;
 
 use super::effects::{DISK_US_MAX, note_input};
@@ -106,7 +108,7 @@ impl World {
         }
         let of = &mut self.members[member];
         let now = of.clock.read(self.now_us);
-        let mut effects = Vec::new();
+        let (mut effects, is_loaded) = (Vec::new(), matches!(input, Input::Loaded(..)));
         if let Process::Up(node) = &mut of.process {
             let (kind, trust) = (trace_text::input_kind(&input), node.trust());
             of.disk.reads.begin_step(rows);
@@ -120,7 +122,11 @@ impl World {
             let excuse = excuse.or(of.disk.reads.has_met_damage().then_some(Exemption::DamagedDiskRead));
             monitor.report_unless(self.now_us, Promise::LoadedFirst, found, excuse);
         }
-        self.after_step(monitor, member, cause, effects);
+        // Once a request has sent its write, its further loads are for replies, which may demand a second pass (rule D4).
+        let sends_write = |effect: &Effect| matches!(effect, Effect::Send(_, Envelope { header, message: Message::Write(_) }) if cause.request() == Some(header.request));
+        let has_begun = is_loaded && effects.iter().any(sends_write);
+        let cause_of_loads = if has_begun { Cause::Other } else { cause };
+        self.after_step_with(monitor, member, [cause, cause_of_loads], effects);
     }
 
     fn homes_known_to(&self, member: usize) -> Option<(Arc<Layout>, Arc<Registry>)> {
