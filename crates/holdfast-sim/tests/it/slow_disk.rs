@@ -54,13 +54,20 @@ fn timed(cluster: &mut SmallCluster, id: u128, at: usize, what: Request) -> (Ans
 
 #[test]
 fn a_get_and_a_listing_ask_other_homes_when_the_own_disk_hangs() {
-    let (mut cluster, hanging, _) = with_hanging_home();
-    let (answer, took_ms) = timed(&mut cluster, 2, hanging, get());
-    assert!(
-        matches!(&answer, Answer::Got(got) if got.bodies.len() == 1),
-        "{answer:?}"
-    );
-    assert!(took_ms < 50, "{took_ms} ms");
+    let get_after = |started_ms, took_ms_max| {
+        let (mut cluster, hanging, _) = with_hanging_home();
+        cluster.pass_ms(started_ms);
+        let (answer, took_ms) = timed(&mut cluster, 2, hanging, get());
+        assert!(
+            matches!(&answer, Answer::Got(got) if got.bodies.len() == 1),
+            "{answer:?}"
+        );
+        assert!(took_ms < took_ms_max, "{took_ms} ms");
+        (cluster, hanging)
+    };
+    get_after(3_000, 50);
+    // Until gossip reports the stand-in's disk as sound, a read waits for every home (rule Q3).
+    let (mut cluster, hanging) = get_after(0, 2_000);
     let list = List {
         settings: settings(2),
         prefix: String::new(),
