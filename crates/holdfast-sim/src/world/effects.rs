@@ -32,17 +32,6 @@ const RETRANSMIT_US: u64 = 200_000;
 impl World {
     /// Checks what a node wrote in a step, and carries out its effects.
     pub(super) fn after_step(&mut self, monitor: &mut Monitor, member: usize, cause: Cause, effects: Vec<Effect>) {
-        self.after_step_with(monitor, member, [cause; 2], effects);
-    }
-
-    /// Like [`Self::after_step`], where the steps that follow its loads have a cause of their own.
-    pub(super) fn after_step_with(
-        &mut self,
-        monitor: &mut Monitor,
-        member: usize,
-        [cause, cause_of_loads]: [Cause; 2],
-        effects: Vec<Effect>,
-    ) {
         let of = &mut self.members[member];
         let (Process::Up(node) | Process::Starting(node, _) | Process::Stopping(node, _)) = &of.process else {
             return;
@@ -139,7 +128,7 @@ impl World {
         self.plan_disk(member);
         self.plan_timer(member);
         self.plan_gossip(member);
-        self.begin_loads(monitor, member, cause_of_loads, loads);
+        self.begin_loads(monitor, member, cause, loads);
     }
 
     fn note_put_answered(&self, monitor: &mut Monitor, coordinator: usize, outcome: &PutOutcome) {

@@ -125,8 +125,18 @@ impl World {
         // Once a request has sent its write, its further loads are for replies, which may demand a second pass (rule D4).
         let sends_write = |effect: &Effect| matches!(effect, Effect::Send(_, Envelope { header, message: Message::Write(_) }) if cause.request() == Some(header.request));
         let has_begun = is_loaded && effects.iter().any(sends_write);
-        let cause_of_loads = if has_begun { Cause::Other } else { cause };
-        self.after_step_with(monitor, member, [cause, cause_of_loads], effects);
+        let mut for_replies = Vec::new();
+        effects.retain(|effect| match effect {
+            Effect::Load(token, load) if has_begun => {
+                for_replies.push((*token, load.clone()));
+                false
+            }
+            _ => true,
+        });
+        self.after_step(monitor, member, cause, effects);
+        if !self.members[member].has_left {
+            self.begin_loads(monitor, member, Cause::Other, for_replies);
+        }
     }
 
     fn homes_known_to(&self, member: usize) -> Option<(Arc<Layout>, Arc<Registry>)> {
