@@ -86,7 +86,7 @@ pub fn run_seeds(
     let soak = Mutex::new(SoakReport::default());
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
-            scope.spawn(|| {
+            spawn_worker(scope, || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if seed >= from + count {
@@ -248,7 +248,7 @@ pub fn find_faults(
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
             let (next, sender) = (&next, sender.clone());
-            scope.spawn(move || {
+            spawn_worker(scope, move || {
                 loop {
                     let at = next.fetch_add(1, Ordering::Relaxed);
                     let Some(one) = hunts.get(at) else { return };
@@ -270,4 +270,12 @@ pub fn find_faults(
             }
         }
     });
+}
+
+/// The world completes cached loads by recursion, and a node that resumes after a pause may chain hundreds of them.
+const STACK_BYTES: usize = 64 << 20;
+
+fn spawn_worker<'scope>(scope: &'scope std::thread::Scope<'scope, '_>, work: impl FnOnce() + Send + 'scope) {
+    let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
+    builder.spawn_scoped(scope, work).expect("a thread can be started");
 }
