@@ -14,7 +14,7 @@ import pytest
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError, ResponseStreamingError
 from fixtures import contents
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB
@@ -123,6 +123,13 @@ def read_only(directory):
         subprocess.run(undo, check=True)
 
 
+def is_read_whole(s3, bucket, key):
+    try:
+        return bool(read(s3, bucket, key))
+    except ResponseStreamingError:
+        return False
+
+
 @pytest.mark.soak
 @pytest.mark.heavy
 def test_three_of_six_disks_return_after_they_were_given_up(new_machine, work):
@@ -141,8 +148,9 @@ def test_three_of_six_disks_return_after_they_were_given_up(new_machine, work):
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["kind"] == "data_loss")
     assert "holdfast salvage" in diagnosis["action"], diagnosis
     s3 = machine.s3()
+    # Until a read has found this object lost, its answer may begin with the fragments that are left, and then break off.
     with pytest.raises(ClientError, match="holdfast salvage"):
-        read(s3, "kept", f"{CODED}-0")
+        until(lambda: is_read_whole(s3, "kept", f"{CODED}-0"))
     assert "holdfast salvage" in machine.holdfast("repair", "--lost").stderr
     for key in deleted:
         s3.delete_object(Bucket="changed", Key=key)

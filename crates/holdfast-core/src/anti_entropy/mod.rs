@@ -93,6 +93,8 @@ pub(crate) struct AntiEntropy {
     damage: KnownDamage,
     lasting: LastingDamage,
     chunk_repairs: ChunkRepairs,
+    /// Members whose comparison has skipped records, because this node's refill had not brought their buckets yet (rule S2).
+    postponed: BTreeSet<NodeId>,
     /// Homes to which a handoff is running.
     handing_off: BTreeMap<NodeId, hinted_handoff::Handoff>,
     /// Records being delivered to a home, so that none is sent twice at once.

@@ -238,8 +238,10 @@ impl CompareOp {
                 Task::Repair(place)
                     if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() =>
                 {
-                    self.is_partial = true
+                    self.is_partial = true;
+                    step.anti_entropy.postponed.insert(self.peer);
                 }
+
                 Task::Repair(place) => {
                     if step.anti_entropy.repairing.len() >= REPAIRS_MAX {
                         self.tasks.push_front(Task::Repair(place));
