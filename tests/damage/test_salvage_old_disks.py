@@ -16,6 +16,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError, ResponseStreamingError
 from fixtures import contents
+from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB
 from fixtures.machine import contents as files_in
