@@ -234,11 +234,11 @@ impl CompareOp {
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
             match task {
-                // With a guessed N, the repair could leave the record on a member that is no home, for ever.
+                // With a guessed N, the repair could leave the record on a member that is no home, for ever. The comparison
+                // is repeated instead, and this node abstains meanwhile.
                 Task::Repair(place)
                     if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() =>
                 {
-                    self.is_partial = true;
                     step.anti_entropy.postponed.insert(self.peer);
                 }
 
