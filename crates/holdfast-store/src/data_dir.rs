@@ -38,7 +38,7 @@ use crate::rows_link::LINK_FILE;
 /// The number in the file `FORMAT`. A store keeps the oldest format that its contents allow, so that an operator
 /// can go back to an earlier release.
 ///
-/// The next format must be numbered 1000 or higher, because released programs take the [`UNUSED_NUMBERS`] for damage.
+/// The next format must be numbered 1000 or higher, because release 0.5.0 treats [`UNUSED_NUMBERS`] as corruption.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u32)]
 pub enum StoreFormat {

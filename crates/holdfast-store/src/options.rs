@@ -25,7 +25,7 @@ pub enum MetadataPlace {
 /// The operator's consent to open a store whose metadata are missing, or of another age than its segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MetadataRepair {
-    /// A store with old segments counts as an old copy (rule T7), if it has peers.
+    /// If the segments are older than the rows, a member with peers sets its rows aside and refills them (rule T7).
     Refill,
     /// It keeps its rows.
     KeepRows,

@@ -54,7 +54,7 @@ const CONFIRM_WAIT_MS: u64 = 5_000;
 pub(super) struct Handoff {
     /// Whether the present walk could read and send any hint.
     has_sent: bool,
-    /// How many hints the last walk has left although it could read none. It is zero again once a hint is sent.
+    /// The number of hints that remained after a walk that could read none. Sending a hint resets it to zero.
     unreadable_count: u64,
 }
 
@@ -113,7 +113,7 @@ struct HandoffOp {
     /// The walk pauses until then, in monotonic microseconds.
     paused_until_us: Option<u64>,
     backoff_ms: u64,
-    /// How many hints the home was owed before this walk began.
+    /// The number of undelivered hints for this home at the end of the previous walk, or at the start of the handoff.
     owed_count: u64,
     /// The key of the next chunk to deliver, while its header is loaded.
     next_hint: Option<Vec<u8>>,

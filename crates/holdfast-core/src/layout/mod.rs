@@ -369,7 +369,7 @@ impl Layout {
         (self.old_list(Partition(0), N_ALL).iter().copied().chain(former)).chain(self.recalled())
     }
 
-    /// The members that were leaving when the change began, and serve again now.
+    /// The draining members that an operator has added again in this joint layout (rule L5).
     pub(crate) fn recalled(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.old.iter().flat_map(|old| old.recalled.iter().copied())
     }

@@ -126,7 +126,7 @@ impl Layout {
         Ok(())
     }
 
-    /// There must be at least one, all must serve, and their ids must ascend.
+    /// Decodes the list of recalled members. It must be non-empty, sorted by id, and name only serving members.
     fn read_recalled(&self, from: &mut Decoder<'_>) -> Result<BTreeSet<NodeId>, DecodeError> {
         let nodes = (0..from.count(8)?)
             .map(|_| from.u64().map(NodeId))

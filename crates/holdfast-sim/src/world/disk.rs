@@ -115,7 +115,7 @@ impl RecordingDisk {
         self.drops.remove(&token)
     }
 
-    /// The parts that its manifests and uploads name.
+    /// The ids of the parts that the manifests and the uploads on this disk reference.
     pub(super) fn named_parts(&self) -> BTreeSet<PartId> {
         let manifests = (self.store.rows(Space::Bodies)).filter_map(|(_, body)| decode_manifest(body).ok());
         let uploaded = (self.store.rows(Space::Parts)).filter_map(|(_, row)| Some(decode_part(row).ok()?.part.part));

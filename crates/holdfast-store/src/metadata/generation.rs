@@ -80,7 +80,8 @@ impl MetadataDir {
     }
 }
 
-/// Whether two names of directories differ as after a flipped bit. Those of two stores differ in 16 random digits.
+/// Whether two directory names differ in exactly one byte, which indicates corruption. The names of different stores
+/// end in 16 random digits, so they differ in more.
 fn is_misspelled(one: &OsStr, other: &OsStr) -> bool {
     let pairs = one.as_encoded_bytes().iter().zip(other.as_encoded_bytes());
     one.len() == other.len() && pairs.filter(|(one, other)| one != other).count() == 1

@@ -94,7 +94,7 @@ impl OldStore {
         Vec::from_iter(self.segments().into_iter().map(|number| self.files.path(number)))
     }
 
-    /// The files of a directory that cannot be listed may still open by their names, which the index knows.
+    /// Lists the segments. If `read_dir` fails, it falls back to the segments that the index names and that still exist.
     fn segments(&self) -> Vec<SegmentNumber> {
         self.files.list().unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound {

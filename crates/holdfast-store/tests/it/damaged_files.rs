@@ -249,7 +249,7 @@ fn the_pieces_of_a_missing_segment_leave_the_index_and_return_with_the_file() {
     );
 }
 
-/// A damaged inode leaves a name that `stat` fails on, as a dangling link does. It kept the whole member down.
+/// A failing `stat` on one segment prevented the member's start. A dangling symlink stands in for the damaged inode.
 #[test]
 fn a_segment_that_is_listed_but_cannot_be_found_counts_as_missing() {
     let (subject, _) = filled("bad-inode");

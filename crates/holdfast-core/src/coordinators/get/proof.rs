@@ -111,7 +111,8 @@ impl GetOp {
     /// Whether a former home has stored a later change of the key. Such a member answers a read from its hints, so no
     /// copy shows that change.
     fn is_older_than_former_home(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
-        // The testimony on the null version covers all versions, which do not change it.
+        // For the null version, a former home reports the highest tick of all versions. A get of `versionId=null` must
+        // ignore that tick, because other versions do not change the null version.
         if self.versions.is_none() && self.place.version.is_null() && self.settings.versioning.has_versions() {
             return false;
         }

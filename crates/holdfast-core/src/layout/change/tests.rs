@@ -88,7 +88,7 @@ fn cancelling_undoes_every_plan_since_the_last_settled_layout() {
     );
 }
 
-/// It became a spare. Its chunks were then not awaited, and the budget did not count its loss.
+/// The cancel made the member a spare, so no handover waited for its chunks, and the budget did not count its loss.
 #[test]
 fn a_leaving_member_that_was_added_again_goes_on_leaving_after_a_cancel() {
     let former = NodeId(1);

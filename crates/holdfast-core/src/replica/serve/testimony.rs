@@ -69,7 +69,7 @@ fn former_tick(step: &ReplicaStep<'_>, place: &Place) -> Result<Tick, ReadError>
     })
 }
 
-/// The row keys of all versions of a key but the null version.
+/// The range of row keys that holds an object's versions with an id. The null version lies outside it.
 fn version_range(place: &Place) -> [Vec<u8>; 2] {
     let from = place.tagged_key(VERSION_TAG);
     [from.clone(), after_prefix(from)]

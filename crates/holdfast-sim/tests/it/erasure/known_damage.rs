@@ -408,7 +408,8 @@ fn a_spare_ends_its_refill_beside_a_dead_member() {
     assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| !is_refilling(cluster)));
 }
 
-/// Two members had lost their rows and guessed three copies. One repaired the other, which was no home and kept the row.
+/// Two wiped members did not know the bucket's N=2, and assumed the default of 3. A read repair by one of them then
+/// wrote the record to the other, which is no home and never removed it.
 #[test]
 fn a_refill_leaves_no_record_on_a_member_that_is_no_home() {
     let (mut cluster, _) = copied::<5>(None);
