@@ -27,7 +27,7 @@ use tracing::{info, warn};
 use crate::chunks::meta_row;
 use crate::data_dir::{DataDir, NEXT_ROWS, remove_empty_journal};
 use crate::disk::{Disk, WhichSync};
-use crate::journal::Journal;
+use crate::journal::{Journal, MARK_FILE};
 use crate::loss::LossMarker;
 use crate::old_copy::{ROWS_PER_BATCH, ensure_dir, set_rows_aside};
 use crate::open_error::{MetadataFault, OpenError};
@@ -189,8 +189,11 @@ impl RowsPlacer<'_> {
     fn repair(&mut self, fault: MetadataFault, home: &Path) -> Result<(), OpenError> {
         let (disk, rows) = (self.disk, self.data_dir.rows());
         let failed = |error| OpenError::from_io(home, error);
-        // A crash during the repair of missing rows leaves incomplete ones without `OWNER`.
-        let is_resumed = fault == MetadataFault::Ownerless && self.options.metadata.repair.is_some();
+        // A crash during the repair of missing rows leaves incomplete ones without `OWNER`. Rows with a sync mark were
+        // complete, so whatever they lack is damage (rule R2).
+        let is_resumed = fault == MetadataFault::Ownerless
+            && self.options.metadata.repair.is_some()
+            && !rows.join(MARK_FILE).try_exists().map_err(failed)?;
         let is_missing = fault == MetadataFault::Missing || is_resumed;
         if is_missing {
             self.discard()?;

@@ -297,3 +297,17 @@ fn a_damaged_owner_or_name_of_the_rows_is_written_again() {
         assert!(owner.exists() && rows_home(&data).expect("read").join("OWNER") == owner);
     }
 }
+
+/// With a repair allowed, rows without `OWNER` were taken for a new database, in which a journal may be missing.
+#[test]
+fn rows_without_an_owner_are_checked_like_any_others() {
+    let devices = Devices::new("a");
+    let home = rows_home(&devices.path("data")).expect("read");
+    for file in ["OWNER", "rows/0.jnl"] {
+        fs::remove_file(home.join(file)).expect("removed");
+    }
+    let mut options = devices.options("a");
+    options.metadata.repair = Some(Refill);
+    let opened = open_engine(&devices.path("data"), options, Arc::new(Recorder::default()));
+    assert!(matches!(opened, Err(OpenError::Damaged { .. })), "{opened:?}");
+}
