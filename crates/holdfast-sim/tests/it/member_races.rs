@@ -324,7 +324,7 @@ fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
 }
 
 /// All homes were away. A stand-in served its undelivered version, while a former home with a later version, or with the
-/// removal of that one, answered that it had no hint.
+/// removal of that one, answered that it had no hint. A former home that could not read its rows did the same.
 #[test]
 fn a_hint_is_not_served_beside_the_newer_row_of_a_former_home() {
     let setting = |fault| (cluster(6, 0, fault), ());
@@ -333,7 +333,7 @@ fn a_hint_is_not_served_beside_the_newer_row_of_a_former_home() {
         sloppy: true,
         ..BUCKET
     };
-    for is_removed in [false, true] {
+    for (is_removed, is_damaged) in [(false, false), (true, false), (true, true)] {
         holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
             let partition = Place::of(&BUCKET, "k", PARTITION_BITS).partition;
             let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(partition));
@@ -376,6 +376,12 @@ fn a_hint_is_not_served_beside_the_newer_row_of_a_former_home() {
             write(cluster, a, put);
             change_copies(cluster, 3);
             [a, b, c].into_iter().for_each(|home| cluster.isolate(home));
+            for former_home in [d, e].into_iter().filter(|_| is_damaged) {
+                let disk = &mut cluster.nodes[former_home].1;
+                let keys = Vec::from_iter(disk.rows(Space::Rows).map(|(key, _)| key.to_vec()));
+                let mut of_key = keys.iter().filter(|key| key.starts_with(&partition.0.to_be_bytes()));
+                assert!(of_key.all(|key| disk.corrupt(Space::Rows, key)));
+            }
             let mut is_served = |version| {
                 let get = Get {
                     settings,

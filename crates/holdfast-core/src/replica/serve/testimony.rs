@@ -38,8 +38,8 @@ pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Pla
     if let Some(place) = place {
         add_hints_of_key(step, place, &mut testimony)?;
         if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, DAMAGE_LEVEL) {
-            // Damage to a former row must not withhold the testimony on a sound hint.
-            testimony.former_tick = former_tick(step, place).unwrap_or_default();
+            // An unreadable former row may be newer than any hint. The rest of the testimony still holds.
+            testimony.former_tick = former_tick(step, place).unwrap_or(Tick(u64::MAX));
         }
     }
     Ok(testimony)

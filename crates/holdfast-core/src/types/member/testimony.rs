@@ -17,6 +17,6 @@ pub struct Testimony {
     /// The context of its hint for the named record. By this a get tells that hint from the row of a former home.
     pub hinted: Context,
     /// A hint below this tick may be outdated, by the rows of that key which the member still has as a former home.
-    /// It is zero without such rows.
+    /// It is zero without such rows, and the highest tick if they cannot be read.
     pub former_tick: Tick,
 }
