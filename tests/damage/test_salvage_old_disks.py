@@ -16,7 +16,6 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError, ResponseStreamingError
 from fixtures import contents
-from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB
 from fixtures.machine import contents as files_in
@@ -124,11 +123,13 @@ def read_only(directory):
         subprocess.run(undo, check=True)
 
 
-def is_read_whole(s3, bucket, key):
-    try:
-        return bool(read(s3, bucket, key))
-    except ResponseStreamingError:
-        return False
+def assert_lost(s3, bucket, key):
+    """A get breaks off at the first lost fragment, and answers 500 if it begins there. Each quarter is one data fragment."""
+    with pytest.raises((ClientError, ResponseStreamingError)):
+        read(s3, bucket, key)
+    with pytest.raises(ClientError, match="holdfast salvage"):
+        for offset in range(CODED // 8, CODED, CODED // 4):
+            read(s3, bucket, key, Range=f"bytes={offset}-{offset}")
 
 
 @pytest.mark.soak
@@ -149,9 +150,7 @@ def test_three_of_six_disks_return_after_they_were_given_up(new_machine, work):
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["kind"] == "data_loss")
     assert "holdfast salvage" in diagnosis["action"], diagnosis
     s3 = machine.s3()
-    # Until a read has found this object lost, its answer may begin with the fragments that are left, and then break off.
-    with pytest.raises(ClientError, match="holdfast salvage"):
-        until(lambda: is_read_whole(s3, "kept", f"{CODED}-0"))
+    assert_lost(s3, "kept", f"{CODED}-0")
     assert "holdfast salvage" in machine.holdfast("repair", "--lost").stderr
     for key in deleted:
         s3.delete_object(Bucket="changed", Key=key)
