@@ -27,7 +27,7 @@ REFILL_MAY_END_S = 10
 # How long the status may take to report what a read has found.
 STATUS_LAG_S = 10
 # With peers, the status may ask only for these steps.
-HARMLESS_STEPS = {"bring back", "wait", "holdfast repair", *advice.OPTIONAL}
+HARMLESS_STEPS = {"bring back", "wait", *advice.OPTIONAL}
 NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|checksum|cannot be read)")
 
 

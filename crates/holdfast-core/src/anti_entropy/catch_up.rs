@@ -2,15 +2,36 @@
 //!
 //! If no node stood in, no hint counts the writes that a home has missed. Only a comparison finds
 //! them (rule A1). So two nodes have caught up once a whole comparison has ended, and every key that
-//! it found to differ is repaired. After a failure, the next regular comparison counts.
+//! it found to differ is repaired. A comparison that fails is retried with exponential backoff, because
+//! the next periodic one with that member may be hours away.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
+use crate::anti_entropy::compare::CompareOp;
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
+
+/// The pause before the first retry, in milliseconds. It doubles, because a full disk can fail comparisons for days.
+const FIRST_PAUSE_MS: u64 = 2_000;
+
+#[derive(Default)]
+pub(super) struct CatchUpRetries {
+    /// For each member that is up, and whose comparison has failed.
+    backoffs: BTreeMap<NodeId, Backoff>,
+    /// The member with which a retry is running.
+    running: Option<NodeId>,
+}
+
+#[derive(Default)]
+struct Backoff {
+    retries: u32,
+    /// In monotonic microseconds. `None`: the last attempt is not known to have failed yet.
+    due_us: Option<u64>,
+}
 
 /// The comparison that counts for each member. No entry: none has begun, or it has failed.
 #[derive(Default)]
@@ -30,6 +51,10 @@ impl CatchUp {
         self.0
             .get(&member)
             .is_some_and(|counted| counted.has_ended && counted.repairing.is_empty())
+    }
+
+    fn is_repairing(&self, member: NodeId) -> bool {
+        self.0.get(&member).is_some_and(|counted| !counted.repairing.is_empty())
     }
 
     /// A running comparison still counts, because the loss of the member would have ended it.
@@ -74,6 +99,39 @@ impl CatchUp {
 }
 
 impl AntiEntropyStep<'_> {
+    /// Retries the comparisons with members that have not caught up, or that may lack chunks which this disk could not
+    /// read (rule E8). Only one retry runs at a time, because several would repair the same keys and delay each other.
+    pub(super) fn retry_catching_up(&mut self) {
+        // A retry would fail again on a full disk, or before a refill has brought the registry (rule S2).
+        if self.disk().is_full() || self.disk().trust().may_lack_buckets() {
+            return;
+        }
+        let state = &*self.anti_entropy;
+        let members = self.layout().members().iter().map(|member| member.id);
+        let up = members.filter(|node| *node != self.me() && self.is_up(*node));
+        let behind =
+            Vec::from_iter(up.filter(|node| !state.has_caught_up_with(*node) || state.unserved.contains(node)));
+        let (now, state) = (self.now(), &mut *self.anti_entropy);
+        let retries = &mut state.catch_up_retries;
+        retries.backoffs.retain(|node, _| behind.contains(node));
+        retries.running = retries.running.filter(|node| state.comparing.contains(node));
+        if retries.running.is_some() {
+            return;
+        }
+        for node in behind {
+            if state.comparing.contains(&node) || state.catch_up.is_repairing(node) {
+                continue;
+            }
+            let backoff = retries.backoffs.entry(node).or_default();
+            let pause_ms = FIRST_PAUSE_MS.saturating_mul(2u64.saturating_pow(backoff.retries));
+            if *backoff.due_us.get_or_insert(now.after_ms(pause_ms)) <= now.mono_us {
+                (backoff.retries, backoff.due_us) = (backoff.retries + 1, None);
+                retries.running = Some(node);
+                return CompareOp::spawn(self, node);
+            }
+        }
+    }
+
     /// Lets this node testify to each member whose records it has compared and repaired (rule Q6).
     pub(super) fn note_equal_records(&mut self) {
         let counted = self.anti_entropy.catch_up.0.iter_mut();

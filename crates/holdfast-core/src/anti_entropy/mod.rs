@@ -28,7 +28,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::anti_entropy::catch_up::CatchUp;
+use crate::anti_entropy::catch_up::{CatchUp, CatchUpRetries};
 use crate::gc::GcStep;
 use crate::layout::Layout;
 use crate::replica::fingerprints::FingerprintIndex;
@@ -68,6 +68,7 @@ pub(crate) struct AntiEntropy {
     /// Members with which a comparison is running.
     comparing: BTreeSet<NodeId>,
     catch_up: CatchUp,
+    catch_up_retries: CatchUpRetries,
     /// The disk was full at the last check.
     was_full: bool,
     /// Comparisons with a member since its chunks were compared, too. No entry: the member has been
@@ -93,8 +94,6 @@ pub(crate) struct AntiEntropy {
     damage: KnownDamage,
     lasting: LastingDamage,
     chunk_repairs: ChunkRepairs,
-    /// Members whose comparison has skipped records, because this node's refill had not brought their buckets yet (rule S2).
-    postponed: BTreeSet<NodeId>,
     /// Homes to which a handoff is running.
     handing_off: BTreeMap<NodeId, hinted_handoff::Handoff>,
     /// Records being delivered to a home, so that none is sent twice at once.

@@ -82,10 +82,10 @@ impl AntiEntropyStep<'_> {
             return;
         }
         self.disk_mut().plan_filling();
-        self.repeat_postponed_comparisons();
         if self.anti_entropy.deliveries.sample_if_due(self.below.replica()) {
             self.repeat_unreported_comparisons();
             self.compare_with_refilling_members();
+            self.retry_catching_up();
         }
         let every_us = self.compare_every_us();
         let due_us = *self
@@ -101,20 +101,6 @@ impl AntiEntropyStep<'_> {
         self.retry_repairs();
         if let Some(node) = self.anti_entropy.turns.next(me, &preferred, &unrelated) {
             CompareOp::spawn(self, node);
-        }
-    }
-
-    /// Repeats the comparisons that have skipped unknown buckets, because the periodic ones may be hours away (rule S2).
-    fn repeat_postponed_comparisons(&mut self) {
-        if self.disk().trust().may_lack_buckets() {
-            return;
-        }
-        for node in core::mem::take(&mut self.anti_entropy.postponed) {
-            if self.anti_entropy.comparing.contains(&node) {
-                self.anti_entropy.postponed.insert(node);
-            } else if self.is_up(node) {
-                CompareOp::spawn(self, node);
-            }
         }
     }
 

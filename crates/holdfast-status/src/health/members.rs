@@ -130,7 +130,8 @@ impl ClusterHealth<'_> {
                 let text = format!("{name} cannot read data that other {} may lack.", self.members_noun());
                 findings.push(HealthFinding {
                     advice: format!(
-                        "run `holdfast repair`; if this stays, make a backup, check the drive of {name}, and replace it"
+                        "make a backup, and keep everything running while {name} retries; if this stays, run \
+                         `holdfast repair`; if it still stays, check the drive of {name}, and replace it"
                     ),
                     ..FindingKind::DiskStalled.says(text)
                 });

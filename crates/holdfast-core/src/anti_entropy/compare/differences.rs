@@ -234,14 +234,12 @@ impl CompareOp {
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
             match task {
-                // With a guessed N, the repair could leave the record on a member that is no home, for ever. The comparison
-                // is repeated instead, and this node abstains meanwhile.
+                // With a guessed N, the repair could leave the record on a member that is no home, for ever.
                 Task::Repair(place)
                     if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() =>
                 {
-                    step.anti_entropy.postponed.insert(self.peer);
+                    self.is_partial = true;
                 }
-
                 Task::Repair(place) => {
                     if step.anti_entropy.repairing.len() >= REPAIRS_MAX {
                         self.tasks.push_front(Task::Repair(place));

@@ -402,11 +402,9 @@ impl CompareOp {
         let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
         if are_rows_compared {
             step.anti_entropy.lasting.rows_compared(self.peer, self.begun_us);
-            step.disk_mut().registry_compared(self.peer, self.begun_us);
-        }
-        let missing = self.missing.take().filter(|_| are_rows_compared);
-        if step.disk_mut().compared(self.peer, self.begun_us, missing) {
-            step.acceptor_mut().copy_all_from(self.peer);
+            if step.disk_mut().compared(self.peer, self.begun_us, self.missing.take()) {
+                step.acceptor_mut().copy_all_from(self.peer);
+            }
         }
         let has_read_all = self.record_read_errors(step);
         let is_complete = self.what().is_none() && !self.is_partial;

@@ -386,16 +386,8 @@ impl Disk<'_> {
         (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
     }
 
-    /// Notes that a comparison has covered all rows, however many of them were missing.
-    pub(crate) fn registry_compared(&mut self, node: NodeId, begun_us: u64) {
-        let is_sound = self.trust_of(node) == Some(Trust::Sound);
-        if let Some(filling) = &mut self.state.trust.filling {
-            filling.has_registry |= is_sound && filling.from_us.is_some_and(|from_us| begun_us >= from_us);
-        }
-    }
-
-    /// A comparison with a member has ended. `missing` holds the rows that this node lacked; `None`
-    /// if there were too many to remember, or if the comparison was cut short. Returns whether all
+    /// A comparison with a member has covered all rows. `missing` holds the rows that this node lacked;
+    /// `None` if there were too many to remember, or if they are not all known. Returns whether all
     /// rows of the member are here now, so that its acceptor states must be copied next (rule C6).
     pub(crate) fn compared(&mut self, node: NodeId, begun_us: u64, missing: Option<BTreeSet<MissingRow>>) -> bool {
         // A member that is filling its own disk lacks what it should give.
@@ -404,6 +396,7 @@ impl Disk<'_> {
             return false;
         };
         let counts = is_sound && filling.from_us.is_some_and(|from_us| begun_us >= from_us);
+        filling.has_registry |= counts;
         let (Some(missing), true) = (missing, counts) else {
             return false;
         };

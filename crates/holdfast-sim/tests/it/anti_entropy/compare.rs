@@ -239,6 +239,24 @@ fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
     assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
 }
 
+/// After one failed repair, the status said "catching up" until the next periodic comparison of that pair.
+#[test]
+fn a_failed_catch_up_is_retried_before_the_periodic_comparison() {
+    let mut cluster = SmallCluster::configured(3, None, |config| config.compare_every_ms = 3_600_000);
+    cluster.isolate(2);
+    put_all(&mut cluster, 0..10);
+    cluster.pass_ms(30_000);
+    cluster.loses = |_, _, message| matches!(message, Message::Read { .. } | Message::Write(_));
+    cluster.join(0, 2);
+    cluster.join(1, 2);
+    cluster.pass_ms(10_000);
+    assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(30_000);
+    assert!(cluster.nodes.iter().all(|(node, _)| node.not_caught_up().is_empty()));
+    assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
+}
+
 #[test]
 fn a_node_catches_up_when_its_disk_has_room_again() {
     let mut cluster = SmallCluster::new(3);
