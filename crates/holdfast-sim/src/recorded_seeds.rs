@@ -22,7 +22,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::LivesLeftOut, &[Plain], &[PowerCut], 2),
     (Planted::SecondPassLeftOut, &[Plain], &[Partition, Loss], 1),
     (Planted::AnswerBeforeOwnSync, &[Plain], &[SlowDisk], 0),
-    (Planted::DotsWithoutContexts, &[Plain], &[Partition, Loss], 11),
+    (Planted::DotsWithoutContexts, &[Plain], &[Partition, Loss], 23),
     (Planted::RequestIdIgnored, &[Plain], &[LostAnswers], 0),
     (Planted::ClaimLeftOut, &[Plain], &[Pause, LateDelivery], 5),
     (Planted::HintStruckOffUnseen, &[Plain], &[Partition, SlowDisk, Reorder], 7),
@@ -53,7 +53,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::OlderStampTaken, &[Members], &[Loss], 1),
     (Planted::CoordinatorKeepsOldHomes, &[Members], &[Loss], 0),
     (Planted::DroppedUnconfirmed, &[Members], &[Loss], 13),
-    (Planted::HintsNotRedirected, &[Members], &[Partition], 13),
+    (Planted::HintsNotRedirected, &[Members], &[Partition], 5),
     (Planted::GoodbyeAfterFailure, &[Plain], &[DiskRefusesWrites], 0),
     (Planted::VersionIdIgnoresContent, &[Versions], &[Loss], 0),
     (Planted::VersionNotLifted, &[Versions], &[Loss, ClockJump], 4),
@@ -78,12 +78,12 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::FragmentStandInIgnoresHosts, &[FiveCopies, Hosts], &[HostPowerCut, Kill], 27),
     (Planted::FallbackNeedsThreeHosts, &[FiveCopies, BudgetSpent], &[HostCutOff], 9),
     (Planted::FillingWaitsForThree, &[FiveCopies, BudgetSpent], &[Kill], 9),
-    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 35),
+    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 11),
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 1),
-    (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 8),
-    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 1),
+    (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 14),
+    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 5),
 ];
 
 #[must_use]
