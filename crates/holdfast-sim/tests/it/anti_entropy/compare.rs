@@ -228,10 +228,10 @@ fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
     // The comparison of the first node with the third ends, but its repairs wait for the second.
     cluster.hold(1, 0);
     cluster.join(0, 2);
-    for _ in 0..2 {
-        assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
-        cluster.pass_ms(30_000);
-    }
+    assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
+    // The repairs have timed out after 3 s, which does not count either. Their retry is not due yet.
+    cluster.pass_ms(4_000);
+    assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
     cluster.release(1, 0);
     cluster.join(1, 2);
     cluster.pass_ms(2 * COMPARE_EVERY_MS);
