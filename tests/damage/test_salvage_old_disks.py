@@ -124,7 +124,7 @@ def read_only(directory):
 
 
 def assert_lost(s3, bucket, key):
-    """A get breaks off at the first lost fragment, and answers 500 if it begins there. Each quarter is one data fragment."""
+    """A whole get answers 500 or breaks off. A range within a lost fragment answers 500, and each quarter is one data fragment."""
     with pytest.raises((ClientError, ResponseStreamingError)):
         read(s3, bucket, key)
     with pytest.raises(ClientError, match="holdfast salvage"):

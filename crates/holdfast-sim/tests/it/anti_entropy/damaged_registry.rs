@@ -68,7 +68,7 @@ fn a_registry_that_cannot_be_listed_is_compared_until_it_can() {
         |cluster, [a, ..]| {
             damage(cluster, a, Space::Rows, &entry("bucket"));
             cluster.restart(a);
-            // By then the backoff of ordinary retries exceeds the rest of the story (rule A1).
+            // By then the backoff of ordinary retries exceeds the rest of the story, and no periodic comparison is due (rule A1).
             cluster.pass_ms(3_000_000);
             cluster.loses_comparisons = false;
             cluster.pass_ms(30_000);
