@@ -10,7 +10,8 @@ LEADING_DIGIT = 3
 
 
 @pytest.mark.parametrize("name", ["OWNER", "METADATA"])
-def test_the_advice_after_a_flipped_generation_loses_nothing(new_machine, work, name):
+@pytest.mark.parametrize("fault", ["flipped", "removed"])
+def test_the_advice_after_a_flipped_or_lost_generation_loses_nothing(new_machine, work, name, fault):
     machine, disk, flash = new_machine("a"), work / "disk", work / "flash"
     flash.mkdir()
     flags = ["--allow-shared-disk", f"--metadata={flash}"]
@@ -21,7 +22,10 @@ def test_the_advice_after_a_flipped_generation_loses_nothing(new_machine, work, 
         machine.s3().put_object(Bucket="kept", Key=key, Body=body)
     machine.stop()
     (file,) = [*flash.glob(f"*/{name}"), *disk.glob(f"store/{name}")]
-    files.flip_bit(file, LEADING_DIGIT)
+    if fault == "flipped":
+        files.flip_bit(file, LEADING_DIGIT)
+    else:
+        file.unlink()
 
     def launch(*more):
         machine.launch([disk], *flags, *more)

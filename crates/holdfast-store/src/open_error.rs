@@ -59,9 +59,9 @@ pub enum MetadataFault {
     Missing,
     #[error("belong to another disk")]
     Foreign,
-    /// A start repairs this by itself.
-    #[error("have lost their file OWNER, or it is damaged")]
-    Ownerless,
+    /// A member with peers repairs this by itself, because they notice old rows (rule S1).
+    #[error("are of unknown age, because the file OWNER or METADATA is lost or damaged")]
+    Undated,
     #[error("lie on a metadata device, but the file METADATA that names their directory is lost or damaged")]
     Unlinked,
     #[error("are older than their data disk")]
@@ -84,17 +84,24 @@ impl MetadataFault {
         match self {
             Self::NotConfigured => "set --metadata to the parent of that directory, or to `off` to move them back",
             Self::Missing => {
-                "mount the metadata device; only if it is lost, mount an empty one and start once with --disk-lost=fill"
+                "mount the metadata device, and start the server with --metadata; only if the device is lost, mount an \
+                 empty one and start once with --disk-lost=fill, which brings back nothing on a single machine"
             }
             Self::Foreign => "give that directory the name in its file OWNER, or move it away",
-            Self::Ownerless => "check the metadata device, and start the server",
+            Self::Undated => {
+                "start once with --disk-lost=fill, which keeps them; a device that was restored from a snapshot then \
+                 serves its old state"
+            }
             Self::Unlinked => {
                 "mount the metadata device, leave only the current directory of this member on it, and start the server \
-                 with --metadata"
+                 with --metadata; if that directory has no file OWNER either, write METADATA as the manual's page on \
+                 metadata devices shows"
             }
-            Self::Older => "mount the current metadata device; only if it is lost, start once with --disk-lost=fill",
+            Self::Older => {
+                "mount the current metadata device; only if there is no newer one, start once with --disk-lost=fill"
+            }
             Self::Newer => {
-                "mount the current data disk; only if it is lost, start once with --disk-lost=fill, or with \
+                "mount the current data disk; only if there is no newer one, start once with --disk-lost=fill, or with \
                  --disk-lost=give-up if more disks are old than the cluster can lose"
             }
             Self::NoRoom => "make room there, or choose another --metadata; `off` keeps them on the data disks",

@@ -80,6 +80,13 @@ impl MetadataDir {
     }
 }
 
+/// The generation of a directory on a metadata device. `None`: it has no sound file `OWNER` of its own.
+pub(crate) fn generation_of(home: &Path) -> Option<u64> {
+    let text = fs::read_to_string(home.join(OWNER_FILE)).ok()?;
+    let (generation, name) = split_generation(&text)?;
+    (home.file_name()? == name).then_some(generation)
+}
+
 /// Whether two directory names differ in exactly one byte, which indicates corruption. The names of different stores
 /// end in 16 random digits, so they differ in more.
 fn is_misspelled(one: &OsStr, other: &OsStr) -> bool {

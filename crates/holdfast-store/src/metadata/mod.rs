@@ -30,12 +30,14 @@ use crate::disk::{Disk, WhichSync};
 use crate::journal::{Journal, MARK_FILE};
 use crate::loss::LossMarker;
 use crate::old_copy::{ROWS_PER_BATCH, ensure_dir, set_rows_aside};
+use crate::old_store::{Damage, RowLoss};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataPlace, MetadataRepair, Options};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::{RowsLink, is_link_lost};
 pub(crate) use generation::Generation;
 use generation::MetadataDir;
+pub(crate) use generation::generation_of;
 
 /// Sorts above every key of the index.
 const END: &[u8] = &[u8::MAX; 32];
@@ -84,6 +86,9 @@ fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsL
         return RowsLink::read(root).map_err(failed);
     }
     let home = only_home_on_device(options)?.ok_or_else(|| MetadataFault::Unlinked.at(root))?;
+    if options.metadata.repair.is_none() && !options.has_peers {
+        return Err(MetadataFault::Undated.at(&home.path));
+    }
     warn!(path = %home.path.display(), "the file METADATA was lost or damaged, and now names these rows again");
     let link = RowsLink {
         generation: home.generation.next_multiple_of(2),
@@ -91,6 +96,17 @@ fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsL
         discard: None,
     };
     link.write(disk, root).map(|()| link).map_err(failed)
+}
+
+/// Why the rows on a store's metadata device may lack writes, by their generation. It neither locks nor writes.
+pub(crate) fn doubt_on_age(root: &Path) -> Option<Damage> {
+    let link = RowsLink::read(root).ok().filter(|link| link.home != root)?;
+    let what = match generation_of(&link.home) {
+        None => "its file OWNER is lost or damaged, so the rows may be from an old snapshot",
+        Some(of_rows) if of_rows + 1 < link.generation => "its rows are older than their data disk",
+        Some(_) => return None,
+    };
+    Some(Damage::new(&link.home, what, RowLoss::Rows))
 }
 
 /// Locks the member's directory on the device, if it has exactly one that is complete.
@@ -142,7 +158,7 @@ impl RowsPlacer<'_> {
         self.data_dir.rows_home.clone_from(&home);
         let (of_rows, of_segments) = (self.locked.as_ref().map(|found| found.generation), self.link.generation);
         let fault = match of_rows {
-            None if ownerless.is_some() => MetadataFault::Ownerless,
+            None if ownerless.is_some() => MetadataFault::Undated,
             None => MetadataFault::Missing,
             Some(of_rows) if of_rows + 1 < of_segments => MetadataFault::Older,
             Some(of_rows) if of_rows > of_segments + 1 => MetadataFault::Newer,
@@ -150,7 +166,7 @@ impl RowsPlacer<'_> {
             Some(_) => return self.save_link(&home, self.link.discard.clone()),
         };
         let error = fault.at(if of_rows.is_some() { &home } else { &linked });
-        if self.options.metadata.repair.is_none() && fault != MetadataFault::Ownerless {
+        if self.options.metadata.repair.is_none() && !(fault == MetadataFault::Undated && self.options.has_peers) {
             return Err(error);
         }
         warn!(%error, "the index of large objects is rebuilt, which reads the whole disk before this member starts");
@@ -191,7 +207,7 @@ impl RowsPlacer<'_> {
         let failed = |error| OpenError::from_io(home, error);
         // A crash during the repair of missing rows leaves incomplete ones without `OWNER`. Rows with a sync mark were
         // complete, so whatever they lack is damage (rule R2).
-        let is_resumed = fault == MetadataFault::Ownerless
+        let is_resumed = fault == MetadataFault::Undated
             && self.options.metadata.repair.is_some()
             && !rows.join(MARK_FILE).try_exists().map_err(failed)?;
         let is_missing = fault == MetadataFault::Missing || is_resumed;
@@ -213,7 +229,7 @@ impl RowsPlacer<'_> {
         let store = RowStore::open(disk, &rows, is_missing, self.options, self.loss)?;
         // The segments may be older than the rows, and lack pieces. `has_peers` cannot decide whether that matters, because
         // it is read from the same old disk.
-        if fault == MetadataFault::Ownerless || fault == MetadataFault::Newer && wants_refill {
+        if fault == MetadataFault::Undated || fault == MetadataFault::Newer && wants_refill {
             let marked = store.commit([meta_row(REFILLING_KEY)]);
             marked.map_err(|failure| failed(failure.into_io()))?;
         }

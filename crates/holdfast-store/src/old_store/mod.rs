@@ -35,6 +35,7 @@ use crate::chunks::{ChunkLocation, SegmentFiles};
 use crate::data_dir::{read_known_format, store_exists};
 use crate::fjall_files::keyspace_directories;
 use crate::journal::SyncMark;
+use crate::metadata::doubt_on_age;
 use crate::open_error::OpenError;
 use crate::rows::KeyspaceId;
 use crate::rows_link::rows_home;
@@ -65,7 +66,11 @@ impl OldStore {
         }
         // Without the rows on a metadata device, the segments are still worth reading.
         let home = rows_home(store).unwrap_or_else(|_| store.to_owned());
-        Self::of_directories(&home.join("rows"), store.join("segments"))
+        let opened = Self::of_directories(&home.join("rows"), store.join("segments"))?;
+        if let Some(doubt) = doubt_on_age(store) {
+            opened.context.findings.add(doubt);
+        }
+        Ok(opened)
     }
 
     pub(crate) fn of_directories(rows: &Path, segments: PathBuf) -> Result<Self, OpenError> {

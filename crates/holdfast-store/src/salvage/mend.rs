@@ -27,10 +27,11 @@ use crate::data_dir::{NEXT_ROWS, StoreFormat, read_known_format, restore_frame, 
 use crate::disk::{Disk, WhichSync};
 use crate::engine::Engine;
 use crate::fjall_files;
+use crate::metadata::{doubt_on_age, generation_of};
 use crate::old_copy::{copy_rows, ensure_dir, move_rows, old_copies};
 use crate::old_store::{Damage, OldStore, RowLoss};
 use crate::open_error::{MetadataFault, OpenError};
-use crate::options::{MetadataOptions, MetadataPlace, Options};
+use crate::options::{MetadataOptions, MetadataPlace, MetadataRepair, Options};
 use crate::rows::KeyspaceId;
 use crate::rows_link::{is_link_lost, rows_home};
 
@@ -91,6 +92,8 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         let restored = restore_frame(&disk, root).map_err(failed)?;
         damage.extend((restored.iter()).map(|path| Damage::new(path, "it was created again", RowLoss::None)));
     }
+    // Opening the store writes a lost `OWNER` again, so the doubt is noted first.
+    let doubt = doubt_on_age(source);
     let refusal = options
         .target
         .is_none()
@@ -114,6 +117,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         of_rows.extend(refusal.map(|refusal| Damage::of_error(source, refusal, RowLoss::None)));
     }
     let keeps_rows = of_rows.is_empty() && options.target.is_none() && !options.is_forced;
+    damage.extend(doubt.filter(|doubt| !of_rows.contains(doubt)));
     damage.append(&mut of_rows);
     damage.extend((paths.iter()).map(|path| Damage::new(path, "it is missing or too short", RowLoss::None)));
     let mut aside = None;
@@ -145,6 +149,7 @@ fn refusal(store: &Path, home: &Path) -> Result<Option<OpenError>, OpenError> {
     let options = Options {
         metadata: MetadataOptions {
             place: device.map(|device| MetadataPlace::Device(device.to_owned())),
+            repair: (device.is_some() && generation_of(home).is_none()).then_some(MetadataRepair::KeepRows),
             ..MetadataOptions::default()
         },
         ..Options::default()

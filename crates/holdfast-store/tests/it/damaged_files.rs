@@ -166,7 +166,7 @@ fn has_meta(subject: &mut OnDisk, key: &[u8]) -> bool {
     subject.engine().get(Space::Meta, key).expect("readable").is_some()
 }
 
-fn mended(source: &Path, target: Option<&Path>) -> Mended {
+pub(crate) fn mended(source: &Path, target: Option<&Path>) -> Mended {
     let _no_process_starts = STARTS_A_PROCESS.read();
     let mended = mend(MendOptions {
         source,

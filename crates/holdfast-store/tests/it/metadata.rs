@@ -8,9 +8,11 @@ use std::sync::{Arc, Mutex};
 
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_store::MetadataRepair::{KeepRows, Refill};
+use holdfast_store::salvage::{OldStore, RowLoss};
 use holdfast_store::{MetadataFault, MetadataPlace, Observer, OpenError, Options, SharedObserver};
 use holdfast_store::{condemn_rows, old_copies, rows_home};
 
+use crate::damaged_files::mended;
 use crate::subject::{BLOCK, OnDisk, Recorder, Subject, TempDir, chunk, open_engine};
 
 /// A data disk `data`, and the metadata devices `a` and `b`.
@@ -57,6 +59,15 @@ impl Devices {
             Err(OpenError::Metadata { fault, .. }) => fault,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Without peers, which would notice a snapshot, rows of unknown age open only with the operator's consent.
+    #[track_caller]
+    fn open_undated(&self, has_peers: bool) {
+        assert_eq!(self.refusal("a"), MetadataFault::Undated);
+        let mut options = self.options("a");
+        (options.has_peers, options.metadata.repair) = (has_peers, (!has_peers).then_some(Refill));
+        drop(OnDisk::at(&self.path("data"), options));
     }
 
     /// The store is whole, and its rows lie nowhere else.
@@ -265,6 +276,7 @@ fn a_lost_or_damaged_link_is_written_again() {
     for damage in [fs::remove_file as fn(PathBuf) -> _, |link| fs::write(link, "")] {
         damage(link.clone()).expect("damaged");
         assert_eq!(devices.refusal(""), MetadataFault::Unlinked);
+        devices.open_undated(false);
         devices.assert_opens_at("a");
     }
 }
@@ -291,8 +303,12 @@ fn a_damaged_owner_or_name_of_the_rows_is_written_again() {
         // The hyphen before the 16 random digits becomes a slash.
         &|| flip(&link, 19, 2),
     ];
-    for damage in faults {
+    for (number, damage) in faults.into_iter().enumerate() {
         damage().expect("damaged");
+        // With a damaged name in the link, both generations are still known.
+        if number < 5 {
+            devices.open_undated(number % 2 == 0);
+        }
         devices.assert_opens_at("a");
         assert!(owner.exists() && rows_home(&data).expect("read").join("OWNER") == owner);
     }
@@ -310,4 +326,26 @@ fn rows_without_an_owner_are_checked_like_any_others() {
     options.metadata.repair = Some(Refill);
     let opened = open_engine(&devices.path("data"), options, Arc::new(Recorder::default()));
     assert!(matches!(opened, Err(OpenError::Damaged { .. })), "{opened:?}");
+}
+
+/// A salvage into a new directory copied the rows of a snapshot, and reported that nothing was lost.
+#[test]
+fn a_salvage_reports_rows_that_are_old_or_of_unknown_age() {
+    let devices = Devices::new("a");
+    let data = devices.path("data");
+    let losses = |target: Option<&str>| {
+        let damage = mended(&data, target.map(|name| devices.path(name)).as_deref()).damage;
+        Vec::from_iter(damage.into_iter().map(|damage| damage.loss))
+    };
+    assert_eq!(losses(Some("current")), []);
+    restore(&devices.path("a"), &devices.path("snapshot"));
+    drop(devices.open("a"));
+    restore(&devices.path("snapshot"), &devices.path("a"));
+    assert_eq!(losses(Some("old")), [RowLoss::Rows]);
+    // The same finding keeps a read-only disk from being a guarantor (rule R6).
+    assert_eq!(OldStore::open(&data).expect("opened").damage().len(), 1);
+    fs::remove_file(rows_home(&data).expect("read").join("OWNER")).expect("removed");
+    assert_eq!(losses(Some("undated")), [RowLoss::Rows]);
+    assert_eq!(losses(None), [RowLoss::Rows]);
+    devices.assert_opens_at("a");
 }
