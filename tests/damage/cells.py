@@ -15,7 +15,7 @@ import advice
 import files
 import intact
 from fixtures.site import HTTP, PROGRESS_S_MAX
-from ledger import PLAIN, VERSIONED
+from ledger import PLAIN, VERSIONED, marked
 from rigs import POLL_PAUSE_S, is_up
 
 SERVES, REFUSES, FAILS_READS, HEALS, LIES = "serves everything", "refuses to start", "some reads fail", "heals", "lies"
@@ -26,6 +26,8 @@ SCRUB_EVERY_S = 30
 REFILL_MAY_END_S = 10
 # How long the status may take to report what a read has found.
 STATUS_LAG_S = 10
+# The pause before a client sends an interrupted request again.
+BACKOFF_S = 2
 # With peers, the status may ask only for these steps.
 HARMLESS_STEPS = {"bring back", "wait", *advice.OPTIONAL}
 NOTICED = re.compile(r"(WARN|ERROR).*(damaged|missing|old copy|checksum|cannot be read)")
@@ -107,16 +109,33 @@ class Trial:
     def go_on_running(self):
         """Clients go on writing and reading, and then the process ends in one way or the other."""
         rig, ledger = self.rig, self.rig.ledger
-        ledger.failed_writes = []
-        ledger.put("small-late", "large-late", "medium-first-kept")
-        ledger.delete("chunk-first-kept")
+        ledger.failed_writes, logged_bytes = [], rig.first.log.stat().st_size
+        writes = dict.fromkeys(["small-late", "large-late", "medium-first-kept"], ledger.put) | {"chunk-first-kept": ledger.delete}
+        for name, write in writes.items():
+            write(name)
         failures = self.check(retries_broken=True)
+        if rig.cluster == "six-disks" and (failures or ledger.failed_writes):
+            # A worker whose disk fails ends with its requests. Clients send those again, and no other request may fail.
+            print(f"interrupted: {failures} {ledger.failed_writes}")
+            time.sleep(BACKOFF_S)
+            self.assert_only_own_worker_refused(logged_bytes)
+            interrupted, ledger.failed_writes = dict(ledger.failed_writes), []
+            for name, write in writes.items():
+                if marked(name) in interrupted:
+                    write(name)
+            failures = self.check(retries_broken=True)
+            assert not failures and not ledger.failed_writes, f"after {self.damage}, retries fail: {failures} {ledger.failed_writes}"
         if failures:
             self.seen.add(FAILS_READS)
-        if rig.cluster == "six-disks":
-            refused = [(key, str(answer)) for key, answer in ledger.failed_writes if answer.status]
-            assert not failures and not refused, f"after {self.damage}, requests fail: {failures} {refused}"
         rig.end(self.draw.choice(["stopped", "killed"]))
+
+    def assert_only_own_worker_refused(self, logged_bytes):
+        log = self.rig.first.log.read_bytes()[logged_bytes:].decode(errors="replace")
+        refusals = set(re.findall(r'front_end="s3".* status=(5\d\d) .* disk="(.*)"', log))
+        assert refusals <= {("503", str(self.disk))}, f"after {self.damage}, requests fail with these statuses and workers: {refusals}"
+        assert f'disk="{self.disk}"' in "".join(re.findall(r".*(?:the store has stopped|this disk is idle).*", log)), (
+            f"after {self.damage}, requests fail although no worker has ended"
+        )
 
     def follow_advice(self, by_hand=None):
         """The callers compare what is served before and afterwards with the ledger, so the operator need not read anything."""
