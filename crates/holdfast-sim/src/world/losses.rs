@@ -3,11 +3,13 @@
 //!
 //! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
 
-use holdfast_core::types::ids::SYSTEM_BUCKET;
+use holdfast_core::layout::MemberRole;
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::ids::{NodeId, SYSTEM_BUCKET};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
-use holdfast_core::wire::request::{Answer, Request, WriteFault};
+use holdfast_core::wire::request::{Answer, PutValue, Request, StateChange, WriteFault};
 use holdfast_store::MemoryStore;
 
 use super::{InFlight, Process, World};
@@ -29,6 +31,13 @@ pub(super) struct Loss {
     pub(super) were_running: bool,
     /// Whether requests that begin now must succeed.
     is_service_owed: bool,
+}
+
+/// Whether a request changes the lock of a null version, which must hear a spare that may hold hints (rule V8).
+pub(super) fn locks_null_version(request: &Request) -> bool {
+    let Request::Put(put) = request else { return false };
+    matches!(&put.value, PutValue::Amendment(amendment)
+        if amendment.version.is_null() && matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_)))
 }
 
 impl World {
@@ -165,6 +174,20 @@ impl World {
         (!may_fail).then_some(Promise::HalvesRead)
     }
 
+    /// Whether a write was refused without effect for want of a whole read, in which only destroyed spares were silent.
+    fn awaits_only_destroyed_spares(&self, answer: &Answer) -> bool {
+        let (Some(loss), Answer::WriteFailed(error)) = (&self.loss, answer) else {
+            return false;
+        };
+        let is_destroyed_spare = |node: &NodeId| {
+            self.layout.role(*node) == Some(MemberRole::Spare)
+                && self.number_of(*node).is_some_and(|disk| loss.disks.has(disk))
+        };
+        error.state == StateChange::Unchanged
+            && matches!(&error.fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
+                if !down.is_empty() && down.iter().all(is_destroyed_spare))
+    }
+
     pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
         let Some(promise) = asked.owed_by else { return };
         monitor.coverage.note(if promise == Promise::HalvesRead {
@@ -172,6 +195,9 @@ impl World {
         } else {
             Situation::RequestsAfterLoss
         });
+        if asked.locks_null_version && self.awaits_only_destroyed_spares(answer) {
+            return;
+        }
         // The client has spent the time of its body on retries during the earlier faults.
         let is_late = matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::CommitDeadlinePassed);
         if !is_late && layouts::check_undisturbed(answer, self.now_us - asked.arrival_us).is_some() {

@@ -105,6 +105,7 @@ struct InFlight {
     chunk: Option<pieces::ChunkRequest>,
     /// The promise that it breaks if it fails.
     owed_by: Option<Promise>,
+    locks_null_version: bool,
 }
 
 pub enum WorldStep {
@@ -347,6 +348,7 @@ impl World {
                 write,
                 chunk: None,
                 owed_by: self.promise_of_service(&request.what),
+                locks_null_version: losses::locks_null_version(&request.what),
             },
         );
         self.queue.push(arrival_us, Event::Arrive { member, token, request });

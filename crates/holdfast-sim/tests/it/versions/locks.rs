@@ -20,7 +20,7 @@ use crate::hosts::{beside, three_hosts};
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{bucket, damage, etags, must_put, place, put_without, register_bucket, roles, row_of, stored};
 use crate::planted::{holds_only_without, is_saved_by};
-use crate::small_cluster::{SmallCluster, member};
+use crate::small_cluster::{SmallCluster, member, node_at};
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
     refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -236,6 +236,26 @@ fn a_spare_that_has_never_run_holds_up_no_lock() {
     let join = LayoutEdit::Join(member(5), "spare:9002".into());
     cluster.change(a, edits(&[join])).expect("joins");
     must_put(&mut cluster, 2, a, retention(VersionId::NULL, DAY_MS));
+}
+
+/// After the restart nobody knows whether the spare holds hints.
+#[test]
+fn a_lost_spare_holds_up_the_first_lock_until_it_is_removed() {
+    let (mut cluster, roles @ [a, ..]) = with_null_version();
+    let (cluster, spare) = (&mut cluster, roles.len());
+    cluster.add_spare();
+    cluster.pass_ms(MINUTE_MS);
+    cluster.isolate(spare);
+    roles.into_iter().for_each(|at| cluster.restart_alone(at));
+    for one in 0..spare {
+        (0..one).for_each(|another| cluster.join(one, another));
+    }
+    cluster.pass_ms(MINUTE_MS);
+    assert_lock_unavailable(cluster, 2, a);
+    let removal = edits(&[LayoutEdit::Remove(node_at(spare))]);
+    cluster.change(a, removal).expect("removed");
+    cluster.pass_ms(MINUTE_MS);
+    must_put(cluster, 3, a, retention(VersionId::NULL, DAY_MS));
 }
 
 /// A copy that had read the record before its lock inherited the fence from its coordinator, and replaced the version.
