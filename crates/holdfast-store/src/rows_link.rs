@@ -7,6 +7,8 @@ use std::{fs, io};
 use crate::disk::{Disk, WhichSync};
 
 pub(crate) const LINK_FILE: &str = "METADATA";
+/// The counterpart of the link, beside the rows on a metadata device.
+pub(crate) const OWNER_FILE: &str = "OWNER";
 /// Stands for the store's own directory, whose path may change.
 const OWN_DIRECTORY: &str = ".";
 
@@ -76,6 +78,13 @@ pub(crate) fn generation_line(generation: u64) -> String {
 pub(crate) fn split_generation(text: &str) -> Option<(u64, &str)> {
     let (first, rest) = text.strip_suffix('\n')?.split_once('\n')?;
     (first.len() + 1 == generation_line(0).len()).then_some((first.parse().ok()?, rest))
+}
+
+/// The generation of a directory on a metadata device. `None`: it has no sound file `OWNER` of its own.
+pub(crate) fn generation_of(home: &Path) -> Option<u64> {
+    let text = fs::read_to_string(home.join(OWNER_FILE)).ok()?;
+    let (generation, name) = split_generation(&text)?;
+    (home.file_name()? == name).then_some(generation)
 }
 
 /// The directory that contains the `rows` of a store: its own, or one on a metadata device. Reads only the former.

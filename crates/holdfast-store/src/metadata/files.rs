@@ -5,11 +5,11 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use super::generation::OWNER_FILE;
 use crate::data_dir::NEXT_ROWS;
 use crate::disk::{Disk, WhichSync};
 use crate::gauge::BLOCK_BYTES;
 use crate::old_copy::OLD_COPY_PREFIX;
+use crate::rows_link::OWNER_FILE;
 use crate::space::DiskBytes;
 
 /// Large enough that a hard disk spends its time reading, not seeking.

@@ -22,9 +22,8 @@ use tracing::warn;
 
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::{MetadataFault, OpenError, read_twice};
-use crate::rows_link::{LINK_FILE, generation_line, split_generation};
+use crate::rows_link::{LINK_FILE, OWNER_FILE, generation_line, split_generation};
 
-pub(super) const OWNER_FILE: &str = "OWNER";
 /// Each rise costs the hard disk a sync. Rule S1 does not notice a younger copy either.
 const RISE_EVERY: Duration = Duration::from_secs(10);
 
@@ -78,13 +77,6 @@ impl MetadataDir {
         disk.sync_dir(WhichSync::Root, path)?;
         disk.sync_ancestors(path)
     }
-}
-
-/// The generation of a directory on a metadata device. `None`: it has no sound file `OWNER` of its own.
-pub(crate) fn generation_of(home: &Path) -> Option<u64> {
-    let text = fs::read_to_string(home.join(OWNER_FILE)).ok()?;
-    let (generation, name) = split_generation(&text)?;
-    (home.file_name()? == name).then_some(generation)
 }
 
 /// Whether two directory names differ in exactly one byte, which indicates corruption. The names of different stores

@@ -30,14 +30,12 @@ use crate::disk::{Disk, WhichSync};
 use crate::journal::{Journal, MARK_FILE};
 use crate::loss::LossMarker;
 use crate::old_copy::{ROWS_PER_BATCH, ensure_dir, set_rows_aside};
-use crate::old_store::{Damage, RowLoss};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataPlace, MetadataRepair, Options};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::{RowsLink, is_link_lost};
 pub(crate) use generation::Generation;
 use generation::MetadataDir;
-pub(crate) use generation::generation_of;
 
 /// Sorts above every key of the index.
 const END: &[u8] = &[u8::MAX; 32];
@@ -96,17 +94,6 @@ fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsL
         discard: None,
     };
     link.write(disk, root).map(|()| link).map_err(failed)
-}
-
-/// Why the rows on a store's metadata device may lack writes, by their generation. It neither locks nor writes.
-pub(crate) fn doubt_on_age(root: &Path) -> Option<Damage> {
-    let link = RowsLink::read(root).ok().filter(|link| link.home != root)?;
-    let what = match generation_of(&link.home) {
-        None => "its file OWNER is lost or damaged, so the rows may be from an old snapshot",
-        Some(of_rows) if of_rows + 1 < link.generation => "its rows are older than their data disk",
-        Some(_) => return None,
-    };
-    Some(Damage::new(&link.home, what, RowLoss::Rows))
 }
 
 /// Locks the member's directory on the device, if it has exactly one that is complete.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::open_error::OpenError;
+use crate::rows_link::{RowsLink, generation_of};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
@@ -48,6 +49,17 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.path.display(), self.what)
     }
+}
+
+/// Why the rows on a store's metadata device may lack writes, by their generation. It neither locks nor writes.
+pub(crate) fn doubt_on_age(root: &Path) -> Option<Damage> {
+    let link = RowsLink::read(root).ok().filter(|link| link.home != root)?;
+    let what = match generation_of(&link.home) {
+        None => "its file OWNER is lost or damaged, so the rows may be from an old snapshot",
+        Some(of_rows) if of_rows + 1 < link.generation => "its rows are older than their data disk",
+        Some(_) => return None,
+    };
+    Some(Damage::new(&link.home, what, RowLoss::Rows))
 }
 
 /// The damage that reads have met so far. Each finding is kept once, however often it is met.

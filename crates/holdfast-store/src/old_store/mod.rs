@@ -35,11 +35,11 @@ use crate::chunks::{ChunkLocation, SegmentFiles};
 use crate::data_dir::{read_known_format, store_exists};
 use crate::fjall_files::keyspace_directories;
 use crate::journal::SyncMark;
-use crate::metadata::doubt_on_age;
 use crate::open_error::OpenError;
 use crate::rows::KeyspaceId;
 use crate::rows_link::rows_home;
 use crate::watchdog::Watchdog;
+pub(crate) use damage::doubt_on_age;
 use journal::OldJournal;
 use keyspace::{Context, OldKeyspace};
 

@@ -27,13 +27,12 @@ use crate::data_dir::{NEXT_ROWS, StoreFormat, read_known_format, restore_frame, 
 use crate::disk::{Disk, WhichSync};
 use crate::engine::Engine;
 use crate::fjall_files;
-use crate::metadata::{doubt_on_age, generation_of};
 use crate::old_copy::{copy_rows, ensure_dir, move_rows, old_copies};
-use crate::old_store::{Damage, OldStore, RowLoss};
+use crate::old_store::{Damage, OldStore, RowLoss, doubt_on_age};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataOptions, MetadataPlace, MetadataRepair, Options};
 use crate::rows::KeyspaceId;
-use crate::rows_link::{is_link_lost, rows_home};
+use crate::rows_link::{generation_of, is_link_lost, rows_home};
 
 const STAGING_DIRECTORY: &str = "mending";
 
