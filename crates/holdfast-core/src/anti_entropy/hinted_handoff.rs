@@ -46,36 +46,40 @@ const FIRST_WAIT_MS: u64 = 1_000;
 /// Longest pause between two walks, in milliseconds.
 const BACKOFF_MS_MAX: u64 = 60_000;
 
+/// The longest pause while a table is damaged, because setting the rows aside waits for these walks (rule R3).
+const DAMAGED_BACKOFF_MS_MAX: u64 = 5_000;
+
 /// A hint that is not confirmed within this time waits for the next walk, in milliseconds.
 const CONFIRM_WAIT_MS: u64 = 5_000;
 
 /// What the walks over the hints for one home have found.
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Whether the present walk could read and send any hint.
+    /// Whether the present walk has sent any hint that a walk can strike off, or that the home has not confirmed.
     has_sent: bool,
-    /// The number of hints that remained after a walk that could read none. Sending a hint resets it to zero.
-    unreadable_count: u64,
+    /// The number of hints that remained after a walk without such a hint. They are unreadable, or confirmed and kept
+    /// for their redirection (rule H2), which damage can block. Sending such a hint resets the number to zero.
+    stuck_count: u64,
 }
 
 impl AntiEntropyStep<'_> {
-    /// Whether a home is owed hints that damage does not keep this node from delivering.
-    pub(super) fn owes_readable_hints(&self) -> bool {
-        let unreadable_count = |home| {
+    /// Whether a home is owed hints that another walk could deliver.
+    pub(super) fn awaits_handoff(&self) -> bool {
+        let stuck_count = |home| {
             self.anti_entropy
                 .handing_off
                 .get(&home)
-                .map_or(0, |handoff| handoff.unreadable_count)
+                .map_or(0, |handoff| handoff.stuck_count)
         };
         // The hints for a removed member are redirected (rule H2), unless damage hides them.
         let is_redirected = self.layouts().handover() > HandoverStage::Hints;
         let is_awaited = |home| !is_redirected || self.layout().role(home).is_some_and(|role| role != MemberRole::Gone);
-        (self.hints().index().all()).any(|owed| owed.count > unreadable_count(owed.home) && is_awaited(owed.home))
+        (self.hints().index().all()).any(|owed| owed.count > stuck_count(owed.home) && is_awaited(owed.home))
     }
 
     fn note_hint_sent(&mut self, home: NodeId) {
         if let Some(handoff) = self.anti_entropy.handing_off.get_mut(&home) {
-            (handoff.has_sent, handoff.unreadable_count) = (true, 0);
+            (handoff.has_sent, handoff.stuck_count) = (true, 0);
         }
     }
 
@@ -252,9 +256,12 @@ impl HandoffOp {
         if let Some(handoff) = step.anti_entropy.handing_off.get_mut(&self.home)
             && !core::mem::take(&mut handoff.has_sent)
         {
-            handoff.unreadable_count = owed_throughout;
+            handoff.stuck_count = owed_throughout;
         }
         (self.stage, self.from, self.chunk) = (Stage::Records, Vec::new(), None);
+        if step.anti_entropy.damage.is_lasting() {
+            self.backoff_ms = self.backoff_ms.min(DAMAGED_BACKOFF_MS_MAX);
+        }
         self.paused_until_us = Some(step.now().after_ms(self.backoff_ms));
         self.backoff_ms = (self.backoff_ms * 2).min(BACKOFF_MS_MAX);
         Progress::Until(step.now().after_ms(self.backoff_ms))
@@ -346,6 +353,7 @@ struct DeliverOp {
     /// Digest of the record as it was sent.
     sent: Digest,
     write: Option<ReplicaWrite>,
+    is_confirmed: bool,
     /// When the record was read, in Unix milliseconds (rule G2).
     content_ms: u64,
     timeout_us: u64,
@@ -362,6 +370,7 @@ impl DeliverOp {
             place,
             sent: Digest::default(),
             write: None,
+            is_confirmed: false,
             content_ms: 0,
             timeout_us: 0,
         };
@@ -387,13 +396,16 @@ impl DeliverOp {
 
     fn send(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if let Some(write) = &self.write {
-            step.note_hint_sent(self.home);
             step.send(self.home, Message::Write(write.clone()), About::as_of(self.content_ms));
         }
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us))
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        let is_kept = self.is_confirmed && step.layouts().handover() == HandoverStage::Hints;
+        if self.write.is_some() && !is_kept {
+            step.note_hint_sent(self.home);
+        }
         step.anti_entropy.delivering.remove(&(self.home, self.place.clone()));
         Progress::Done
     }
@@ -431,6 +443,7 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
         } = message
             && from == self.home
         {
+            self.is_confirmed = true;
             let _ = step
                 .hints_mut()
                 .strike_off(&self.place, self.home, self.sent, &receipt.context);

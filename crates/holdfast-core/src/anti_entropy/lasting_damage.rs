@@ -116,11 +116,10 @@ impl AntiEntropyStep<'_> {
         // A refill may wait for this member, so this member must not wait for a refill that the budget covers.
         let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
         let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
-        // An unreadable hint is never delivered, and the budget covers it like any other row of this disk.
-        let awaits_handoff = self.owes_readable_hints();
+        // A hint that damage keeps here is not awaited, and the budget covers it like any other row of this disk.
         is_confirmed(Some(self.disk().trust().trust()))
             && self.other_holders().all(is_present)
-            && !awaits_handoff
+            && !self.awaits_handoff()
             && !self.disk().is_full()
             && self.is_loss_covered(facts, &[])
     }
