@@ -46,7 +46,7 @@ const FIRST_WAIT_MS: u64 = 1_000;
 /// Longest pause between two walks, in milliseconds.
 const BACKOFF_MS_MAX: u64 = 60_000;
 
-/// The longest pause while a table is damaged, because setting the rows aside waits for these walks (rule R3).
+/// The limit of the backoff while a table is damaged, because setting the rows aside waits for these walks (rule R3).
 const DAMAGED_BACKOFF_MS_MAX: u64 = 5_000;
 
 /// A hint that is not confirmed within this time waits for the next walk, in milliseconds.
@@ -71,9 +71,8 @@ impl AntiEntropyStep<'_> {
                 .get(&home)
                 .map_or(0, |handoff| handoff.stuck_count)
         };
-        // The hints for a removed member are redirected (rule H2), unless damage hides them.
-        let is_redirected = self.layouts().handover() > HandoverStage::Hints;
-        let is_awaited = |home| !is_redirected || self.layout().role(home).is_some_and(|role| role != MemberRole::Gone);
+        // No walk delivers to a removed member. Its hints are awaited once they are redirected (rule H2).
+        let is_awaited = |home| self.layout().role(home).is_some_and(|role| role != MemberRole::Gone);
         (self.hints().index().all()).any(|owed| owed.count > stuck_count(owed.home) && is_awaited(owed.home))
     }
 

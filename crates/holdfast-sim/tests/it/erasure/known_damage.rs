@@ -392,6 +392,44 @@ fn a_table_goes_aside_although_its_damage_hides_a_hint() {
     assert_eq!(stored(&cluster, c, "k"), stored(&cluster, b, "k"));
 }
 
+/// The member did not know the hint's bucket, so it could neither redirect the hint nor strike it off (rule H2).
+#[test]
+fn a_table_goes_aside_although_a_confirmed_hint_cannot_be_redirected() {
+    let (mut cluster, _) = copied::<4>(None);
+    // The founding layout has no handover.
+    cluster.change(0, wait_minutes(60)).expect("chosen");
+    cluster.pass_ms(20_000);
+    let settings = BucketSettings {
+        id: BucketId(6),
+        ..settings(2)
+    };
+    let place = Place::of(&settings, "k", PARTITION_BITS);
+    let list = Vec::from_iter(cluster.layout.preference_list(place.partition));
+    let [a, b, c, d] = [0, 1, 2, 3].map(|rank| list[rank].0 as usize - 1);
+    let mut put = Put {
+        settings,
+        ..value("kept")
+    };
+    put.key.bucket = settings.id;
+    cluster.isolate(c);
+    must_put(&mut cluster, 1, a, put);
+    cluster.pass_ms(2_000);
+    // Without this row the handover begins anew, as after a loss of the rows.
+    let mut batch = Batch::default();
+    batch.remove(Space::Meta, b"handed-over".to_vec());
+    cluster.nodes[d].1.write(batch);
+    restart_without(&mut cluster, d, &[c]);
+    cluster.restart(c);
+    cluster.pass_ms(20_000);
+    assert!(stored_at(&cluster, c, &place).is_some());
+    let hint = cluster.nodes[d].1.get(Space::Hints, &place.row_key());
+    assert!(matches!(hint, Ok(Some(_))));
+    cluster.nodes[d].1.has_damaged_table = true;
+    assert!(asks_to_set_rows_aside(&mut cluster));
+    assert_eq!(cluster.put_aside, [d].into());
+    assert_eq!(stored_at(&cluster, c, &place), stored_at(&cluster, b, &place));
+}
+
 /// The spare's refill waited for the dead member. With a hint it counted as a second loss, so no disk replaced that member.
 #[test]
 fn a_spare_ends_its_refill_beside_a_dead_member() {
