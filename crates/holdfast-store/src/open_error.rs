@@ -59,7 +59,8 @@ pub enum MetadataFault {
     Missing,
     #[error("belong to another disk")]
     Foreign,
-    /// A member with peers repairs this by itself, because they notice old rows (rule S1).
+    /// A member with peers rewrites the lost file at its start, because the peers would detect rows from an old
+    /// snapshot (rule S1). A single node needs `--disk-lost`.
     #[error("are of unknown age, because the file OWNER or METADATA is lost or damaged")]
     Undated,
     #[error("lie on a metadata device, but the file METADATA that names their directory is lost or damaged")]

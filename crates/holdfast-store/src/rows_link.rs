@@ -7,7 +7,7 @@ use std::{fs, io};
 use crate::disk::{Disk, WhichSync};
 
 pub(crate) const LINK_FILE: &str = "METADATA";
-/// The counterpart of the link, beside the rows on a metadata device.
+/// The file beside the rows on a metadata device that holds their generation and the name of their directory.
 pub(crate) const OWNER_FILE: &str = "OWNER";
 /// Stands for the store's own directory, whose path may change.
 const OWN_DIRECTORY: &str = ".";

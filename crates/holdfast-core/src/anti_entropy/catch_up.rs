@@ -20,16 +20,17 @@ const FIRST_PAUSE_MS: u64 = 2_000;
 
 #[derive(Default)]
 pub(super) struct CatchUpRetries {
-    /// For each member that is up, and whose comparison has failed.
+    /// The backoff of each reachable member whose comparison with this node must be retried.
     backoffs: BTreeMap<NodeId, Backoff>,
-    /// The member with which a retry is running.
+    /// The member whose comparison is being retried now. No other retry starts until that comparison ends.
     running: Option<NodeId>,
 }
 
 #[derive(Default)]
 struct Backoff {
     retries: u32,
-    /// In monotonic microseconds. `None`: the last attempt is not known to have failed yet.
+    /// When the next retry is due, in monotonic microseconds. `None`: a retry has started, and the next pause
+    /// begins once it has failed.
     due_us: Option<u64>,
 }
 

@@ -55,10 +55,11 @@ const CONFIRM_WAIT_MS: u64 = 5_000;
 /// What the walks over the hints for one home have found.
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Whether the present walk has sent any hint that a walk can strike off, or that the home has not confirmed.
+    /// Whether the present walk has sent a hint. A hint that the home has confirmed, and that only waits for its
+    /// redirection (rule H2), does not count.
     has_sent: bool,
-    /// The number of hints that remained after a walk without such a hint. They are unreadable, or confirmed and kept
-    /// for their redirection (rule H2), which damage can block. Sending such a hint resets the number to zero.
+    /// The number of hints that no further walk can remove, because they are unreadable or wait for their redirection.
+    /// A walk that ends without `has_sent` sets the number, and setting `has_sent` resets it to zero.
     stuck_count: u64,
 }
 
@@ -71,7 +72,7 @@ impl AntiEntropyStep<'_> {
                 .get(&home)
                 .map_or(0, |handoff| handoff.stuck_count)
         };
-        // No walk delivers to a removed member. Its hints are awaited once they are redirected (rule H2).
+        // Hints for a removed member cannot be delivered. They count again once they name the present homes (rule H2).
         let is_awaited = |home| self.layout().role(home).is_some_and(|role| role != MemberRole::Gone);
         (self.hints().index().all()).any(|owed| owed.count > stuck_count(owed.home) && is_awaited(owed.home))
     }

@@ -116,7 +116,8 @@ impl AntiEntropyStep<'_> {
         // A refill may wait for this member, so this member must not wait for a refill that the budget covers.
         let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
         let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
-        // A hint that damage keeps here is not awaited, and the budget covers it like any other row of this disk.
+        // This node does not wait for hints whose handoff cannot finish. They go aside with its rows, and the failure
+        // budget covers them as part of that loss.
         is_confirmed(Some(self.disk().trust().trust()))
             && self.other_holders().all(is_present)
             && !self.awaits_handoff()

@@ -91,7 +91,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         let restored = restore_frame(&disk, root).map_err(failed)?;
         damage.extend((restored.iter()).map(|path| Damage::new(path, "it was created again", RowLoss::None)));
     }
-    // Opening the store writes a lost `OWNER` again, so the doubt is noted first.
+    // The age of the rows is checked first, because opening the store rewrites a lost `OWNER` file.
     let doubt = doubt_on_age(source);
     let refusal = options
         .target

@@ -305,7 +305,8 @@ fn a_damaged_owner_or_name_of_the_rows_is_written_again() {
     ];
     for (number, damage) in faults.into_iter().enumerate() {
         damage().expect("damaged");
-        // With a damaged name in the link, both generations are still known.
+        // The last two faults damage only the path in `METADATA`. Both generation counters stay readable, so the start
+        // needs no consent.
         if number < 5 {
             devices.open_undated(number % 2 == 0);
         }
@@ -328,7 +329,8 @@ fn rows_without_an_owner_are_checked_like_any_others() {
     assert!(matches!(opened, Err(OpenError::Damaged { .. })), "{opened:?}");
 }
 
-/// A salvage into a new directory copied the rows of a snapshot, and reported that nothing was lost.
+/// Regression: `salvage --to` copied outdated rows from a metadata device that had been restored from a snapshot, and
+/// reported that nothing was lost.
 #[test]
 fn a_salvage_reports_rows_that_are_old_or_of_unknown_age() {
     let devices = Devices::new("a");

@@ -88,7 +88,8 @@ fn cancelling_undoes_every_plan_since_the_last_settled_layout() {
     );
 }
 
-/// The cancel made the member a spare, so no handover waited for its chunks, and the budget did not count its loss.
+/// Regression: cancelling the layout change turned a member that still held chunks into a spare. No handover waited for
+/// those chunks, and the failure budget ignored the loss of that member.
 #[test]
 fn a_leaving_member_that_was_added_again_goes_on_leaving_after_a_cancel() {
     let former = NodeId(1);

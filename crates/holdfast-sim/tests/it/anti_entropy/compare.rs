@@ -229,7 +229,7 @@ fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
     cluster.hold(1, 0);
     cluster.join(0, 2);
     assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
-    // The repairs have timed out after 3 s, which does not count either. Their retry is not due yet.
+    // The read repairs time out after 3 s, so the nodes have still not caught up. The comparison is retried 2 s later.
     cluster.pass_ms(4_000);
     assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
     cluster.release(1, 0);
@@ -239,7 +239,7 @@ fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
     assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
 }
 
-/// After one failed repair, the status said "catching up" until the next periodic comparison of that pair.
+/// Regression: after one failed read repair, two nodes counted as "catching up" until their next periodic comparison.
 #[test]
 fn a_failed_catch_up_is_retried_before_the_periodic_comparison() {
     let mut cluster = SmallCluster::configured(3, None, |config| config.compare_every_ms = 3_600_000);

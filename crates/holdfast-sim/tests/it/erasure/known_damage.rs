@@ -392,7 +392,8 @@ fn a_table_goes_aside_although_its_damage_hides_a_hint() {
     assert_eq!(stored(&cluster, c, "k"), stored(&cluster, b, "k"));
 }
 
-/// The member did not know the hint's bucket, so it could neither redirect the hint nor strike it off (rule H2).
+/// Regression: a stand-in may delete a delivered hint only after it has redirected it to the present homes (rule H2).
+/// Without the bucket's settings it could not compute those, so it kept the hint and never replaced its damaged table.
 #[test]
 fn a_table_goes_aside_although_a_confirmed_hint_cannot_be_redirected() {
     let (mut cluster, _) = copied::<4>(None);

@@ -238,7 +238,8 @@ fn a_spare_that_has_never_run_holds_up_no_lock() {
     must_put(&mut cluster, 2, a, retention(VersionId::NULL, DAY_MS));
 }
 
-/// After the restart nobody knows whether the spare holds hints.
+/// A restart of all other members erases their gossip about the spare. They must then assume that it holds a hint with a
+/// newer write, which the lock would drop (rule V8).
 #[test]
 fn a_lost_spare_holds_up_the_first_lock_until_it_is_removed() {
     let (mut cluster, roles @ [a, ..]) = with_null_version();
