@@ -72,7 +72,7 @@ class Key:
     def with_lower_rank(self, version):
         """The states in which a plain write has failed before it was lifted above the earlier ones (rule V3).
 
-        Their ticks can be up to 20 s ahead of the clock after a restart. Imported versions always rank lowest.
+        Up to 0.4.0, ticks lie up to 20 s ahead after a restart. Imported versions always rank lowest.
         """
         lowest = sum(one.id is not ANY and one.id in self.imported_ids for one in self.state)
         return [(*self.state[:at], version, *self.state[at:]) for at in range(lowest, len(self.state))]

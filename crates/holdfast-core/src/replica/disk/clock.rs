@@ -5,6 +5,9 @@
 //! lost. New lives begin above the bound of the last run; a copy that continues its life holds all
 //! earlier ticks of it. The bound is raised ahead of need, and only while ticks are issued, so an
 //! idle node does not write.
+//!
+//! A tick is also the date of an object. So after a restart only lives begin above the bound, which
+//! lies in the future, and ticks follow the wall clock. The life alone makes a dot unique.
 
 use crate::replica::disk::identity::write_tick_bound;
 use crate::types::ids::{Life, Tick};
@@ -52,6 +55,8 @@ pub(crate) struct Clock {
     written_in: WriteSeq,
     /// The highest life that began in this run.
     life_max: Tick,
+    /// New lives begin with ticks above this one, which covers all that this node has forgotten.
+    first_tick_max: Tick,
 }
 
 /// The tick would lie above the durable bound. Ask again when the bound is synced.
@@ -59,7 +64,7 @@ pub(crate) struct Clock {
 pub(crate) struct BoundNotDurable;
 
 impl Clock {
-    /// Starts above all that earlier runs may have issued.
+    /// Starts lives above all that earlier runs may have issued, and ticks at the time when the bound was written.
     pub(crate) const fn start(bound: Tick) -> Self {
         Self {
             floor: bound,
@@ -67,6 +72,7 @@ impl Clock {
             written: bound,
             written_in: WriteSeq(0),
             life_max: bound,
+            first_tick_max: Tick::from_millis(bound.millis().saturating_sub(BOUND_AHEAD_MS)),
         }
     }
 
@@ -90,9 +96,10 @@ impl Clock {
     /// otherwise push all later lives there (rule S4).
     pub(crate) fn life(&mut self, wall_ms: u64, seen: Tick) -> Result<(Life, Tick), BoundNotDurable> {
         let life = Tick::from_millis(wall_ms).max(self.life_max.next()).max(self.floor);
-        let tick = life.max(seen.next());
-        if tick < self.durable {
-            self.life_max = life;
+        let first_tick = Tick::from_millis(wall_ms).max(self.first_tick_max.next());
+        let tick = first_tick.max(seen.next());
+        if life.max(tick) < self.durable {
+            (self.life_max, self.first_tick_max) = (life, first_tick);
             Ok((life, tick))
         } else {
             Err(BoundNotDurable)
@@ -100,9 +107,17 @@ impl Clock {
     }
 
     /// This node forgets a record with ticks up to this one, while others may still hold it. Lives
-    /// that begin from now on lie above it, whatever the wall clock does.
+    /// that begin from now on lie above it, and so do their ticks, whatever the wall clock does.
     pub(crate) fn forgot(&mut self, tick: Tick) {
         self.life_max = self.life_max.max(tick);
+        self.first_tick_max = self.first_tick_max.max(tick);
+    }
+
+    /// The bound that must be written before a tick of the past is forgotten, so that later runs issue higher ticks,
+    /// too. `None`: the present bound is high enough.
+    pub(crate) fn bound_to_forget(&self, wall_ms: u64, tick: Tick) -> Option<Tick> {
+        let is_covered = Self::start(self.written).first_tick_max >= tick;
+        (!is_covered).then(|| Tick::from_millis(wall_ms.max(tick.millis() + 1) + BOUND_AHEAD_MS))
     }
 
     /// Whether a life of this run began while the clock was far ahead of what it shows now. New
@@ -203,8 +218,34 @@ mod tests {
         let mut clock = with_room(bound);
         let (life, tick) = clock.life(1_000, Tick(0)).expect("under the bound");
         assert!(life >= bound, "the wall clock went back, the life did not");
-        assert_eq!(tick, life);
+        assert_eq!(tick.millis(), 30_000, "the bound was written at that time");
         assert!(clock.life(1_000, Tick(0)).expect("under the bound").0 > life);
+    }
+
+    /// After a restart, all objects were dated up to 20 s ahead, and in one second. A rewind then chose wrong versions.
+    #[test]
+    fn ticks_follow_the_wall_clock_after_a_restart() {
+        let bound = Tick::from_millis(50_000);
+        let mut clock = with_room(bound);
+        for wall_ms in [32_000, 35_000] {
+            let (life, tick) = clock.life(wall_ms, Tick(0)).expect("under the bound");
+            assert!(life > bound);
+            assert_eq!(tick, Tick::from_millis(wall_ms));
+        }
+    }
+
+    #[test]
+    fn ticks_exceed_a_forgotten_one_although_the_clock_was_set_back() {
+        let (mut clock, forgotten) = (with_room(Tick(0)), Tick::from_millis(90_000).next());
+        let bound = clock.bound_to_forget(91_000, forgotten).expect("99 s is too low");
+        clock.bound_written(bound, WriteSeq(2));
+        clock.forgot(forgotten);
+        assert_eq!(clock.bound_to_forget(92_000, forgotten), None);
+        for mut clock in [clock, Clock::start(bound)] {
+            clock.bound_written(Tick::from_millis(200_000), WriteSeq(3));
+            clock.synced(WriteSeq(3));
+            assert!(clock.life(60_000, Tick(0)).expect("under the bound").1 > forgotten);
+        }
     }
 
     #[test]

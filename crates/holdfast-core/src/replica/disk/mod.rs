@@ -161,9 +161,20 @@ impl Disk<'_> {
         &self.state.clock
     }
 
-    /// This node forgets a record with ticks up to this one, so new lives must begin above it.
-    pub(super) fn forgot_ticks(&mut self, up_to: Tick) {
+    /// Makes new lives begin above this tick, also after a restart, so that a record with ticks up to it can be forgotten.
+    /// Returns false if that needs a higher bound, which an unconfirmed disk must not write (rule S1).
+    pub(super) fn forget_ticks(&mut self, up_to: Tick) -> bool {
+        if let Some(bound) = self.state.clock.bound_to_forget(self.now().wall_ms, up_to) {
+            if !self.state.trust.is_confirmed() {
+                return false;
+            }
+            let mut batch = Batch::default();
+            write_tick_bound(bound, &mut batch);
+            let seq = self.io_mut().storage.write(batch);
+            self.state.clock.bound_written(bound, seq);
+        }
         self.state.clock.forgot(up_to);
+        true
     }
 
     /// Whether the reserve of free space has been reached, so that new data is refused.

@@ -222,14 +222,13 @@ fn erase_record(step: &mut ReplicaStep<'_>, place: &Place, batch: &mut Batch) ->
     if !step.permits_deletion(DeletionCheck::Tombstone, is_empty, || place.row_key()) {
         return false;
     }
-    if !is_past(step, &copy.record) || step.rows().remove_from_index(Held::AsHome, place, batch).is_err() {
+    let may_forget = is_past(step, &copy.record)
+        && (step.is_planted(Planted::DoomedByTombstone) || step.disk_mut().forget_ticks(copy.record.tick_max()));
+    if !may_forget || step.rows().remove_from_index(Held::AsHome, place, batch).is_err() {
         return false;
     }
     batch.remove(Space::Rows, place.row_key());
     log_erasure(step, place, batch);
-    if !step.is_planted(Planted::DoomedByTombstone) {
-        step.disk_mut().forgot_ticks(copy.record.tick_max());
-    }
     true
 }
 

@@ -78,7 +78,7 @@ fn play(seed: u64, fault: Option<Planted>) -> Ending {
         let at = rng.below(NODES as u64) as usize;
         match rng.weighted(&[4, 4, 4, 2, 1]) {
             0 => {
-                // Across a partition the higher tick wins, and a node that has restarted is ahead of its clock.
+                // Across a partition the higher tick wins.
                 let tick = write(&mut cluster, &mut rng, at, object(&step.to_string()));
                 if tick > newest {
                     (newest, last_put, ending) = (tick, Some(step.to_string()), Ending::Undisturbed);
