@@ -6,7 +6,7 @@ use holdfast_client::types::versions::{DefaultRetentionJson, VersioningAnswer, V
 use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::operations::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
+use holdfast_objects::operations::history::{HistoryEntry, RewindStep, VersionHistory};
 use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_proto::v1;
 use holdfast_proto::v1::versions_server::Versions;
@@ -249,13 +249,10 @@ async fn plan_rewind(
     let history = VersionHistory::open(backend, caller, &request.bucket, keys, count_max).await?;
     let page = history.page_to_rewind(to_ms, &request.after, count_max).await?;
     Ok(v1::PlanRewindResponse {
-        examined: page.keys.len() as u64,
-        changes: page
-            .keys
-            .into_iter()
-            .filter_map(KeyStates::rewind_step)
-            .map(rewind_change)
-            .collect(),
+        examined: page.examined,
+        changes: page.steps.into_iter().map(rewind_change).collect(),
+        unknown: page.unknown,
+        kept_since: page.kept_since_ms.map(messages::time),
         next: page.next,
     })
 }

@@ -207,6 +207,13 @@ pub struct RewindPlan {
     #[cfg_attr(feature = "openapi", schema(example = "photos"))]
     pub bucket: String,
     pub changes: Vec<RewindChange>,
+    /// Objects that stay as they are, because a lifecycle rule may have removed the version that they had then
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown: Vec<String>,
+    /// Present if `to` is earlier than the time since which lifecycle rules keep all old versions
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false, format = DateTime))]
+    pub kept_since: Option<String>,
     /// How many keys were compared
     pub examined: u64,
     /// Continue with this as `after`. Null on the last page

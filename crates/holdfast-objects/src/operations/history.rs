@@ -1,13 +1,17 @@
 //! Reads the history of a versioned bucket: lists versions, finds the state of keys at a past time, and undeletes.
 //!
 //! The state of a key at a time is its highest-ranked version that is not dated later. Only stored versions and markers
-//! count, so removing one changes the history.
+//! count, so removing one changes the history. A rewind therefore hides no object whose version of that time a
+//! lifecycle rule may have removed.
 //!
-//! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree.
+//! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree. Nothing records
+//! the versions that a client or a former rule has removed.
 
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::object_headers::is_stored;
 use holdfast_s3::model::versions::VersionName;
@@ -38,6 +42,14 @@ impl<'a> KeyRange<'a> {
 
     fn contains(self, listed_key: &str) -> bool {
         !matches!(self, Self::Key(key) if key != listed_key)
+    }
+
+    /// Whether one of the keys may begin with this prefix.
+    fn overlaps(self, other: &str) -> bool {
+        match self {
+            Self::Key(key) => key.starts_with(other),
+            Self::Prefix { prefix, .. } => prefix.starts_with(other) || other.starts_with(prefix),
+        }
     }
 }
 
@@ -92,9 +104,21 @@ pub enum RewindStep {
     Delete(HistoryEntry),
 }
 
+/// What a rewind would do to one page of keys.
+#[derive(Default, Debug)]
+pub struct RewindPage {
+    pub examined: u64,
+    pub steps: Vec<RewindStep>,
+    /// Objects that stay as they are, because a rule may have removed the version that they had then.
+    pub unknown: Vec<String>,
+    /// Lifecycle rules keep old versions only since this time, which is later than the time of the rewind.
+    pub kept_since_ms: Option<u64>,
+    pub next: Option<String>,
+}
+
 impl KeyStates {
     /// Versions are compared by size, ETag and metadata, not by id, so a repeated rewind copies nothing twice.
-    pub fn rewind_step(self) -> Option<RewindStep> {
+    fn rewind_step(self) -> Option<RewindStep> {
         match (self.then, self.now) {
             (Some(then), Some(now)) => {
                 let is_same = (then.size, &then.etag, then.metadata) == (now.size, &now.etag, now.metadata);
@@ -181,8 +205,8 @@ impl<'a> VersionHistory<'a> {
         Ok(past)
     }
 
-    /// Like [`Self::page_at`], but fails if versioning is suspended, because a rewind would then overwrite objects.
-    pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
+    /// Plans the rewind of one page. Fails if versioning is suspended, because a rewind would then overwrite objects.
+    pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<RewindPage> {
         if self.bucket.settings.versioning == Versioning::Suspended {
             return Err(RequestError::refused(
                 StatusCode::CONFLICT,
@@ -191,7 +215,29 @@ impl<'a> VersionHistory<'a> {
                 "enable it first with `holdfast bucket set BUCKET --versioning`",
             ));
         }
-        self.page_at(to_ms, after, count_max).await
+        let past = self.page_at(to_ms, after, count_max).await?;
+        let rules = self.backend.rules_of::<LifecycleRules>(&self.bucket).await?;
+        // The clock is read after the listing, so it covers every removal that the listing can have met.
+        let (now_ms, day_ms) = (unix_ms(), self.backend.lifecycle_day_ms);
+        let kept_since_ms = |keys: KeyRange<'_>| {
+            let since_ms = (rules.as_ref()?).versions_kept_since_ms(|prefix| keys.overlaps(prefix), now_ms, day_ms);
+            since_ms.filter(|since_ms| to_ms < *since_ms)
+        };
+        let mut page = RewindPage {
+            examined: past.keys.len() as u64,
+            kept_since_ms: kept_since_ms(self.keys),
+            next: past.next,
+            ..RewindPage::default()
+        };
+        for step in past.keys.into_iter().filter_map(KeyStates::rewind_step) {
+            match step {
+                RewindStep::Delete(now) if kept_since_ms(KeyRange::Key(&now.key)).is_some() => {
+                    page.unknown.push(now.key);
+                }
+                step => page.steps.push(step),
+            }
+        }
+        Ok(page)
     }
 
     async fn states(&self, keys: KeyRange<'_>, at_ms: u64, after: &str, count_max: u32) -> BackendResult<PastPage> {

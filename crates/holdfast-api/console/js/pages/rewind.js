@@ -13,6 +13,7 @@ import { button, formRow, pageHead, pagePath, readVersioning, restPath, timeInpu
 /**
  * @import { Route } from "../versions.js"
  * @typedef {{ key: string, action: keyof typeof ACTIONS, version_id?: string, size: number, modified?: string }} Step
+ * @typedef {{ keptSince?: string, unknown: number }} Expired
  */
 
 const ACTIONS = { restore: "restore the earlier version", undelete: "undelete", delete: "delete: it is newer" };
@@ -64,11 +65,13 @@ async function carryOut(route, steps, place) {
   result.focus();
 }
 
-/** @type {(route: Route, plan: Step[], place: HTMLElement) => void} */
-function showPlan(route, plan, place) {
+/** @type {(route: Route, plan: Step[], expired: Expired, place: HTMLElement) => void} */
+function showPlan(route, plan, { keptSince, unknown }, place) {
   const { name, query } = route;
   const time = when(query.get("to"));
-  if (!plan.length) return void put(place, empty(`Nothing has changed since ${time}.`));
+  const warning = keptSince && h("p", { role: "status" }, h("strong", {}, `Lifecycle rules keep old versions only since ${when(keptSince)}. `),
+    `Those of ${time} may be gone. Left unchanged for that reason: ${counted(unknown, "object")}. Choose a later time, or restore a backup.`);
+  if (!plan.length) return void put(place, warning || empty(`Nothing has changed since ${time}.`));
   /** @type {(action: Step["action"]) => number} */
   const total = (action) => plan.filter((step) => step.action === action).length;
   const asked = h("div");
@@ -86,7 +89,7 @@ function showPlan(route, plan, place) {
       act: () => carryOut(route, steps, place).catch((problem) => put(place, problemSheet(problem))),
     }));
   };
-  put(place, h("h2", {}, `Since ${time}: ${count(total("restore"))} overwritten, ${count(total("undelete"))} deleted, ${count(total("delete"))} new`),
+  put(place, h("h2", {}, `Since ${time}: ${count(total("restore"))} overwritten, ${count(total("undelete"))} deleted, ${count(total("delete"))} new`), warning,
     h("div", { class: "row" }, button("Rewind…", question, "main"), total("delete") > 0 && h("label", {}, keepsNewer, " Keep the new objects")), asked,
     table("What a rewind changes", [["Key"], ["Change"], ["Size", "num optional"], ["Written", "optional"]], shown.map((step) => [
       h("a", { href: pagePath(name, "history", { key: step.key }), class: "break" }, step.key), step.cell,
@@ -116,19 +119,23 @@ export async function show(main, route) {
   const plan = [];
   let after = /** @type {string | null} */ (null);
   let examined = 0;
+  /** @type {Expired} */
+  const expired = { unknown: 0 };
   try {
     do {
       put(place, h("p", { role: "status" }, `${count(examined)} keys so far…`));
-      /** @type {{ changes: Step[], examined: number, next: string | null }} */
+      /** @type {{ changes: Step[], unknown?: string[], kept_since?: string, examined: number, next: string | null }} */
       const page = await get(restPath(name, "rewind"), { to, prefix, after }, signal);
       plan.push(...page.changes);
+      expired.unknown += page.unknown?.length ?? 0;
+      expired.keptSince ??= page.kept_since;
       examined += page.examined;
       after = page.next;
     } while (after && plan.length <= STEPS_MAX);
   } catch (problem) {
     return void put(place, problemSheet(problem));
   }
-  if (!after) return showPlan(route, plan, place);
+  if (!after) return showPlan(route, plan, expired, place);
   put(place, empty(`More than ${count(STEPS_MAX)} objects have changed. Rewind a smaller folder, or run:`,
     command(`holdfast rewind ${quoted(`hf://${name}/${prefix}`)} --to ${quoted(to)}`)));
 }

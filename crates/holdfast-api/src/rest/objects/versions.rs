@@ -8,7 +8,7 @@ use holdfast_client::types::versions::{
 };
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::operations::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
+use holdfast_objects::operations::history::{HistoryEntry, RewindStep, VersionHistory};
 use holdfast_objects::operations::{self, ObjectRef};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
@@ -199,13 +199,10 @@ pub(crate) async fn plan_rewind(
     Ok(SortedJson(RewindPlan {
         status: Success::Success,
         bucket,
-        examined: page.keys.len() as u64,
-        changes: page
-            .keys
-            .into_iter()
-            .filter_map(KeyStates::rewind_step)
-            .map(change_json)
-            .collect(),
+        examined: page.examined,
+        changes: page.steps.into_iter().map(change_json).collect(),
+        unknown: page.unknown,
+        kept_since: page.kept_since_ms.map(time),
         next: page.next,
     }))
 }

@@ -10,7 +10,7 @@
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::versions::{RewindAction, RewindChange};
+use holdfast_client::types::versions::{RewindAction, RewindChange, RewindPlan};
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
@@ -30,7 +30,7 @@ const PREVIEW_LINES_MAX: u64 = 20;
 /// Make a folder of a versioned bucket what it was at an earlier time
 ///
 /// It shows what would change, and asks. It destroys nothing: earlier versions are copied on top, and newer
-/// objects get a delete marker.
+/// objects get a delete marker. An object whose version of that time may have expired stays as it is.
 #[derive(Args, Debug)]
 pub struct RewindArgs {
     /// An object, a folder or a bucket, as hf://BUCKET/KEY
@@ -63,6 +63,10 @@ struct Tally {
     deleted: u64,
     /// The size of the versions that are copied.
     bytes: u64,
+    /// Objects that stay, because their version of that time may have expired.
+    unknown: u64,
+    /// Set if the time lies before the versions that lifecycle rules keep.
+    kept_since: Option<String>,
 }
 
 impl Tally {
@@ -75,6 +79,11 @@ impl Tally {
         if change.version_id.is_some() {
             self.bytes += change.size;
         }
+    }
+
+    fn add_expired(&mut self, page: &RewindPlan) {
+        self.unknown += page.unknown.len() as u64;
+        self.kept_since = self.kept_since.take().max(page.kept_since.clone());
     }
 
     const fn count(&self) -> u64 {
@@ -95,6 +104,7 @@ impl Tally {
         json!({ "summary": {
             "to": args.to.rfc_3339(), "dry_run": args.dry_run,
             "restored": self.restored, "undeleted": self.undeleted, "deleted": self.deleted, "bytes": self.bytes,
+            "unknown": self.unknown, "kept_since": self.kept_since,
         } })
     }
 }
@@ -116,8 +126,20 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
     };
     let mut out = Printer::for_changes(json);
     let planned = rewind.preview(&mut out).await?;
+    if let Some(since) = &planned.kept_since {
+        note(format!(
+            "warning: lifecycle rules keep old versions only since {}, so those of {to} may be gone. Left unchanged \
+             for that reason: {}. Choose a later time, or restore a backup",
+            short_date(since),
+            counted(planned.unknown, "object")
+        ));
+    }
     if planned.count() == 0 {
-        out.line(format!("{uri} is as it was at {to}"), || planned.json(&args))?;
+        let text = match planned.kept_since {
+            None => format!("{uri} is as it was at {to}"),
+            Some(_) => format!("nothing of {uri} can be rewound to {to}"),
+        };
+        out.line(text, || planned.json(&args))?;
         return out.finish();
     }
     if args.dry_run || !json {
@@ -143,8 +165,8 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
 }
 
 impl Rewind<'_> {
-    /// Calls `on_page` with the changes of each page. Returns how many keys there are.
-    async fn walk(&self, mut on_page: impl AsyncFnMut(&[RewindChange]) -> Result<(), Failure>) -> Result<u64, Failure> {
+    /// Calls `on_page` with each page of the plan. Returns how many keys there are.
+    async fn walk(&self, mut on_page: impl AsyncFnMut(&RewindPlan) -> Result<(), Failure>) -> Result<u64, Failure> {
         let (bucket, to) = (&self.args.uri.bucket, self.args.to.rfc_3339());
         let mut examined = 0;
         for keys in self.tree.selections() {
@@ -154,7 +176,7 @@ impl Rewind<'_> {
                 let mut page = page.into_typed();
                 page.changes
                     .retain(|change| !self.args.keep_new || change.action != RewindAction::Delete);
-                on_page(&page.changes).await?;
+                on_page(&page).await?;
                 examined += page.examined;
                 after = page.next;
                 if after.is_none() {
@@ -172,8 +194,16 @@ impl Rewind<'_> {
             (false, true) => 0,
             (false, false) => PREVIEW_LINES_MAX,
         };
-        let examined = self.walk(async |changes| {
-            for change in changes {
+        let examined = self.walk(async |page| {
+            let room = lines_max.saturating_sub(tally.unknown).min(page.unknown.len() as u64);
+            for key in &page.unknown[..room as usize] {
+                let key = escape_control(key);
+                note(format!(
+                    "left unchanged, because its version of that time may have expired: {key}"
+                ));
+            }
+            tally.add_expired(page);
+            for change in &page.changes {
                 tally.add(change);
                 if tally.count() <= lines_max {
                     out.line(line(change), || json!(change))?;
@@ -199,8 +229,9 @@ impl Rewind<'_> {
     async fn apply(&self, planned: u64, out: &mut Printer) -> Result<Tally, Failure> {
         let board = StatusBoard::new("rewind", out.is_json());
         let (mut done, mut failed) = (Tally::default(), 0);
-        let walked = self.walk(async |changes| {
-            let requests = changes
+        let walked = self.walk(async |page| {
+            done.add_expired(page);
+            let requests = (page.changes)
                 .iter()
                 .map(|change| async move { (change, self.change(change).await) });
             let mut answers = stream::iter(requests).buffer_unordered(self.args.parallel as usize);

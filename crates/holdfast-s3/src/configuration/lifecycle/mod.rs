@@ -157,6 +157,14 @@ impl LifecycleRules {
         prefixes
     }
 
+    /// The time since which the rules have removed no version that was current. Only rules whose prefix passes
+    /// `applies` count. `None`: they remove no old versions.
+    pub fn versions_kept_since_ms(&self, applies: impl Fn(&str) -> bool, now_ms: u64, day_ms: u64) -> Option<u64> {
+        let rules = self.0.iter().filter(|rule| applies(&rule.filter.prefix));
+        let days = rules.filter_map(|rule| Some(rule.noncurrent?.days)).min()?;
+        Some((now_ms / day_ms).saturating_sub(days) * day_ms)
+    }
+
     pub fn aborts_uploads(&self) -> bool {
         self.0.iter().any(|rule| rule.abort_days.is_some())
     }
@@ -300,6 +308,19 @@ mod tests {
         assert_eq!(places.map(|place| day_of(rule, true, place)), [None, None, Some(54)]);
         let of_current = r#""Filter": {}, "Expiration": {"Days": 3}"#;
         assert_eq!(day_of(of_current, false, Some((50, 2))), None);
+    }
+
+    #[test]
+    fn the_past_is_complete_since_the_first_day_whose_old_versions_have_not_expired() {
+        let rule = r#""Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 3}"#;
+        let document = LIFECYCLE.document_of(&format!(r#"[{{"Status": "Enabled", {rule}}}]"#));
+        let kept: Arc<LifecycleRules> = LIFECYCLE.parse(&document.unwrap()).unwrap().downcast().unwrap();
+        let expiry_ms = day_of(rule, false, Some((50, 0))).unwrap() * DAY_MS;
+        let since = [expiry_ms - 1, expiry_ms].map(|now_ms| kept.versions_kept_since_ms(|_| true, now_ms, DAY_MS));
+        assert_eq!(since, [Some(50 * DAY_MS), Some(51 * DAY_MS)]);
+        assert_eq!(kept.versions_kept_since_ms(|_| false, expiry_ms, DAY_MS), None);
+        let of_current = rules("{}", 3).unwrap();
+        assert_eq!(of_current.versions_kept_since_ms(|_| true, expiry_ms, DAY_MS), None);
     }
 
     #[test]

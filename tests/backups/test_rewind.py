@@ -1,0 +1,66 @@
+"""A rewind goes by the true dates of versions, and does not take an expired version for one that never existed."""
+
+import time
+from datetime import UTC, datetime
+
+import pytest
+from fixtures.cluster import until
+from fixtures.contents import set_versioning
+
+pytestmark = pytest.mark.soak
+
+
+def moment():
+    """A time that lies strictly between the writes before and after this call."""
+    time.sleep(0.01)
+    now = datetime.now(UTC).isoformat(timespec="milliseconds")
+    time.sleep(0.01)
+    return now
+
+
+def bodies(s3, bucket):
+    keys = [one["Key"] for one in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+    return {key: s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
+
+
+@pytest.mark.cluster(nodes=1)
+def test_versions_written_after_a_restart_have_the_date_of_their_write(site):
+    """They were all dated up to 20 s ahead, so a rewind restored an older version and hid a good new object."""
+    s3 = site.s3()
+    s3.create_bucket(Bucket="photos")
+    set_versioning(s3, "photos", "Enabled")
+    s3.put_object(Bucket="photos", Key="k", Body=b"old")
+    site.kill(0)
+    site.holdfast("dev", "start-node", str(site.dead.pop()), "--data", site.cluster.data)
+    s3 = site.s3()
+    s3.put_object(Bucket="photos", Key="k", Body=b"good")
+    s3.put_object(Bucket="photos", Key="new", Body=b"good")
+    between = moment()
+    s3.put_object(Bucket="photos", Key="k", Body=b"bad")
+    assert s3.head_object(Bucket="photos", Key="k")["LastModified"] <= datetime.now(UTC)
+    site.holdfast("rewind", "hf://photos", "--to", between, "--yes")
+    assert bodies(s3, "photos") == {"k": b"good", "new": b"good"}
+
+
+@pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=2"])
+def test_an_object_whose_old_version_has_expired_is_not_hidden(site):
+    """The object counted as newer and got a marker. A day later the rule destroyed its last version."""
+    s3 = site.s3()
+    s3.create_bucket(Bucket="photos")
+    set_versioning(s3, "photos", "Enabled")
+    rule = {"Status": "Enabled", "Filter": {"Prefix": "short/"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket="photos", LifecycleConfiguration={"Rules": [rule]})
+    for key in ("short/k", "kept/k"):
+        s3.put_object(Bucket="photos", Key=key, Body=b"first")
+    between = moment()
+    for key in ("short/k", "kept/k", "kept/new"):
+        s3.put_object(Bucket="photos", Key=key, Body=b"second")
+    until(lambda: len(s3.list_object_versions(Bucket="photos", Prefix="short/")["Versions"]) == 1)
+
+    assert "warning" not in site.holdfast("rewind", "hf://photos/kept/", "--to", between, "--dry-run").stderr
+    done = site.holdfast("rewind", "hf://photos", "--to", between, "--yes")
+    assert bodies(s3, "photos") == {"short/k": b"second", "kept/k": b"first"}
+    assert "may have expired: short/k" in done.stderr
+    assert "keep old versions only since" in done.stderr
+    assert "as it was" not in site.holdfast("rewind", "hf://photos", "--to", between, "--yes").stdout
+    assert site.result("rewind", "hf://photos", "--to", between, "--dry-run")["summary"]["unknown"] == 1
