@@ -84,6 +84,10 @@ def test_the_resources_fit_the_schemas(work, name, package):
         (INGRESS | {"ingress": {"s3": {"host": "a.example"}, "console": {"host": "a.example"}}}, "must differ"),
         (INGRESS | {"ingress": {"https": False, "console": {"host": "a.example"}}}, "nobody could sign in"),
         ({"ingress": {"s3": {"bucketHosts": True}}}, "needs ingress.s3.host"),
+        ({"service": {"externalTrafficPolicy": "Local"}}, "needs service.type"),
+        ({"service": {"type": "NodePort", "externalTrafficPolicy": "local"}}, "/service/externalTrafficPolicy"),
+        ({"service": {"type": "NodePort", "loadBalancerSourceRanges": ["192.0.2.0/24"]}}, "would keep nobody out"),
+        ({"service": {"type": "LoadBalancer", "loadBalancerSourceRanges": ["192.0.2.7"]}}, "/service/loadBalancerSourceRanges"),
         ({"serviceMonitor": {"withAdminToken": True}}, "would ignore the token"),
         ({"existingSecret": "mine", "keys": {"app": {}}}, "keys.app.existingSecret"),
     ],
@@ -102,6 +106,31 @@ def test_s3_can_be_published_alone(work):
     assert published(VALUES["s3 only"]) == [["s3"]]
     internal = ("Service", "holdfast-client")
     assert render(work, VALUES["s3 only"])[internal] == render(work, {})[internal]
+
+
+@pytest.mark.parametrize("s3_only", [False, True])
+def test_a_load_balancer_keeps_and_limits_the_addresses_of_clients(work, s3_only):
+    """The schema forbade both fields, so outside clients arrived with an address of the pod network, which `trustedProxies` covered."""
+    exposure = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "loadBalancerSourceRanges": ["192.0.2.0/24", "2001:db8::/32"]}
+    resources = render(work, {"service": exposure | {"s3Only": s3_only}})
+    assert exposure.items() <= resources["Service", "holdfast-s3" if s3_only else "holdfast-client"]["spec"].items()
+    assert sum("externalTrafficPolicy" in resource.get("spec", {}) for resource in resources.values()) == 1
+
+
+@pytest.mark.parametrize(
+    ("values", "warnings"),
+    [
+        (INGRESS, []),
+        (INGRESS | {"service": {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}}, []),
+        ({"service": {"type": "LoadBalancer"}}, ["aws:SourceIp"]),
+        (INGRESS | {"service": {"type": "LoadBalancer"}}, ["aws:SourceIp", "TRUSTED PROXY"]),
+        (INGRESS | {"service": {"type": "NodePort", "externalTrafficPolicy": "Cluster"}}, ["aws:SourceIp", "TRUSTED PROXY"]),
+    ],
+)
+def test_the_notes_warn_of_replaced_addresses(work, values, warnings):
+    done = helm(work, "install", "holdfast", CHART, "--dry-run=client", values=values)
+    assert done.returncode == 0, done.stderr
+    assert re.findall("aws:SourceIp|TRUSTED PROXY", done.stdout.partition("NOTES:")[2]) == warnings
 
 
 @pytest.mark.parametrize("package", [HELM, HELM_3])

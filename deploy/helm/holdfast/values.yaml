@@ -67,7 +67,12 @@ apply:
 service:
   type: ClusterIP
   annotations: {}
-  # Give `type` and `annotations` to a second service, NAME-s3, which has neither REST, the console nor /metrics.
+  # For NodePort and LoadBalancer. `Local` keeps the addresses of clients, which `aws:SourceIp` and the audit log need.
+  # Empty means `Cluster`, which replaces them by an address of Kubernetes. `trustedProxies` must not cover that one.
+  externalTrafficPolicy: ""
+  # For LoadBalancer: the networks that may connect, such as [203.0.113.0/24]. Empty means all.
+  loadBalancerSourceRanges: []
+  # Give the values above to a second service, NAME-s3, which has neither REST, the console nor /metrics.
   s3Only: false
 
 # An Ingress is made for each host that is set. It needs `trustedProxies`.

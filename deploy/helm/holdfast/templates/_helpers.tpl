@@ -50,6 +50,17 @@ metadata:
 {{ include "holdfast.name" . }}-client.{{ .Release.Namespace }}.svc
 {{- end -}}
 
+{{/* The fields by which a service is reached from outside. */}}
+{{- define "holdfast.exposure" -}}
+type: {{ .Values.service.type }}
+{{- with .Values.service.externalTrafficPolicy }}
+externalTrafficPolicy: {{ . }}
+{{- end }}
+{{- with .Values.service.loadBalancerSourceRanges }}
+loadBalancerSourceRanges: {{ toJson . }}
+{{- end }}
+{{- end -}}
+
 {{/* The claim of a pod's disk, counted from 0. The first has one name in all cases, so that a pod can gain disks. */}}
 {{- define "holdfast.claim" -}}
 data{{ if . }}-d{{ add1 . }}{{ end }}

@@ -15,6 +15,13 @@
 {{- fail (printf "each disk is a member, and a cluster has at most 255: replicas times persistence.disks is %d" $members) -}}
 {{- end -}}
 
+{{- if and .Values.service.externalTrafficPolicy (eq .Values.service.type "ClusterIP") -}}
+{{- fail "service.externalTrafficPolicy needs service.type NodePort or LoadBalancer. Set the type, or remove the policy" -}}
+{{- end -}}
+{{- if and .Values.service.loadBalancerSourceRanges (ne .Values.service.type "LoadBalancer") -}}
+{{- fail "service.loadBalancerSourceRanges would keep nobody out. Set service.type=LoadBalancer, or remove the ranges" -}}
+{{- end -}}
+
 {{- if and (or .Values.ingress.s3.host .Values.ingress.console.host) (not .Values.trustedProxies) -}}
 {{- fail "an ingress needs trustedProxies: the network of the ingress controller's pods. Otherwise each client seems to have the controller's address, and to speak plain HTTP" -}}
 {{- end -}}

@@ -19,7 +19,7 @@ apiVersion: v1
 kind: Service
 {{ include "holdfast.metadata" (dict "root" . "suffix" "client" "annotations" (ternary (dict) .Values.service.annotations $s3Only)) }}
 spec:
-  type: {{ ternary "ClusterIP" .Values.service.type $s3Only }}
+  {{- ternary "type: ClusterIP" (include "holdfast.exposure" .) $s3Only | nindent 2 }}
   selector:
     {{- include "holdfast.selector" . | nindent 4 }}
   ports:
@@ -32,7 +32,7 @@ apiVersion: v1
 kind: Service
 {{ include "holdfast.metadata" (dict "root" . "suffix" "s3" "annotations" .Values.service.annotations) }}
 spec:
-  type: {{ .Values.service.type }}
+  {{- include "holdfast.exposure" . | nindent 2 }}
   selector:
     {{- include "holdfast.selector" . | nindent 4 }}
   ports:
