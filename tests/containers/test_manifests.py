@@ -135,6 +135,7 @@ def test_units():
     units = [DEPLOY / "holdfast.service", DEPLOY / "backup/holdfast-backup.service", DEPLOY / "backup/holdfast-backup.timer"]
     node, backup, _ = (unit.read_text().splitlines() for unit in units)
     assert {"Type=notify", "RestartPreventExitStatus=2 5"} <= set(node)
+    assert "OOMPolicy=continue" in node, "systemd would stop all disks when the kernel kills one worker"
     hardening = node[node.index("NoNewPrivileges=yes") : node.index("[Install]") - 1]
     assert set(hardening) <= set(backup), "the backup is less confined than a node"
     if shutil.which("systemd-analyze") is None:

@@ -257,16 +257,19 @@ fn group_limits(root: &Path, groups: &str) -> Vec<u64> {
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
             continue;
         };
-        let (root, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
-            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // Above `memory.high` the kernel throttles the group, so that is a limit, too.
+            "" => (root.to_owned(), &["memory.max", "memory.high"]),
+            "memory" => (root.join("memory"), &["memory.limit_in_bytes"]),
             _ => continue,
         };
         let mut group = Path::new(group.trim_start_matches('/'));
         loop {
-            let text = fs::read_to_string(root.join(group).join(file)).unwrap_or_default();
-            // `max` means no limit.
-            limits.extend(text.trim().parse::<u64>());
+            for file in files {
+                let text = fs::read_to_string(root.join(group).join(file)).unwrap_or_default();
+                // `max` means no limit.
+                limits.extend(text.trim().parse::<u64>());
+            }
             match group.parent() {
                 Some(parent) => group = parent,
                 None => break,
@@ -397,6 +400,8 @@ mod tests {
         fs::write(root.join("outer/memory.max"), "1000\n").expect("written");
         fs::write(inner.join("memory.max"), "max\n").expect("written");
         assert_eq!(group_limits(&root, "0::/outer/inner\n"), [1_000]);
+        fs::write(inner.join("memory.high"), "500\n").expect("written");
+        assert_eq!(group_limits(&root, "0::/outer/inner\n"), [500, 1_000]);
         assert_eq!(group_limits(&root, "1:name=systemd:/\n"), [0; 0]);
         fs::remove_dir_all(&root).expect("removed");
     }
