@@ -23,6 +23,11 @@ def fetch(method, url, body=None, headers=None, ca_file=None):
         return answer
 
 
+def preflight(url, origin):
+    headers = {"Origin": origin, "Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "content-type"}
+    return fetch("OPTIONS", url, headers=headers).getheader("Access-Control-Allow-Origin")
+
+
 def bucket_names(s3):
     return sorted(bucket["Name"] for bucket in s3.list_buckets()["Buckets"])
 
