@@ -139,6 +139,25 @@ pub(crate) fn take_read_events(root: &mut Element) -> Option<String> {
     taken
 }
 
+/// Removes each rule of mc's that repeats an earlier one. mc appends its rule to the stored ones without looking, and
+/// relies on the server. MinIO refuses the repeat, but that would fail scripts that Holdfast has accepted.
+pub(crate) fn drop_repeated_rules(root: &mut Element) {
+    root.name_children("Id");
+    let mut kept: Vec<NotificationRule> = Vec::new();
+    root.children.retain(|element| {
+        let Ok(rule) = NotificationRule::parse(element.clone(), "Queue") else {
+            return true;
+        };
+        let is_original = |earlier: &NotificationRule| earlier.has_minio_arn && earlier.has_effect_of(&rule);
+        let is_repeat = rule.is_from_mc() && kept.iter().any(is_original);
+        // The limit bounds the comparisons. More rules than this are refused later.
+        if !is_repeat && kept.len() < RULES_MAX {
+            kept.push(rule);
+        }
+        !is_repeat
+    });
+}
+
 pub struct NotificationRules(pub Vec<NotificationRule>);
 
 impl BucketConfiguration for NotificationRules {
@@ -184,11 +203,16 @@ impl NotificationRules {
         Ok(Self(rules))
     }
 
-    /// The rules that want this event. Identical rules count once.
+    /// The rules that want this event. Identical rules count once, and so do all of mc's for one webhook, as in MinIO.
+    /// Other rules each send their own event, because a receiver may tell them apart by their ids.
     pub fn matching(&self, name: EventName, key: &str) -> Vec<&NotificationRule> {
         let mut matching: Vec<&NotificationRule> = Vec::new();
         for rule in self.0.iter().filter(|rule| rule.applies_to(name, key)) {
-            if !matching.iter().any(|earlier| earlier.has_effect_of(rule)) {
+            let has_sent = |earlier: &&NotificationRule| {
+                earlier.has_effect_of(rule)
+                    || (earlier.webhook == rule.webhook && earlier.is_from_mc() && rule.is_from_mc())
+            };
+            if !matching.iter().any(has_sent) {
                 matching.push(rule);
             }
         }
@@ -230,6 +254,12 @@ impl NotificationRule {
             prefix,
             suffix,
         })
+    }
+
+    /// Whether it has MinIO's ARN and came without an id, as the rules of `mc event add` do.
+    fn is_from_mc(&self) -> bool {
+        let number = self.id.strip_prefix("rule-");
+        self.has_minio_arn && number.is_some_and(|number| number.parse::<u64>().is_ok())
     }
 
     /// Ids do not count: a rule without one gets a new id each time that it is put.
@@ -406,6 +436,39 @@ mod tests {
         assert_eq!(stored.matching(EventName::PUT, "k").len(), 2);
         let distinct = rules(&[a, ["a", CREATED, "k", ""]]).unwrap();
         assert_eq!(distinct.matching(EventName::PUT, "k").len(), 2);
+    }
+
+    /// Each start of an init job added a copy of mc's rule, until the bucket had 100. A changed job doubled the events.
+    #[test]
+    fn rules_of_mc_are_stored_once_and_send_one_event_to_a_webhook() {
+        let rule = |id: &str, arn: &str, more: &str| {
+            format!(
+                "<QueueConfiguration><Id>{id}</Id><Queue>{arn}</Queue><Event>{CREATED}</Event>{more}</QueueConfiguration>"
+            )
+        };
+        let (a, b, aws) = (
+            "arn:minio:sqs::a:webhook",
+            "arn:minio:sqs::b:webhook",
+            "arn:aws:sqs:::a",
+        );
+        let removed = "<Event>s3:ObjectRemoved:*</Event>";
+        for (sent, stored, events) in [
+            (rule("rule-1", a, "") + rule("", a, "<Filter/>").as_str(), 1, 1),
+            (rule("", a, "").repeat(RULES_MAX + 1), 1, 1),
+            (rule("rule-1", a, "") + rule("", a, removed).as_str(), 2, 1),
+            (rule("", a, "") + rule("", b, "").as_str(), 2, 2),
+            (rule("x", a, "") + rule("y", a, "").as_str(), 2, 1),
+            (rule("x", a, "") + rule("y", a, removed).as_str(), 2, 2),
+            (rule("", aws, "").repeat(2), 2, 1),
+            (rule("", aws, "") + rule("", aws, removed).as_str(), 2, 2),
+        ] {
+            let document = format!("<{0}>{sent}</{0}>", NOTIFICATION.root);
+            let mut root = crate::encoding::xml::parse(document.as_bytes(), NOTIFICATION.root).unwrap();
+            drop_repeated_rules(&mut root);
+            let rules = NotificationRules::parse(root).unwrap();
+            let found = (rules.0.len(), rules.matching(EventName::PUT, "k").len());
+            assert_eq!(found, (stored, events), "{sent}");
+        }
     }
 
     #[test]

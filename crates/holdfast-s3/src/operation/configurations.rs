@@ -2,7 +2,7 @@
 
 use super::S3Operation;
 use crate::configuration::ConfigurationKind;
-use crate::configuration::notification::{NOTIFICATION, take_read_events};
+use crate::configuration::notification::{NOTIFICATION, drop_repeated_rules, take_read_events};
 use crate::encoding::xml;
 use crate::error::S3Result;
 use crate::request::S3Head;
@@ -46,6 +46,7 @@ pub(crate) fn put_notification(request: &S3Head, document: &[u8]) -> S3Result<S3
     let checks_destinations = !skip.is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let mut root = xml::parse(document, NOTIFICATION.root)?;
     let read_event = take_read_events(&mut root);
+    drop_repeated_rules(&mut root);
     let put = ConfigurationOperation::Put {
         document: NOTIFICATION.validate(root)?,
         checks_destinations,
