@@ -257,6 +257,8 @@ def test_bodies_of_several_fragments_pass_a_gateway_both_ways(site, holdfast, al
         assert len(answer) > 16_384 and sorted(json.loads(answer)) == names
 
         assert error_of(root.config_set, "notify_webhook:app", {"endpoint": "http://127.0.0.1"})["Status"] == 501
+        Admin(holdfast).config_set("notify_webhook:app", {"endpoint": holdfast.url})
+        assert json.loads(root.info())["sqsARN"] == ["arn:minio:sqs::app:webhook"]
         log = wait_for_status(lambda: site.holdfast("audit", "--all", "--json").stdout, lambda log: "SetConfigKV" in log)
     (record,) = [record for record in map(json.loads, log.splitlines()) if record.get("subject") == "padded"]
     assert (record["operation"], record["principal"], record["status"]) == ("AddServiceAccount", holdfast.access_key, 200)

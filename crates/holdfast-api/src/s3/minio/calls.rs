@@ -81,6 +81,7 @@ pub(super) static CALLS: &[AdminCall] = &[
         .for_users().without_content(),
 
     call("PUT", "set-bucket-quota", "SetBucketQuota", Nothing, |input| Box::pin(settings::set_quota(input))),
+    call("GET", "datausageinfo", "DataUsageInfo", Nothing, |input| Box::pin(settings::data_usage(input))),
     call("GET", "get-bucket-quota", "GetBucketQuota", Nothing, |input| Box::pin(settings::quota(input))),
     call("PUT", SET_CONFIG, "SetConfigKV", Request, |input| Box::pin(settings::set_config(input))),
     call("POST", "service", "ServiceRestart", Nothing, |input| Box::pin(async move { settings::restart(input) })),

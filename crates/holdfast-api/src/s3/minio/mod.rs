@@ -9,6 +9,7 @@
 
 mod admission;
 mod calls;
+mod config_line;
 mod errors;
 mod input;
 mod policies;

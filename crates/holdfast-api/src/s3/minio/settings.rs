@@ -5,16 +5,21 @@ use std::time::Duration;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::{self, OpenBucket, WantedAction};
+use holdfast_objects::backend::ClusterDefaults;
 use holdfast_objects::buckets::counts::count_buckets;
+use holdfast_objects::buckets::defaults::change_defaults;
 use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::features::audit::target::require_not_target;
 use holdfast_objects::features::events::webhooks::{self, Webhook};
 use holdfast_s3::configuration::quota::{QUOTA, Quota};
+use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::error::ErrorCode::NotImplemented;
 use holdfast_s3::sts::{NAME_RULE, is_name};
 use serde::Deserialize;
 use serde_json::{Map, json};
+use tracing::warn;
 
+use super::config_line::ConfigLine;
 use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply};
 
@@ -82,10 +87,36 @@ async fn stored_quota(input: &CallInput<'_>, bucket: &OpenBucket) -> MinioResult
     }
 }
 
-/// Sets or deletes a webhook, with the checks of its REST routes.
+/// Applies one line of MinIO's configuration.
 pub(super) async fn set_config(input: &CallInput<'_>) -> Reply {
+    let text = String::from_utf8_lossy(input.body);
+    let line = ConfigLine::parse(&text)?;
+    match line.subsystem {
+        "notify_webhook" => set_webhook(input, &line).await,
+        _ => set_server_config(input, &line).await,
+    }
+}
+
+/// Applies what has a counterpart, and logs a warning for what has no meaning here. A refusal changes nothing.
+async fn set_server_config(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
+    let operator = input.caller.require_operator()?;
+    input.audit(line.subsystem, "");
+    let change = line.server_change(&input.backend.region)?;
+    if let Some(origins) = &change.cors_origins {
+        input.audit(line.subsystem, &format!("cors_allow_origin={}", origins.join(",")));
+        let edit = |defaults: &mut ClusterDefaults| defaults.cors_origins.clone_from(origins);
+        change_defaults(input.backend, operator, &edit).await?;
+    }
+    for setting in change.ignored {
+        warn!("MinIO's setting `{setting}` has no effect in Holdfast");
+    }
+    Ok(String::new())
+}
+
+/// Sets or deletes a webhook, with the checks of its REST routes.
+async fn set_webhook(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
     let (backend, operator) = (input.backend, input.caller.require_operator()?);
-    let (name, fields) = parse_webhook_line(&String::from_utf8_lossy(input.body))?;
+    let (name, fields) = webhook_fields(line)?;
     let stored = webhooks::all(backend.client_for(operator))
         .await?
         .remove(&name)
@@ -108,42 +139,15 @@ pub(super) async fn set_config(input: &CallInput<'_>) -> Reply {
     Ok(String::new())
 }
 
-/// Reads `notify_webhook:NAME KEY=VALUE…`. mc drops the shell's quotes, so a value runs up to the next known key.
-/// No error quotes the line, because it may hold a token.
-fn parse_webhook_line(line: &str) -> MinioResult<(String, BTreeMap<&'static str, String>)> {
-    let mut words = line.trim().split(' ').filter(|word| !word.is_empty());
-    let target = words.next().unwrap_or_default();
-    let (subsystem, name) = target.split_once(':').unwrap_or((target, DEFAULT_TARGET));
-    if subsystem != "notify_webhook" || line.trim().contains('\n') {
-        let message = "This is Holdfast, which takes only one line of notify_webhook from MinIO's configuration. \
-                       For other settings, see `holdfast --help`";
-        return Err(NotImplemented.because(message).into());
-    }
+/// The name of the webhook, and its fields.
+fn webhook_fields(line: &ConfigLine<'_>) -> MinioResult<(String, BTreeMap<&'static str, String>)> {
+    let name = line.target.unwrap_or(DEFAULT_TARGET);
     if !is_name(name) {
         return Err(MinioError::invalid(format!(
             "A webhook's name has {NAME_RULE}. Choose another"
         )));
     }
-    let mut fields: Vec<(&'static str, String)> = Vec::new();
-    for word in words {
-        let pair = word.split_once('=');
-        let known = pair.and_then(|(key, value)| Some((WEBHOOK_KEYS.into_iter().find(|known| *known == key)?, value)));
-        if let Some((key, value)) = known {
-            fields.push((key, value.to_owned()));
-        } else if let Some((_, value)) = fields
-            .last_mut()
-            .filter(|last| matches!(last.0, "auth_token" | "comment"))
-        {
-            value.extend([" ", word]);
-        } else {
-            let keys = WEBHOOK_KEYS.join(", ");
-            return Err(MinioError::invalid(format!(
-                "A key of notify_webhook is unknown. Use only {keys}"
-            )));
-        }
-    }
-    let unquoted = |(key, value): (&'static str, String)| (key, value.trim_matches(['"', '\'']).to_owned());
-    Ok((name.to_owned(), fields.into_iter().map(unquoted).collect()))
+    Ok((name.to_owned(), line.fields(&WEBHOOK_KEYS)?))
 }
 
 fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>) -> MinioResult<Webhook> {
@@ -179,7 +183,33 @@ pub(super) fn restart(input: &CallInput<'_>) -> Reply {
     Ok("{}".to_owned())
 }
 
+/// What `mc stat` shows of a bucket. As in MinIO, a bucket that has no count yet is missing.
+pub(super) async fn data_usage(input: &CallInput<'_>) -> Reply {
+    input.caller.require_operator()?;
+    let buckets = input.backend.all_buckets().await?;
+    let counts = count_buckets(input.backend, &buckets, COUNTED_WITHIN).await;
+    let by_bucket = counts.counted.iter().map(|(name, count)| {
+        let usage = json!({ "size": count.bytes, "objectsCount": count.objects });
+        (name.clone(), usage)
+    });
+    let total = counts.total();
+    let usage = json!({
+        "lastUpdate": iso_date(unix_ms()),
+        "objectsCount": total.objects,
+        "objectsTotalSize": total.bytes,
+        "bucketsCount": counts.counted.len() + counts.uncounted,
+        "bucketsUsageInfo": Map::from_iter(by_bucket),
+        // `holdfast import` would otherwise take a store that answers this call for MinIO.
+        "isHoldfast": true,
+    });
+    Ok(usage.to_string())
+}
+
 pub(super) async fn server_info(input: &CallInput<'_>) -> Reply {
+    let webhooks = webhooks::names(input.backend.client_for(input.caller.require_operator()?)).await?;
+    // MinIO leaves the region out unless one is set. Rules may have any region here.
+    let region = Some(input.backend.region.as_str()).filter(|region| *region != "us-east-1");
+    let arn = |name: &String| format!("arn:minio:sqs:{}:{name}:webhook", region.unwrap_or_default());
     let buckets = input.backend.all_buckets().await?;
     let counts = count_buckets(input.backend, &buckets, COUNTED_WITHIN).await;
     let (total, view) = (counts.total(), input.backend.server.view());
@@ -201,6 +231,7 @@ pub(super) async fn server_info(input: &CallInput<'_>) -> Reply {
     let info = json!({
         "mode": "online",
         "deploymentID": view.cluster,
+        "sqsARN": Vec::from_iter(webhooks.iter().map(arn)),
         "buckets": { "count": counts.counted.len() + counts.uncounted },
         "objects": { "count": total.objects },
         "usage": { "size": total.bytes },
@@ -220,7 +251,7 @@ mod tests {
             token: Some("kept".to_owned()),
             ..Webhook::default()
         };
-        let (name, fields) = parse_webhook_line(line).ok()?;
+        let (name, fields) = webhook_fields(&ConfigLine::parse(line).ok()?).ok()?;
         let webhook = changed_webhook(stored, &fields).ok()?;
         Some(format!("{name} {} {}", webhook.url, webhook.token.unwrap_or_default()))
     }
@@ -242,7 +273,7 @@ mod tests {
             assert_eq!(changed(line).as_deref(), Some(expected));
         }
         for refused in [
-            "notify_kafka:a brokers=b",
+            "notify_webhook:a brokers=b",
             "notify_webhook:a/b endpoint=http://new",
             "notify_webhook:a endpoint=file:///new",
             "notify_webhook:a endpoint=http://new batch_size=3",

@@ -43,6 +43,9 @@ impl BucketUsage {
 #[serde(rename_all = "camelCase")]
 pub struct StoreUsage {
     pub last_update: String,
+    /// Holdfast answers this call, too.
+    #[serde(default)]
+    pub is_holdfast: bool,
     /// Null until the first scan has ended.
     buckets_usage_info: Option<BTreeMap<String, BucketUsage>>,
 }

@@ -332,6 +332,7 @@ async fn plan_all(
     let mut notes = Vec::new();
     let (usage, is_minio) = match minio.usage().await {
         Ok(None) => (None, false),
+        Ok(Some(usage)) if usage.is_holdfast => (Some(usage), false),
         Ok(usage) => (usage, true),
         Err(error) => {
             notes.push(format!(

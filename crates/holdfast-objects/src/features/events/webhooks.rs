@@ -79,6 +79,13 @@ pub async fn all(client: &ClusterClient) -> BackendResult<Webhooks> {
     parse(client.setting(WEBHOOKS_SETTING).await?.as_ref())
 }
 
+/// The names of all webhooks. Unlike [`all`], it works on a gateway.
+pub async fn names(client: &ClusterClient) -> BackendResult<Vec<String>> {
+    let settings = client.leased_settings(NAMES).await?;
+    let names = settings.iter().filter_map(|(name, _)| name.strip_prefix(NAMES));
+    Ok(names.map(str::to_owned).collect())
+}
+
 pub async fn exists(client: &ClusterClient, name: &str) -> BackendResult<bool> {
     Ok(is_name(name) && client.setting(&[NAMES, name].concat()).await?.is_some())
 }
