@@ -203,8 +203,20 @@ def test_mc_sets_up_buckets_in_the_servers_container(image):
 
 
 def test_mc_refuses_other_commands_and_names_the_real_one():
-    done = in_image(IMAGE, "mc cp photo local/photos")
+    done = in_image(IMAGE, "mc admin user ls local")
     assert done.returncode == 1 and "github.com/minio/mc" in done.stderr
+
+
+def test_a_refused_copy_of_the_entry_point_fails_the_health_check():
+    """The script went on, and its container was healthy without the files."""
+    script = f"""
+        MINIO_ROOT_USER={USER} MINIO_ROOT_PASSWORD={PASSWORD} minio server /data >&2 &
+        for line in 'admin info local' 'cp --older-than 1d /etc/passwd local/app'; do
+            mc $line; timeout 60 mc ready local >&2; echo $?
+        done
+    """
+    done = in_image(IMAGE, script, "--user=4711")
+    assert done.stdout.split() == ["0", "1"] and "has not copied its files" in done.stderr, done.stderr
 
 
 def test_each_package_comes_with_its_licence_and_source():
