@@ -210,14 +210,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a TLS certificate expires soon"
-          do: "`holdfast cluster status` names the nodes; renew the certificate, and send the process SIGHUP"
+          do: "`holdfast cluster status` names the nodes; replace the certificate's files, which the process reads within 10 s"
       - alert: HoldfastCertificateExpired
         expr: max by (job) (holdfast_health_finding{kind="certificate_expired"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "a TLS certificate has expired"
-          do: "`holdfast cluster status` names the nodes; renew the certificate, and send the process SIGHUP"
+          do: "`holdfast cluster status` names the nodes; replace the certificate's files, which the process reads within 10 s"
       - alert: HoldfastVersionsDiffer
         expr: max by (job) (holdfast_health_finding{kind="versions_differ"}) == 1
         for: 1d

@@ -96,7 +96,8 @@ impl Frontends {
             .clone()
             .map(TlsReloader::load)
             .transpose()
-            .map_err(BindError::Tls)?;
+            .map_err(BindError::Tls)?
+            .map(|tls| tls.with_further(&config.further_certificates));
         let acceptor = |alpn| {
             tls.as_ref()
                 .map(|tls| tls.acceptor(alpn))
@@ -249,8 +250,9 @@ impl Frontends {
         }
         let jobs = features::start_jobs(&self.backend);
         let audit = AuditWriter::start(&self.backend);
+        let renewals = self.tls.as_ref().map(TlsReloader::follow_files);
         shutdown.await;
-        drop(jobs);
+        drop((jobs, renewals));
         self.stopping.request();
         self.private_stopping.request();
         while ports.join_next().await.is_some() {}

@@ -19,6 +19,8 @@ pub struct ApiConfig {
     pub rest_addresses: Vec<SocketAddr>,
     /// The URL at which clients reach S3. Empty: the bound port.
     pub s3_advertise: String,
+    /// Whether links name the host of the request for them, because clients may not know the advertised one.
+    pub links_follow_request: bool,
     /// The URL at which clients reach REST. Empty: the bound port.
     pub rest_advertise: String,
     /// Host names under which the S3 port serves websites.
@@ -29,6 +31,8 @@ pub struct ApiConfig {
     pub base_domains: Vec<String>,
     /// The origins whose pages may use the buckets that have no CORS rules.
     pub cors_origins: Vec<String>,
+    /// Whether pages may send credentials, such as cookies, to the buckets that have no CORS rules.
+    pub cors_allows_credentials: bool,
     /// The proxies whose `X-Forwarded-` headers are trusted.
     pub trusted_proxies: TrustedProxies,
     /// Token for `Authorization: Bearer`. `None`: only signatures are accepted.
@@ -45,6 +49,8 @@ pub struct ApiConfig {
     pub presigned_v2: bool,
     /// Certificate and key. `None`: plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// Certificates for host names that the one of `tls` does not cover.
+    pub further_certificates: Vec<TlsFiles>,
     /// The file that contains the master key. `None`: the cluster stores one itself.
     pub master_key_file: Option<PathBuf>,
     /// A master key in hex or base64, which comes after those of the file.
@@ -140,8 +146,10 @@ impl Default for ApiConfig {
             region: backend.region,
             base_domains: Vec::new(),
             cors_origins: Vec::new(),
+            cors_allows_credentials: false,
             trusted_proxies: TrustedProxies::default(),
             s3_advertise: String::new(),
+            links_follow_request: false,
             rest_advertise: String::new(),
             admin_token: None,
             secrets_without_tls: None,
@@ -153,6 +161,7 @@ impl Default for ApiConfig {
             session_key: None,
             presigned_v2: true,
             tls: None,
+            further_certificates: Vec::new(),
             disks: HostDisks::default(),
             limits: ApiLimits::default(),
             worker: None,

@@ -1,28 +1,41 @@
-//! TLS for the API ports. The certificate can be replaced while the server runs.
+//! TLS for the API ports. Certificates are replaced while the server runs, when their files change or on request.
 //!
 //! If a reload fails, the old certificate stays in use. Open connections keep the certificate that
 //! they began with.
+//!
+//! The files are polled and compared by content. inotify and times of change would miss a swapped symbolic link, as
+//! Kubernetes and certbot renew, or a change on a network file system.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_objects::server::CertificateValidity;
 use holdfast_text::text_file;
 use parking_lot::RwLock;
+use rustls::client::verify_server_name;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio_rustls::TlsAcceptor;
+use tracing::{info, warn};
 
 use super::TlsFiles;
 
 /// A longer file is not a certificate chain or a key.
 const PEM_BYTES_MAX: u64 = 1 << 20;
+/// Each poll reads two small files from the page cache, which costs an idle node next to nothing.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Changed files must stay the same for this long, because a renewal writes one after the other.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// What shows that a key is encrypted, in PKCS #8 (RFC 7468 §11) and in OpenSSL's older form (RFC 1421 §4.6.1.1).
+const ENCRYPTION_MARKS: [&str; 2] = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
 
 /// Why a certificate could not be used.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file could not be read as PEM.
     #[error("cannot read {}: {reason}", .path.display())]
@@ -35,6 +48,12 @@ pub enum TlsError {
     /// The file contains no certificate.
     #[error("{} contains no certificate", .path.display())]
     NoCertificate {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The key is protected by a password.
+    #[error("the key in {} is encrypted, and Holdfast takes no password for it", .path.display())]
+    EncryptedKey {
         /// The file.
         path: PathBuf,
     },
@@ -53,6 +72,10 @@ impl TlsError {
         match self {
             Self::Read { .. } => "use a PEM file that this process's user can read",
             Self::NoCertificate { .. } => "use a PEM file with a BEGIN CERTIFICATE line",
+            Self::EncryptedKey { .. } => {
+                "decrypt it with `openssl pkey -in KEY -out PLAIN`, put the result in its place, and let only this \
+                 process's user read that"
+            }
             Self::Unusable { .. } => "check that the certificate and the key belong together",
         }
     }
@@ -75,19 +98,34 @@ impl Acceptor {
     }
 }
 
-/// Reloads certificate and key from their files.
+/// Reloads certificates and keys from their files.
 #[derive(Clone, Debug)]
 pub struct TlsReloader {
-    files: Arc<TlsFiles>,
-    current: Arc<Current>,
+    first: Arc<KeyPair>,
+    /// For host names that the first certificate does not cover.
+    further: Vec<Arc<KeyPair>>,
 }
 
+/// A certificate with its key, as last read without an error.
 #[derive(Debug)]
-struct Current(RwLock<Arc<CertifiedKey>>);
+struct KeyPair {
+    files: TlsFiles,
+    current: RwLock<Arc<CertifiedKey>>,
+}
 
-impl ResolvesServerCert for Current {
-    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.0.read()))
+/// The contents of both files. It has no `Debug`, which would show the key.
+#[derive(PartialEq, Eq)]
+struct PemTexts {
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+}
+
+impl ResolvesServerCert for TlsReloader {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let name = hello.server_name().filter(|_| !self.further.is_empty());
+        let name = name.and_then(|name| ServerName::try_from(name).ok());
+        let covering = name.and_then(|name| self.pairs().map(|pair| pair.current()).find(|key| covers(key, &name)));
+        Some(covering.unwrap_or_else(|| self.first.current()))
     }
 }
 
@@ -97,28 +135,52 @@ impl TlsReloader {
     /// # Errors
     /// When a file cannot be read, or certificate and key do not match.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
-        let key = read(&files)?;
         Ok(Self {
-            files: Arc::new(files),
-            current: Arc::new(Current(RwLock::new(key))),
+            first: KeyPair::load(files)?,
+            further: Vec::new(),
         })
     }
 
-    /// Reads both files again, for new connections.
-    ///
-    /// # Errors
-    /// When a file cannot be read, or certificate and key do not match. The old certificate stays
-    /// in use.
-    pub fn reload(&self) -> Result<(), TlsError> {
-        let key = read(&self.files)?;
-        *self.current.0.write() = key;
-        Ok(())
+    /// Adds certificates that clients choose by the server's name (RFC 6066 §3). An unusable one costs only its own names.
+    pub(crate) fn with_further(mut self, further: &[TlsFiles]) -> Self {
+        for files in further {
+            match KeyPair::load(files.clone()) {
+                Ok(pair) => self.further.push(pair),
+                Err(error) => warn!(
+                    file = %files.certificate.display(), advice = error.advice(),
+                    "this certificate is not served until it is corrected and the server restarts: {error}"
+                ),
+            }
+        }
+        self
     }
 
-    /// When the certificate in use is valid.
+    /// Reads all files again, for new connections.
+    ///
+    /// # Errors
+    /// When a file cannot be read, or certificate and key do not match. That pair's old certificate stays
+    /// in use.
+    pub fn reload(&self) -> Result<(), TlsError> {
+        let mut outcome = Ok(());
+        for pair in self.pairs() {
+            let reloaded = read(&pair.files).and_then(|texts| pair.replace(&texts));
+            outcome = outcome.and(reloaded.map(drop));
+        }
+        outcome
+    }
+
+    /// Starts the tasks that reload each pair when its files change. They end when the result is dropped.
+    pub(crate) fn follow_files(&self) -> JoinSet<()> {
+        self.pairs().map(|pair| Arc::clone(pair).follow_files()).collect()
+    }
+
+    /// When the first certificate is valid.
     pub(crate) fn validity(&self) -> Option<CertificateValidity> {
-        let current = self.current.0.read();
-        CertificateValidity::of(current.cert.first()?)
+        CertificateValidity::of(self.first.current().cert.first()?)
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = &Arc<KeyPair>> {
+        std::iter::once(&self.first).chain(&self.further)
     }
 
     pub(crate) fn acceptor(&self, alpn: Alpn) -> Result<Acceptor, TlsError> {
@@ -128,7 +190,7 @@ impl TlsReloader {
             .map_err(|error| TlsError::Unusable {
                 reason: error.to_string(),
             })?;
-        let resolver: Arc<dyn ResolvesServerCert> = Arc::<Current>::clone(&self.current);
+        let resolver: Arc<dyn ResolvesServerCert> = Arc::new(self.clone());
         let mut config = builder.with_no_client_auth().with_cert_resolver(resolver);
         config.alpn_protocols = match alpn {
             Alpn::Http1 => vec![b"http/1.1".to_vec()],
@@ -142,13 +204,86 @@ impl TlsReloader {
     }
 }
 
-fn read(files: &TlsFiles) -> Result<Arc<CertifiedKey>, TlsError> {
-    let unreadable = |path: &PathBuf, error: &dyn std::error::Error| TlsError::Read {
-        path: path.clone(),
+impl KeyPair {
+    fn load(files: TlsFiles) -> Result<Arc<Self>, TlsError> {
+        let current = RwLock::new(parse(&files, &read(&files)?)?);
+        Ok(Arc::new(Self { files, current }))
+    }
+
+    fn current(&self) -> Arc<CertifiedKey> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Returns whether the certificate differs from the one that was in use.
+    fn replace(&self, texts: &PemTexts) -> Result<bool, TlsError> {
+        let new = parse(&self.files, texts)?;
+        let old = std::mem::replace(&mut *self.current.write(), Arc::clone(&new));
+        Ok(old.cert != new.cert)
+    }
+
+    /// Each content of the files is tried once, so a bad pair is logged once.
+    async fn follow_files(self: Arc<Self>) {
+        let mut tried = None;
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let texts = self.read_aside().await;
+            if texts == tried {
+                continue;
+            }
+            tokio::time::sleep(SETTLE_TIME).await;
+            if self.read_aside().await != texts {
+                continue;
+            }
+            let file = self.files.certificate.display();
+            let replace = |read: &Result<PemTexts, TlsError>| self.replace(read.as_ref().map_err(TlsError::clone)?);
+            match texts.as_ref().map(replace) {
+                Some(Ok(true)) => info!(%file, "the certificate was renewed; new connections use it"),
+                Some(Err(error)) => warn!(
+                    %file, advice = error.advice(),
+                    "the files have changed, but the old certificate stays in use: {error}"
+                ),
+                Some(Ok(false)) | None => {}
+            }
+            tried = texts;
+        }
+    }
+
+    /// Reads on a blocking thread, because the file system may hang. `None` while the runtime shuts down.
+    async fn read_aside(&self) -> Option<Result<PemTexts, TlsError>> {
+        let files = self.files.clone();
+        spawn_blocking(move || read(&files)).await.ok()
+    }
+}
+
+fn covers(key: &CertifiedKey, name: &ServerName<'_>) -> bool {
+    let parsed = key.end_entity_cert().and_then(ParsedCertificate::try_from);
+    parsed.and_then(|parsed| verify_server_name(&parsed, name)).is_ok()
+}
+
+fn unreadable(path: &Path, error: &dyn std::error::Error) -> TlsError {
+    TlsError::Read {
+        path: path.to_owned(),
         reason: error.to_string(),
-    };
-    let pem = |path: &PathBuf| text_file::read_or_raw(path, PEM_BYTES_MAX).map_err(|error| unreadable(path, &error));
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(&pem(&files.certificate)?)
+    }
+}
+
+fn read(files: &TlsFiles) -> Result<PemTexts, TlsError> {
+    let pem = |path: &Path| text_file::read_or_raw(path, PEM_BYTES_MAX).map_err(|error| unreadable(path, &error));
+    Ok(PemTexts {
+        certificate: pem(&files.certificate)?,
+        key: pem(&files.key)?,
+    })
+}
+
+fn parse(files: &TlsFiles, texts: &PemTexts) -> Result<Arc<CertifiedKey>, TlsError> {
+    let key = PrivateKeyDer::from_pem_slice(&texts.key);
+    let is_in_key = |mark: &&str| String::from_utf8_lossy(&texts.key).contains(mark);
+    if key.is_err() && ENCRYPTION_MARKS.iter().any(is_in_key) {
+        return Err(TlsError::EncryptedKey {
+            path: files.key.clone(),
+        });
+    }
+    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(&texts.certificate)
         .collect::<Result<_, _>>()
         .map_err(|error| unreadable(&files.certificate, &error))?;
     if chain.is_empty() {
@@ -156,7 +291,7 @@ fn read(files: &TlsFiles) -> Result<Arc<CertifiedKey>, TlsError> {
             path: files.certificate.clone(),
         });
     }
-    let key = PrivateKeyDer::from_pem_slice(&pem(&files.key)?).map_err(|error| unreadable(&files.key, &error))?;
+    let key = key.map_err(|error| unreadable(&files.key, &error))?;
     let certified = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
     certified.map(Arc::new).map_err(|error| TlsError::Unusable {
         reason: error.to_string(),

@@ -11,7 +11,7 @@ use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::response;
 use http::header::{ACCEPT, AUTHORIZATION, HOST};
 use http::uri::Authority;
-use http::{HeaderName, Method, Request};
+use http::{HeaderMap, HeaderName, Method, Request, Uri};
 
 use super::ApiConfig;
 
@@ -20,6 +20,8 @@ pub(crate) struct OtherPort {
     advertised: String,
     port: u16,
     scheme: &'static str,
+    /// Whether the port listens on all interfaces, and so on 127.0.0.1.
+    takes_ipv4: bool,
 }
 
 impl OtherPort {
@@ -36,21 +38,27 @@ impl OtherPort {
             advertised: advertised.trim_end_matches('/').to_owned(),
             port: bound.first().map_or(0, SocketAddr::port),
             scheme: if config.tls.is_some() { "https" } else { "http" },
+            takes_ipv4: bound.iter().any(|address| address.ip().is_unspecified()),
         }
     }
 
     /// Returns the URL of the port. It prefers the host that the client used, because a container
     /// advertises a name that only containers resolve. If the advertised port differs from the bound one,
     /// there is a proxy or a port mapping, and the advertised URL is kept.
-    fn url<B>(&self, request: &Request<B>) -> String {
+    pub(crate) fn url(&self, headers: &HeaderMap, uri: &Uri) -> String {
         let Self {
             advertised,
             port,
             scheme,
+            takes_ipv4,
         } = self;
         let is_direct = advertised.is_empty() || advertised.ends_with(&format!(":{port}"));
-        match header(request, HOST).parse::<Authority>() {
-            Ok(authority) if is_direct => format!("{scheme}://{}:{port}", authority.host()),
+        // HTTP/2 has the host in the URI.
+        let authority = header(headers, HOST).parse::<Authority>().ok();
+        match authority.as_ref().or(uri.authority()).map(Authority::host) {
+            // The commands in a container connect to this address, but its ports may be published only for IPv4.
+            Some("[::1]") if is_direct && *takes_ipv4 => format!("{scheme}://127.0.0.1:{port}"),
+            Some(host) if is_direct => format!("{scheme}://{host}:{port}"),
             _ => advertised.clone(),
         }
     }
@@ -64,10 +72,10 @@ impl OtherPort {
             return None;
         }
         let is_signature = |pair: &str| pair.starts_with("X-Amz-Signature=") || pair.starts_with("AWSAccessKeyId=");
-        if !header(request, AUTHORIZATION).starts_with("AWS") && !query.split('&').any(is_signature) {
+        if !header(request.headers(), AUTHORIZATION).starts_with("AWS") && !query.split('&').any(is_signature) {
             return None;
         }
-        let url = self.url(request);
+        let url = self.url(request.headers(), request.uri());
         let error = InvalidRequest.because(format!(
             "This is the port for REST and the console. Send S3 requests to {url}"
         ));
@@ -83,12 +91,14 @@ impl OtherPort {
             && request.method() == Method::GET
             && request.uri().query().is_none()
             && !request.headers().contains_key(AUTHORIZATION)
-            && header(request, ACCEPT).starts_with("text/html");
-        is_browser.then(|| Redirect::temporary(&format!("{}/console/", self.url(request))).into_response())
+            && header(request.headers(), ACCEPT).starts_with("text/html");
+        is_browser.then(|| {
+            Redirect::temporary(&format!("{}/console/", self.url(request.headers(), request.uri()))).into_response()
+        })
     }
 }
 
-fn header<B>(request: &Request<B>, name: HeaderName) -> &str {
-    let value = request.headers().get(name);
+fn header(headers: &HeaderMap, name: HeaderName) -> &str {
+    let value = headers.get(name);
     value.and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

@@ -93,6 +93,8 @@ pub(crate) struct RestState {
     root_key_id: Option<String>,
     region: String,
     s3_advertise: String,
+    /// `Some` if links name the host of the request for them.
+    link_port: Option<OtherPort>,
     website_hosts: WebsiteHosts,
     watch: ClusterWatch,
     orphans: OrphanGauge,
@@ -107,6 +109,7 @@ impl RestState {
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
             s3_advertise: config.s3_advertise.clone(),
+            link_port: config.links_follow_request.then(|| OtherPort::s3(config)),
             website_hosts: config.website_hosts.clone(),
             orphans: OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
@@ -357,6 +360,11 @@ fn console_router(authenticator: Arc<RestAuthenticator>) -> Router<()> {
         .delete(sign_in::sign_out);
     Router::new()
         .route("/", get(console::redirect_to_console))
+        // Bookmarks of MinIO's console have these paths.
+        .route("/login", get(console::redirect_to_console))
+        .route("/buckets", get(console::redirect_to_console))
+        .route("/browser", get(console::redirect_to_console))
+        .route("/browser/{*page}", get(console::redirect_to_console))
         .route("/console", get(console::page))
         .route("/console/", get(console::page))
         .route("/console/{*page}", get(console::page))

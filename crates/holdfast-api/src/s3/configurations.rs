@@ -5,7 +5,7 @@ use holdfast_objects::features::audit::bucket_logs::change_logging;
 use holdfast_objects::features::events::rules::{ignore_read_event, prepare_event_rules};
 use holdfast_objects::features::replication::rules::change_replication;
 use holdfast_s3::configuration::ConfigurationKind;
-use holdfast_s3::configuration::cors::CorsRules;
+use holdfast_s3::configuration::cors::{CorsRules, allow_credentials};
 use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::error::S3Result;
@@ -57,10 +57,16 @@ impl S3App {
     /// Runs before the request is parsed, so that a page can read every error, too.
     pub(super) async fn cors_headers(&self, head: &Parts, website: Option<&str>) -> S3Result<HeaderMap> {
         let bucket = website.map_or_else(|| self.endpoint.bucket_of(head), str::to_owned);
-        let rules = self.backend.configuration::<CorsRules>(&bucket).await?;
-        if let Some(rules) = rules.as_deref().or(self.default_cors.as_ref()) {
+        if let Some(rules) = self.backend.configuration::<CorsRules>(&bucket).await? {
             return rules.response_headers(head);
         }
-        self.backend.default_cors().await?.response_headers(head)
+        let mut allowed = match &self.default_cors {
+            Some(rules) => rules.response_headers(head)?,
+            None => self.backend.default_cors().await?.response_headers(head)?,
+        };
+        if self.cors_allows_credentials {
+            allow_credentials(&mut allowed, head);
+        }
+        Ok(allowed)
     }
 }

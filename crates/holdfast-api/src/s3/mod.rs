@@ -71,6 +71,8 @@ pub struct S3App {
     website_hosts: WebsiteHosts,
     /// This server's CORS rules for buckets that have none of their own. `None`: the cluster's default applies.
     default_cors: Option<cors::CorsRules>,
+    /// Whether pages may send credentials to buckets without CORS rules.
+    cors_allows_credentials: bool,
     /// The host names that this server advertises.
     own_names: Vec<String>,
     root_key_id: Option<String>,
@@ -103,6 +105,7 @@ impl S3App {
             rest_port: OtherPort::rest(config),
             website_hosts: config.website_hosts.clone(),
             default_cors: (!config.cors_origins.is_empty()).then(|| cors::CorsRules::for_origins(&config.cors_origins)),
+            cors_allows_credentials: config.cors_allows_credentials,
             own_names: advertised.into_iter().filter_map(host_of).collect(),
             root_key_id: config.root_key_id.clone(),
             documents: MemoryBudget::default(),
@@ -235,6 +238,7 @@ impl S3App {
         if let Some(response) = self.answer_as_minio(&request, connection, log.note())? {
             return Ok(response);
         }
+        self.refuse_minio_scrape(&request).await?;
         if self.is_minio_admin(&request).await {
             return Ok(Box::pin(self.serve_minio_admin(&request, source, body, connection, log.note())).await);
         }

@@ -18,6 +18,9 @@ use crate::error::S3Result;
 pub const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 /// MinIO lets scripts read every header. Uploads in parts need `ETag`, also in browsers that do not know the wildcard.
 pub const ALL_EXPOSED: [&str; 2] = ["ETag", "*"];
+/// For a page that sends credentials, the wildcard exposes nothing.
+const EXPOSED_WITH_CREDENTIALS: &str =
+    "ETag, Date, Accept-Ranges, Content-Range, Content-Encoding, Content-Disposition, Retry-After, x-amz-version-id, *";
 const RULES_MAX: usize = 100;
 const ID_CHARACTERS_MAX: usize = 255;
 /// These two keep the default origins within one setting of the registry.
@@ -72,9 +75,18 @@ pub fn applies_to(head: &Parts) -> bool {
     head.method == Method::OPTIONS || head.headers.contains_key(ORIGIN)
 }
 
+/// Extends the headers of an allowed request to pages that send credentials, as MinIO does. Browsers take no wildcard
+/// then (Fetch, "CORS protocol and credentials"). S3 itself reads no cookie, and shows none in an error.
+pub fn allow_credentials(allowed: &mut HeaderMap, head: &Parts) {
+    let origin = headers::value(&head.headers, ORIGIN).unwrap_or_default();
+    headers::set(allowed, header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers::set(allowed, header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true");
+    headers::set(allowed, header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_WITH_CREDENTIALS);
+}
+
 impl CorsRules {
-    /// Allows these origins every method and header, as MinIO does. It never allows credentials, because browsers also
-    /// send the console's cookie to the S3 port.
+    /// Allows these origins every method and header, as MinIO does. It allows no credentials, because a proxy in
+    /// front may admit clients by their cookies; see [`allow_credentials`].
     #[must_use]
     pub fn for_origins(origins: &[String]) -> Self {
         Self(vec![CorsRule {

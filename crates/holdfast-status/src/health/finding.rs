@@ -386,7 +386,7 @@ impl FindingKind {
             }
             Self::Unavailable => "start what is down, check the network to it, and free space on full disks",
             Self::CertificateExpired | Self::CertificateExpiring => {
-                "renew the certificate, and send the process SIGHUP"
+                "replace the certificate's files, which the process reads within 10 s"
             }
             Self::MasterKeyMissing => {
                 "put the key into --master-key-file there; if no server and no backup has it, see `holdfast secret \

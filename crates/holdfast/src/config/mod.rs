@@ -85,6 +85,8 @@ pub struct ServerConfig {
     pub rest_bind: SocketAddr,
     pub node_bind: SocketAddr,
     pub s3_advertise: String,
+    /// Whether `s3_advertise` has the machine's name only because no setting gives another.
+    pub is_s3_host_guessed: bool,
     pub rest_advertise: String,
     pub node_advertise: String,
     /// Region that S3 requests are signed for.
@@ -145,9 +147,20 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
+    /// Whether `s3_advertise` has a name that clients probably cannot resolve, such as the id of a container.
+    pub fn advertises_private_name(&self) -> bool {
+        self.is_s3_host_guessed && (self.provisioning.has_private_host_name || is_in_container())
+    }
+
     pub fn console_url(&self) -> String {
         format!("{}/console/", self.rest_advertise.trim_end_matches('/'))
     }
+}
+
+/// Docker and Podman each leave a file, and Kubernetes sets a variable in every pod.
+fn is_in_container() -> bool {
+    let marks = ["/.dockerenv", "/run/.containerenv"];
+    marks.iter().any(|mark| Path::new(mark).exists()) || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
 }
 
 /// Everything that the sources say, secrets included. A launcher sends it to its workers, because

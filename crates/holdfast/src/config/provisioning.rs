@@ -24,6 +24,12 @@ pub struct Provisioning {
     /// `None`: the directories beside a nested data directory mean nothing.
     pub bucket_directories: Option<BucketDirectories>,
     pub import: Option<DirectoryImport>,
+    /// The files of certificate and key for further host names.
+    pub further_certificates: Vec<(PathBuf, PathBuf)>,
+    /// Pages may send credentials to the buckets that have no CORS rules.
+    pub cors_allows_credentials: bool,
+    /// The machine's name is not for clients, also outside a container.
+    pub has_private_host_name: bool,
     /// Lines for standard error and standard output, which tell scripts that the server is ready.
     pub ready_stderr: String,
     pub ready_stdout: String,

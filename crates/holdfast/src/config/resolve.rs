@@ -88,6 +88,9 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         host: name("host", HOST_BYTES_MAX, non_empty(&settings.host).unwrap_or(hostname))?,
         capacity_bytes: settings.capacity.map(|capacity| capacity.0),
         s3_advertise: settings.s3_advertise.clone().unwrap_or_else(|| endpoint(s3_bind)),
+        is_s3_host_guessed: settings.s3_advertise.is_none()
+            && settings.advertise.is_none()
+            && s3_bind.ip().is_unspecified(),
         rest_advertise: settings.rest_advertise.clone().unwrap_or_else(|| endpoint(rest_bind)),
         node_advertise,
         s3_bind,

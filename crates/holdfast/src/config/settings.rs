@@ -198,7 +198,7 @@ pub struct NodeSettings {
 
     /// Certificate chain of the S3 and REST ports, in PEM; without it they speak plain HTTP
     ///
-    /// Read again on SIGHUP.
+    /// Read again when its files change, and on SIGHUP.
     #[arg(
         long,
         env = "HOLDFAST_TLS_CERT",

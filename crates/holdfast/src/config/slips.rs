@@ -53,6 +53,14 @@ pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
             "no other machine can connect to advertise = {host:?}: give this machine's name or address"
         ));
     }
+    if let Some(url) = &settings.rest_advertise
+        && !url.trim_end_matches('/').ends_with(&format!("://{}", authority(url)))
+    {
+        warnings.push(format!(
+            "the console does not work below the path of {url:?}, because its pages load /console and /v1 from the root \
+             of their host: give it a host name or a port of its own"
+        ));
+    }
     for path in settings.data.iter().flatten() {
         let text = path.to_string_lossy();
         if text.contains(',') && text.contains('/') && !text.contains('{') && !path.exists() {
@@ -134,6 +142,8 @@ mod tests {
             ("cluster_of = 2", 1),
             ("advertise = '::'", 1),
             ("found = 3", 0),
+            ("rest_advertise = 'https://a/minio/ui'", 1),
+            ("rest_advertise = 'https://a:9001/'", 0),
             ("data = '/mnt/d1,/mnt/d2'", 1),
             ("data = '{/mnt/d1,/mnt/d2}'", 0),
             ("log = 'OFF'", 0),

@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::local_node::is_loopback;
@@ -87,26 +87,28 @@ fn all_interfaces() -> IpAddr {
     }
 }
 
-/// Turns on TLS if the directory of certificates has both files.
+/// Turns on TLS if the directory of certificates has both files. Returns the pairs of its subdirectories.
 pub fn certificates(
     args: &MinioArgs,
     variables: &mut MinioVariables,
     settings: &mut NodeSettings,
     warnings: &mut Vec<String>,
-) -> Result<(), Failure> {
+) -> Result<Vec<(PathBuf, PathBuf)>, Failure> {
     let needs_tls = variables
         .take("MINIO_SCHEME")
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));
     if settings.tls_cert.is_some() || settings.tls_key.is_some() || settings.tls_auto == Some(true) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let in_home = || std::env::home_dir().map(|home| home.join(".minio/certs"));
     let directory = (args.certs_dir.clone())
         .or_else(|| args.config_dir.as_ref().map(|config| config.join("certs")))
         .or_else(|| needs_tls.then(|| PathBuf::from(BITNAMI_CERTS)))
         .or_else(in_home);
-    let Some(directory) = directory else { return Ok(()) };
-    let [certificate, key] = ["public.crt", "private.key"].map(|name| directory.join(name));
+    let Some(directory) = directory else {
+        return Ok(Vec::new());
+    };
+    let (certificate, key) = pair_in(&directory);
     // The default directory may be another user's, but a named one must not be taken for empty.
     if args.certs_dir.is_some()
         && let Err(error) = certificate.try_exists()
@@ -129,7 +131,22 @@ pub fn certificates(
         (false, false) => {}
         _ => warnings.push(format!("{lack}, so the ports speak plain HTTP")),
     }
-    Ok(())
+    Ok(further_pairs(&directory))
+}
+
+fn pair_in(directory: &Path) -> (PathBuf, PathBuf) {
+    (directory.join("public.crt"), directory.join("private.key"))
+}
+
+/// As in MinIO, `CAs` does not count, and neither do the directories in which Kubernetes keeps the files of a Secret.
+fn further_pairs(directory: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name());
+    let names = names.filter(|name| name != "CAs" && !name.as_encoded_bytes().starts_with(b".."));
+    let mut pairs = Vec::from_iter(names.map(|name| pair_in(&directory.join(name))));
+    pairs.retain(|(certificate, key)| certificate.is_file() && key.is_file());
+    pairs.sort();
+    pairs
 }
 
 /// Whether Holdfast's own settings connect this server with other machines.

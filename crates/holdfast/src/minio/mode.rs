@@ -57,7 +57,8 @@ pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<S
     });
 
     addresses::public_ports(args, &mut variables, &mut settings)?;
-    addresses::certificates(args, &mut variables, &mut settings, &mut warnings)?;
+    wanted.further_certificates = addresses::certificates(args, &mut variables, &mut settings, &mut warnings)?;
+    (wanted.cors_allows_credentials, wanted.has_private_host_name) = (true, true);
     addresses::own_ports(&mut settings, &volumes)?;
     let settings = with_variables(settings, &mut variables, &mut warnings)?;
     let is_ci_job = variables.0.contains_key("MINIO_CI_CD") || std::env::var_os("CI").is_some_and(|ci| !ci.is_empty());

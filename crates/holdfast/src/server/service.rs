@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_api::frontends::Frontends;
-use holdfast_api::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsReloader};
+use holdfast_api::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsFiles, TlsReloader};
 use holdfast_s3::configuration::lifecycle::DAY_MS;
 use holdfast_terminal::failure::Failure;
 use tokio::runtime::Runtime;
@@ -95,15 +95,18 @@ pub fn api_config(
     admin_token: Option<String>,
     root_key_id: String,
 ) -> ApiConfig {
+    let further = config.provisioning.further_certificates.iter().cloned();
     ApiConfig {
         s3_addresses: vec![config.s3_bind],
         rest_addresses: vec![config.rest_bind],
         s3_advertise: config.s3_advertise.clone(),
+        links_follow_request: config.advertises_private_name(),
         rest_advertise: config.rest_advertise.clone(),
         region: config.region.clone(),
         website_hosts: config.website_hosts.clone(),
         base_domains: config.base_domains.clone(),
         cors_origins: config.cors_origins.clone(),
+        cors_allows_credentials: config.provisioning.cors_allows_credentials,
         admin_token,
         secrets_without_tls: config.secrets_without_tls,
         trusted_proxies: config.trusted_proxies.clone(),
@@ -114,6 +117,9 @@ pub fn api_config(
         usage_day_ms: config.usage_day_ms,
         root_key_id: Some(root_key_id),
         tls: config.tls.clone(),
+        further_certificates: further
+            .map(|(certificate, key)| TlsFiles { certificate, key })
+            .collect(),
         limits: ApiLimits {
             drain_timeout: DRAIN,
             connections_max: limits.connections_max,

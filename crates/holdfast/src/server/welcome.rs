@@ -2,6 +2,7 @@
 //! themselves are not shown, because more people can read a log than a data directory.
 
 use std::io::Write;
+use std::net::SocketAddr;
 
 use holdfast_client::shell_quote::quote;
 use tracing::info;
@@ -19,6 +20,13 @@ fn describe(config: &ServerConfig, code: Option<&str>) {
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let [root_key, admin_token] = ["root-key", "admin-token"].map(|name| data.join(name).display().to_string());
     let (s3, console) = (&config.s3_advertise, config.console_url());
+    let scheme = if config.tls.is_some() { "https" } else { "http" };
+    // Outside a container, its published ports are usually on loopback.
+    let on_loopback = |bound: SocketAddr, path: &str| {
+        let is_shown = config.advertises_private_name() && bound.ip().is_unspecified();
+        let url = is_shown.then(|| format!("  or {scheme}://127.0.0.1:{}{path}", bound.port()));
+        url.unwrap_or_default()
+    };
     if config.log_format == LogFormat::Json {
         info!(
             console,
@@ -33,8 +41,12 @@ fn describe(config: &ServerConfig, code: Option<&str>) {
     let env = format!("holdfast env --data {}", quote(&data.display().to_string()));
     let mut lines = vec![
         "Holdfast is ready.".to_owned(),
-        format!("console      {console}"),
-        format!("S3           {s3}  (region {})", config.region),
+        format!("console      {console}{}", on_loopback(config.rest_bind, "/console/")),
+        format!(
+            "S3           {s3}{}  (region {})",
+            on_loopback(config.s3_bind, ""),
+            config.region
+        ),
         format!("root key     in {root_key}"),
         format!("admin token  in {admin_token}"),
         format!("for a shell  eval \"$({env})\""),

@@ -7,6 +7,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_s3::limits::EXPIRES_S_MAX;
 use holdfast_s3::signature::sign::RequestSigner;
+use http::{HeaderMap, Uri};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -44,6 +45,8 @@ pub(crate) async fn share(
     Target { bucket, key }: Target,
     Query(query): Query<Expiry>,
     Query(version): Query<VersionQuery>,
+    uri: Uri,
+    headers: HeaderMap,
 ) -> ApiResult<SortedJson<SharedLink>> {
     let expires_s = query.expires_s.unwrap_or(EXPIRES_S);
     if !(1..=EXPIRES_S_MAX).contains(&expires_s) {
@@ -63,8 +66,11 @@ pub(crate) async fn share(
     .await?;
     let bucket = opened.judge(None).await?;
     let view = app.backend.server.view();
-    let endpoint = view.members.iter().find(|member| member.id == view.node);
-    let endpoint = endpoint.map(|member| member.s3.as_str()).unwrap_or_default();
+    let own = view.members.iter().find(|member| member.id == view.node);
+    let endpoint = match &app.link_port {
+        Some(port) => port.url(&headers, &uri),
+        None => own.map(|member| member.s3.clone()).unwrap_or_default(),
+    };
     let now_s = unix_ms() / 1000;
     let signing = RequestSigner {
         key_id: &key_id,

@@ -20,18 +20,23 @@ mod service_accounts;
 mod settings;
 mod users;
 
+use std::sync::Once;
+
 use axum::body::Body;
 use holdfast_objects::server::NotReady;
-use holdfast_s3::error::ErrorCode::{NotImplemented, ServiceUnavailable};
+use holdfast_s3::error::ErrorCode::{NoSuchBucket, NotImplemented, ServiceUnavailable};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::request::S3Head;
 use http::{Method, Response};
+use tracing::warn;
 
 use super::S3App;
 use crate::http::{ConnectionInfo, RequestInfo};
 pub(super) use service::MinioAdmin;
 
 const BUCKET: &str = "minio";
+/// How the paths of the three versions of MinIO's metrics begin.
+const METRICS_PATHS: [&str; 3] = ["prometheus/metrics", "v2/metrics/", "metrics/v3"];
 
 impl S3App {
     /// Answers probes, and refuses to listen for events. Returns `None` for any other request.
@@ -58,6 +63,29 @@ impl S3App {
             return self.probe(probe, request, connection).map(Some);
         }
         Ok(None)
+    }
+
+    /// Tells Prometheus where the metrics are. They are not served at MinIO's paths, because a scrape would succeed
+    /// while every alert on MinIO's series stayed silent.
+    pub(super) async fn refuse_minio_scrape(&self, request: &S3Head) -> S3Result<()> {
+        static LOGGED: Once = Once::new();
+        let is_scrape = request.bucket == BUCKET
+            && !request.is_virtual_hosted()
+            && METRICS_PATHS.iter().any(|path| request.key.starts_with(path));
+        if !is_scrape || !matches!(Box::pin(self.backend.has_bucket(BUCKET)).await, Ok(false)) {
+            return Ok(());
+        }
+        // Prometheus shows only the status of an answer.
+        LOGGED.call_once(|| {
+            warn!(
+                "a client asks for MinIO's metrics. Holdfast's have other names: scrape /metrics at the port of REST and \
+                 the console, which --rest-bind or --console-address sets"
+            );
+        });
+        let url = self.rest_port.url(&request.head.headers, &request.head.uri);
+        Err(NoSuchBucket.because(format!(
+            "This is Holdfast, whose metrics have other names than MinIO's. Scrape {url}/metrics, at the port of the console."
+        )))
     }
 
     fn probe(&self, probe: &str, request: &S3Head, connection: &ConnectionInfo) -> S3Result<Response<Body>> {
