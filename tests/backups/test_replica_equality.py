@@ -39,6 +39,23 @@ def sync(site):
     return keys
 
 
+def send_successor(request, later_ms):
+    """Repeats a request that has one version with its body, and adds a newer one that the origin lacks. Returns its id."""
+    frames, rest = [], request.body
+    while rest:
+        end = 5 + int.from_bytes(rest[1:5], "big")
+        frames.append(rest[:end])
+        rest = rest[end:]
+    origin, version, *body, last = frames
+    successor = json.loads(version[5:])
+    successor["id"] = successor["id"][:-1] + ("1" if successor["id"].endswith("0") else "0")
+    successor["date_ms"] += later_ms
+    payload = json.dumps(successor).encode()
+    request.body = b"".join([origin, version, b"v", len(payload).to_bytes(4, "big"), payload, *body, last])
+    assert request.forward().status == 200
+    return successor["id"]
+
+
 def replicate_to_store(site, store, **options):
     there = store.s3()
     there.create_bucket(Bucket="copy", **options)
@@ -90,7 +107,7 @@ def test_removed_versions_hide_no_later_one_with_the_same_date(site, new_site, w
     for version in ids[1:]:
         delete(s3, "cat", version)
     wait_for(site, is_sent)
-    # New rules restart the job, which must still know of the removed versions.
+    # New rules restart the job, which then knows nothing of the removed versions.
     site.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos", "--prefix", "c")
     wait_for(site, is_sent)
     newest = write(last == "marker", b"last")
@@ -98,6 +115,31 @@ def test_removed_versions_hide_no_later_one_with_the_same_date(site, new_site, w
     until(lambda: versions(there).get(newest, {}).get("IsLatest"))
     assert not named(wait_for(site, is_sent))
     assert removed == "markers" or versions(there).keys() >= set(ids)
+
+
+@one_node
+@pytest.mark.parametrize("is_written_again", [True, False], ids=["a write with an earlier date", "a pass"])
+def test_a_version_that_the_origin_has_lost_does_not_stay_current_in_a_lock_bucket(site, new_site, is_written_again):
+    """The replica had got a version that then vanished with the origin's disks, and no removal told the job to look for it.
+
+    It hid a later write with an earlier date, or its predecessor with the same date, and `replication sync` only named the key.
+    """
+    replica, s3 = new_site(), locked_bucket(site)
+    lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": days_from_now(1), **CRC}
+    put(s3, "photos", "cat", **lock)
+    with proxying(replica.store()) as proxy:
+        replicate(site, replica, "photos", url=proxy.url)
+        assert not sync(site)
+        first = next(request for request in proxy.requests if b'"key":"cat"' in (request.body or b""))
+        lost = send_successor(first, later_ms=600_000 if is_written_again else 0)
+        assert inventory(replica.s3(), "photos")["cat"][0]["id"] == lost
+        if is_written_again:
+            put(s3, "photos", "cat", **lock)
+            assert not named(wait_for(site, is_sent))
+        else:
+            assert not sync(site)
+        theirs = [one["id"] for one in inventory(replica.s3(), "photos")["cat"]]
+        assert theirs[0] == inventory(s3, "photos")["cat"][0]["id"] and lost in theirs
 
 
 @one_node

@@ -6,7 +6,7 @@ use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access;
 use holdfast_objects::buckets::{delete_bucket, ownership};
 use holdfast_objects::features::quotas::users::require_deletable;
-use holdfast_objects::features::replication::target::{ITSELF, ORIGIN_HEADER, origin_id};
+use holdfast_objects::features::replication::target::{ITSELF, ORIGIN_HEADER, TARGET_HEADER, origin_id};
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::Unset;
@@ -61,9 +61,12 @@ impl Call {
             ImportState::Promoted => headers::set(response.headers_mut(), REPLICA_PARAMETER, "promoted"),
             _ => {}
         }
-        let origin = headers::value(&self.request.head.headers, ORIGIN_HEADER);
-        if origin.is_some_and(|origin| origin == origin_id(&self.app.backend, bucket.settings.id)) {
-            headers::set(response.headers_mut(), REPLICA_PARAMETER, ITSELF);
+        if let Some(origin) = headers::value(&self.request.head.headers, ORIGIN_HEADER) {
+            let own_id = origin_id(&self.app.backend, bucket.settings.id);
+            headers::set(response.headers_mut(), TARGET_HEADER, &own_id);
+            if origin == own_id {
+                headers::set(response.headers_mut(), REPLICA_PARAMETER, ITSELF);
+            }
         }
         Ok(response)
     }

@@ -154,7 +154,7 @@ pub struct ReplicationLedger {
 pub struct WaitingWrite {
     /// Empty if the entry is unreadable
     pub key: String,
-    /// `put`, `marker`, `deletion`, `removal` (of a version by its id) or `amendment` (of tags, ACL or lock)
+    /// `put`, `marker`, `deletion`, `removal` (of a version by its id), `amendment` (of tags, ACL or lock) or `expiry`
     pub kind: String,
     pub version: String,
     /// The date of the write, or an earlier time if its outcome is unknown

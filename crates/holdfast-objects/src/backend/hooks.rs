@@ -45,7 +45,13 @@ pub(crate) trait Hooks: Any + Send + Sync {
     ) -> Hook<'a, WriteAdmission>;
 
     /// Runs before a put is sent to the homes of its key. `value` is `None` when a multipart upload is completed.
-    fn before_store<'a>(&self, record: RecordRef<'a>, value: Option<&'a PutValue>) -> Hook<'a, Box<dyn PendingStore>>;
+    /// `by_job` marks a destruction that no client has asked for.
+    fn before_store<'a>(
+        &self,
+        record: RecordRef<'a>,
+        value: Option<&'a PutValue>,
+        by_job: bool,
+    ) -> Hook<'a, Box<dyn PendingStore>>;
 
     /// May fail a write that the homes have stored, and whose [`PendingStore`] has ended.
     fn after_store(&self, record: RecordRef<'_>) -> BackendResult<()>;

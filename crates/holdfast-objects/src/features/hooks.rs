@@ -54,8 +54,13 @@ impl Hooks for FeatureState {
         }))
     }
 
-    fn before_store<'a>(&self, record: RecordRef<'a>, value: Option<&'a PutValue>) -> Hook<'a, Box<dyn PendingStore>> {
-        enqueue::may_apply(record.bucket).then(|| enqueue::begin_write(record, value).boxed())
+    fn before_store<'a>(
+        &self,
+        record: RecordRef<'a>,
+        value: Option<&'a PutValue>,
+        by_job: bool,
+    ) -> Hook<'a, Box<dyn PendingStore>> {
+        enqueue::may_apply(record.bucket).then(|| enqueue::begin_write(record, value, by_job).boxed())
     }
 
     fn after_store(&self, record: RecordRef<'_>) -> BackendResult<()> {

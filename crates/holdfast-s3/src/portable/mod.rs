@@ -135,6 +135,13 @@ pub struct StreamEnd {
     /// Why acknowledged writes may be missing from this page, in words (rule M11).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
+    /// In a replica's answer to writes: the ids of its cluster and bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    /// In a replica's answer to writes: for each key in order, the id of its current version afterwards (rule M12). It is
+    /// empty for a key without versions, and `None` if the replica has not read it. Release 0.4.0 reports nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub current: Vec<Option<String>>,
 }
 
 impl PortableVersion {

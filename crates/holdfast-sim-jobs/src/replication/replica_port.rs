@@ -10,6 +10,7 @@ use holdfast_objects::error::BackendResult;
 use holdfast_objects::features::portable::FrameSource;
 use holdfast_objects::features::portable::receive::receipt_frames;
 use holdfast_objects::features::replication::replicas::ReplicaAccess;
+use holdfast_objects::features::replication::target::{TARGET_HEADER, origin_id};
 use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
 use holdfast_s3::encoding::{headers, url};
 use holdfast_s3::portable::{REPLICA_PARAMETER, VersionFrame, VersionFrameReader, encode_frames};
@@ -17,7 +18,7 @@ use holdfast_s3::response;
 use http::{Method, Request, Response};
 
 use super::plan::BUCKET;
-use crate::objects::root;
+use crate::objects::{bucket, root};
 use crate::simulation::Simulation;
 use crate::site::Site;
 
@@ -63,6 +64,8 @@ async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPiec
     let pieces: Vec<Bytes> = encode_frames(stream::iter(frames)).collect().await;
     let mut response = Response::new(Bytes::from(pieces.concat()));
     headers::set(response.headers_mut(), REPLICA_PARAMETER, "open");
+    let id = origin_id(&backend, bucket(&backend, BUCKET).await?.settings.id);
+    headers::set(response.headers_mut(), TARGET_HEADER, &id);
     Ok(response)
 }
 

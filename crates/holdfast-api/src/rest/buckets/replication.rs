@@ -93,6 +93,9 @@ pub(crate) struct LedgerQuery {
     /// The `next` of the previous page
     #[param(nullable = false)]
     after: Option<String>,
+    /// The `id` of a bucket. If it is not the one that was filled, the ledger says that it may lack every version
+    #[param(nullable = false)]
+    target_id: Option<String>,
 }
 
 fn ledger_json(page: LedgerPage) -> ReplicationLedger {
@@ -128,12 +131,13 @@ pub(crate) async fn read(
     State(app): App,
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
-    Query(LedgerQuery { after }): Query<LedgerQuery>,
+    Query(LedgerQuery { after, target_id }): Query<LedgerQuery>,
 ) -> ApiResult<SortedJson<ReplicationEnd>> {
     let operator = caller.require_operator()?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
     let site = replicas::site(&app.backend, operator, &bucket).await?;
-    let page = ledger::page(&app.backend, operator, &site.bucket, &after.unwrap_or_default()).await?;
+    let after = after.unwrap_or_default();
+    let page = ledger::page(&app.backend, operator, &site.bucket, &after, target_id.as_deref()).await?;
     let settings = site.bucket.settings;
     Ok(SortedJson(ReplicationEnd {
         status: Success::Success,

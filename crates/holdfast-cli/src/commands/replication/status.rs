@@ -117,6 +117,11 @@ pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
         FAILING_BACK => why.clone(),
         _ => format!("no progress, but it keeps retrying: {why}"),
     }));
+    lines.extend(
+        (bucket.failure.is_some() && bucket.keeps_versions == Some(true)).then(|| {
+            "lifecycle rules expire no replicated key meanwhile, because the replica may have taken over".into()
+        }),
+    );
     lines.extend(bucket.pass.iter().map(|pass| {
         let (compared, expected) = (grouped(pass.compared), amount(pass.expected, "version"));
         format!(

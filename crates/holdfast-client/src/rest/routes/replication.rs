@@ -18,6 +18,18 @@ impl RestClient {
             .await
     }
 
+    /// Like [`Self::replication_end`], but the ledger says what the bucket with this `id` may lack.
+    pub async fn replication_end_towards(
+        &self,
+        bucket: &str,
+        after: &str,
+        target_id: &str,
+    ) -> Result<RestAnswer<ReplicationEnd>, Error> {
+        let query = [("after", after), ("target_id", target_id)];
+        self.ask(Call::new(Method::GET, &["replication", bucket]).query(&query))
+            .await
+    }
+
     /// Begins a comparison of a bucket with its target, and returns at once.
     pub async fn order_pass(&self, bucket: &str, order: &OrderPass) -> Result<RestAnswer<OrderedPass>, Error> {
         self.ask(Call::new(Method::POST, &["replication", bucket, "passes"]).json(order))

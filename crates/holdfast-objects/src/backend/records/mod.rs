@@ -243,7 +243,7 @@ impl<'a> RecordRef<'a> {
             PutValue::Object { .. } | PutValue::Amendment(_) => SampledOperation::Put,
             _ => SampledOperation::Delete,
         };
-        let pending = self.before_store(Some(&value)).await?;
+        let pending = self.before_store(Some(&value), has_evidence).await?;
         let put = Put {
             settings: self.bucket.settings,
             key: self.object_key(),
@@ -264,8 +264,12 @@ impl<'a> RecordRef<'a> {
     }
 
     /// Must precede every write to the homes. Without a value, the write is the completion of an upload.
-    pub(crate) async fn before_store(self, value: Option<&PutValue>) -> BackendResult<Option<Box<dyn PendingStore>>> {
-        match self.backend.hooks.before_store(self, value) {
+    pub(crate) async fn before_store(
+        self,
+        value: Option<&PutValue>,
+        by_job: bool,
+    ) -> BackendResult<Option<Box<dyn PendingStore>>> {
+        match self.backend.hooks.before_store(self, value, by_job) {
             Some(hook) => hook.await.map(Some),
             None => Ok(None),
         }

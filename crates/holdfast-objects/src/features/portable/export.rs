@@ -66,7 +66,11 @@ impl ExportedPage {
         let versions = versions
             .into_iter()
             .map(|version| VersionFrame::Version(Box::new(version)));
-        versions.chain([VersionFrame::End(StreamEnd { next, gaps })])
+        versions.chain([VersionFrame::End(StreamEnd {
+            next,
+            gaps,
+            ..StreamEnd::default()
+        })])
     }
 }
 

@@ -9,6 +9,7 @@ use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use holdfast_core::replication::ChainRanking;
 use holdfast_core::types::import::ImportState;
+use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::cluster::Tenant;
 use holdfast_s3::error::ErrorCode::InvalidBucketState;
 use holdfast_s3::portable::{StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionFrame, VersionReceipt};
@@ -21,6 +22,7 @@ use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
+use crate::names::versions::sibling_name;
 
 /// Enough writers to fill the batch of one sync.
 const KEYS_AT_ONCE: usize = 64;
@@ -39,16 +41,25 @@ pub struct ReceiveOptions<'a> {
     pub rights: Option<WriteRights<'a>>,
     /// Who is charged for the memory of bodies.
     pub tenant: Tenant,
+    /// The sender wants to know the current version of each key. That costs a read.
+    pub reports_current: bool,
 }
 
-/// Takes the frames after `Origin` up to `End`, and returns one receipt for each version and deletion, in order. After
-/// an error, some of them may have been stored.
+/// The answer to a stream of writes.
+#[derive(Default, Debug)]
+pub struct ReceivedStream {
+    /// One for each version and deletion, in order.
+    receipts: Vec<VersionReceipt>,
+    pub(crate) end: StreamEnd,
+}
+
+/// Takes the frames after `Origin` up to `End`. After an error, some of them may have been stored.
 pub async fn receive(
     backend: &Backend,
     bucket: &OpenBucket,
     mut frames: FrameSource<'_>,
     options: ReceiveOptions<'_>,
-) -> BackendResult<Vec<VersionReceipt>> {
+) -> BackendResult<ReceivedStream> {
     if !matches!(bucket.settings.import, ImportState::Restoring | ImportState::Replica) {
         let message = format!("The bucket {} is neither being restored nor a replica.", bucket.name);
         return Err(InvalidBucketState.because(message).into());
@@ -66,19 +77,34 @@ pub async fn receive(
     let write = |(key, queue): (String, _)| async move {
         let target = RecordRef::new(backend, bucket, &key);
         let writer = KeyWriter::new(target, reception, options.rights, KeyFrames::new(queue));
-        writer.run().await
+        let receipts = writer.run().await;
+        let is_done = |receipt: &VersionReceipt| matches!(receipt, VersionReceipt::Stored | VersionReceipt::Present);
+        let is_reported = options.reports_current && receipts.iter().all(is_done);
+        let current = if is_reported { current_id(target).await } else { None };
+        (receipts, current)
     };
     let writers = stream::poll_fn(move |context| begun.poll_recv(context)).map(write);
-    let receipts = writers.buffered(KEYS_AT_ONCE).boxed().concat();
+    let keys_written = writers.buffered(KEYS_AT_ONCE).boxed().collect::<Vec<_>>();
     // The writers also finish after an error, so that the parts that have arrived need not be sent again.
-    let (distributed, receipts) = join(distribute(&mut frames, &room, keys), receipts).await;
-    distributed.map(|()| receipts)
+    let (distributed, keys_written) = join(distribute(&mut frames, &room, keys), keys_written).await;
+    let mut received = ReceivedStream::default();
+    for (receipts, current) in keys_written {
+        received.receipts.extend(receipts);
+        received.end.current.extend(options.reports_current.then_some(current));
+    }
+    distributed.map(|()| received)
 }
 
-/// The answer to a stream of writes.
-pub fn receipt_frames(receipts: Vec<VersionReceipt>) -> impl Iterator<Item = VersionFrame> + Send {
-    let receipts = receipts.into_iter().map(VersionFrame::Receipt);
-    receipts.chain([VersionFrame::End(StreamEnd::default())])
+/// The id of the key's current object or marker, which is empty if it has neither. `None`: the read has failed.
+async fn current_id(key: RecordRef<'_>) -> Option<String> {
+    let record = key.read(None, WantedBodies::None).await.ok()?.record;
+    let name = record.shown().map(|shown| sibling_name(record.version(), shown));
+    Some(name.map(|name| name.to_string()).unwrap_or_default())
+}
+
+pub fn receipt_frames(received: ReceivedStream) -> impl Iterator<Item = VersionFrame> + Send {
+    let receipts = received.receipts.into_iter().map(VersionFrame::Receipt);
+    receipts.chain([VersionFrame::End(received.end)])
 }
 
 /// Opens a queue for each run of frames with one key, and fills it.

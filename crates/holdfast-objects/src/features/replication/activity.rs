@@ -13,6 +13,8 @@ pub struct ReplicationActivity {
     pub(crate) running: Mutex<BTreeMap<String, ReplicationFigures>>,
     /// What was read of each bucket's progress, and when.
     pub(crate) coverage: Mutex<HashMap<BucketId, (Instant, Arc<ReplicationCoverage>)>>,
+    /// The passes that an ended job owed but could not store: for each bucket, the time after which one must begin.
+    pub(super) unsaved_passes: Mutex<HashMap<BucketId, u64>>,
     /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
     pub(super) replica_contacts: Mutex<HashMap<BucketId, u64>>,
 }

@@ -121,6 +121,7 @@ pub(crate) fn refuse_if_demoted(record: RecordRef<'_>) -> BackendResult<()> {
 pub(crate) async fn begin_write(
     record: RecordRef<'_>,
     value: Option<&PutValue>,
+    by_job: bool,
 ) -> BackendResult<Box<dyn PendingStore>> {
     let Some(value) = value else {
         return Ok(unqueued_write(record, ChangeKind::Put, &own_name(VersionId::NULL)));
@@ -134,23 +135,12 @@ pub(crate) async fn begin_write(
         PutValue::Removal { version, .. } => (ChangeKind::Removal, *version),
         PutValue::Amendment(amendment) => (ChangeKind::Amendment, amendment.version),
     };
-    let marker_ms = match value {
-        PutValue::Removal { .. } => marker_date(record, version).await,
-        _ => None,
-    };
     let mut write = unqueued_write(record, kind, &name_of(record, version).await?);
     if let Some(change) = &mut write.change {
         change.lifts_hold = matches!(value, PutValue::Amendment(it) if it.change == Change::LegalHold(false));
-        change.marker_ms = marker_ms;
+        change.is_expiry = (!matches!(kind, ChangeKind::Put | ChangeKind::Amendment)).then_some(by_job);
     }
     Ok(write)
-}
-
-/// The date of this version, if it is a marker. A failed read must not fail the removal, and a pass reports what it misses.
-async fn marker_date(record: RecordRef<'_>, version: VersionId) -> Option<u64> {
-    let read = record.at(Some(version)).read(None, WantedBodies::None).await.ok()?;
-    let marker = read.record.shown().filter(|shown| shown.content.is_marker())?;
-    Some(marker.modified_ms())
 }
 
 fn unqueued_write(record: RecordRef<'_>, kind: ChangeKind, version: &VersionName) -> Box<UnqueuedWrite> {
@@ -180,7 +170,7 @@ fn new_change(record: RecordRef<'_>, kind: ChangeKind, version: &VersionName, do
         dot: dot.map(dot_text),
         tick: dot.map_or(earliest, |dot| dot.tick).0,
         lifts_hold: false,
-        marker_ms: None,
+        is_expiry: None,
     }
 }
 

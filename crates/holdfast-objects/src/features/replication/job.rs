@@ -1,6 +1,8 @@
 //! Runs the replication of each bucket on one node, and deletes the queue of rules that are gone (rule M12).
 //!
 //! The queue and the progress are stored, so the node that takes a bucket over continues from there.
+//!
+//! **Weak**: an owed pass that cannot be stored is kept in memory. If the process ends first, the daily pass takes its place.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use super::run::{ReplicationRun, describe_metrics};
 use super::state::{ReplicationOrders, ReplicationProgress};
 use crate::backend::Backend;
 use crate::error::BackendResult;
+use crate::features::FeatureState;
 use crate::jobs::{Job, await_registry, is_mine};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -116,6 +119,10 @@ impl Job for Replications {
             outcome = work => outcome,
             () = is_replaced => Ok(()),
         };
+        // If this node keeps the bucket, its next job inherits the pass, and must not wait for a disk that is full.
+        while self.store_owed_pass(plan.id).await.is_err() && !is_mine(&self.0, &name) {
+            sleep(RETRY_AFTER).await;
+        }
         if let Err(error) = outcome {
             warn!(bucket = self.0.bucket_name(plan.id), %error, "the job of a replication has failed, and will be retried");
             sleep(RETRY_AFTER).await;
@@ -156,7 +163,6 @@ impl Replications {
             LeaseEnd::Expired => {
                 // The HTTP client may have sent a stale request when the frozen process resumed.
                 run.owe_pass(self.0.agreed_ms() + ARRIVES_WITHIN.as_millis() as u64);
-                run.save().await?;
             }
             LeaseEnd::Yielded => {
                 drop(run);
@@ -166,10 +172,29 @@ impl Replications {
         Ok(())
     }
 
+    /// Adds the pass that an ended job has left owing to the stored progress, where any node's job finds it.
+    async fn store_owed_pass(&self, id: BucketId) -> BackendResult<()> {
+        let unsaved_passes = &FeatureState::of(&self.0).replication.unsaved_passes;
+        let Some(after_ms) = unsaved_passes.lock().get(&id).copied() else {
+            return Ok(());
+        };
+        let plan = plan_of(&self.0.client.registry(), id);
+        if let Some(plan) = plan.filter(|plan| plan.rules.is_some()) {
+            let (read, _) = ReplicationProgress::read_record(&self.0, id).await?;
+            let mut progress = ReplicationProgress::merged(&read, plan.since_ms);
+            progress.owe_pass(after_ms);
+            progress.write(&self.0, id, read.record.context().clone()).await?;
+        }
+        unsaved_passes.lock().remove(&id);
+        Ok(())
+    }
+
     /// Polls the stored progress until no node has renewed its lease for [`OTHER_JOB_ENDED_AFTER`].
     async fn await_other_jobs(&self, plan: &ReplicationPlan) {
         let (mut known, mut announced) = (Announcements::default(), Instant::now());
         while announced.elapsed() < OTHER_JOB_ENDED_AFTER {
+            // The next round repeats a failed attempt.
+            self.store_owed_pass(plan.id).await.ok();
             let stored = ReplicationProgress::read(&self.0, plan.id, plan.since_ms).await;
             if stored.is_ok_and(|stored| known.merge(&stored.senders).is_some()) {
                 announced = Instant::now();
@@ -200,5 +225,43 @@ impl Replications {
         ReplicationProgress::delete(backend, id).await?;
         let unless_renewed = |orders: Option<ReplicationOrders>| orders.filter(|it| it.since_ms != plan.since_ms);
         ReplicationOrders::change(backend, id, unless_renewed).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_node::cluster::CreateBucket;
+
+    use super::*;
+    use crate::backend::BackendConfig;
+    use crate::features;
+    use crate::server::MemoryNode;
+    use crate::storage::hidden_buckets::HiddenBucket;
+
+    /// After an expired lease the owed pass was saved once. If that failed, the replica stayed wrong and *up to date*.
+    #[tokio::test]
+    async fn an_owed_pass_outlives_a_job_that_has_not_saved_it() {
+        let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
+        let backend = Arc::new(backend);
+        let created = backend.client.create_bucket("box", CreateBucket::default()).await;
+        let bucket = created.unwrap().bucket;
+        let (id, after_ms) = (bucket.settings.id, backend.agreed_ms() + 100_000);
+        let rules = "<ReplicationConfiguration><Role>offsite</Role><Rule><Status>Enabled</Status>\
+                     <Destination><Bucket>copy</Bucket></Destination></Rule></ReplicationConfiguration>";
+        let rules: Arc<str> = Arc::from(&*REPLICATION.document_of(rules).unwrap());
+        HiddenBucket::Replication.create(&backend.client).await.unwrap();
+        let orders = |_| Some(ReplicationOrders::default());
+        ReplicationOrders::change(&backend, id, orders).await.unwrap();
+        let set = backend.set_configuration(&bucket, REPLICATION, Some(&rules));
+        set.await.unwrap();
+
+        let load = async || ReplicationRun::load(&backend, &bucket, &rules, 0).await.unwrap();
+        load().await.owe_pass(after_ms);
+        let successor = load().await;
+        assert_eq!(successor.progress.lock().unqueued_until_ms, after_ms);
+        drop(successor);
+        Replications::new(&backend).store_owed_pass(id).await.unwrap();
+        let stored = ReplicationProgress::read(&backend, id, 0).await.unwrap();
+        assert_eq!(stored.unqueued_until_ms, after_ms);
     }
 }

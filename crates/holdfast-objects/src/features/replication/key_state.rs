@@ -24,6 +24,7 @@ use super::deletions::{TargetDeletions, version_id};
 use super::differences::version_lock;
 use super::queue::QueueEntry;
 use super::queued_key::ChangeKind;
+use super::replicas::last_demotion_ms;
 use super::target::{SendError, SendResult, shortened};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
@@ -61,8 +62,9 @@ pub(super) struct KeyState {
     pub(super) lifted_holds: BTreeSet<String>,
     /// The target may serve something else even after it has got this state.
     pub(super) may_differ: bool,
-    /// A version that is gone here may outrank the newest of `versions` at a replica.
-    pub(super) may_be_hidden: bool,
+    /// The id that a replica must report as current afterwards. It is empty if the key has no version. `None`: no other
+    /// version can hide ours there.
+    pub(super) current_id: Option<String>,
 }
 
 #[derive(Clone)]
@@ -126,13 +128,6 @@ fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool)
     }
 }
 
-/// Whether a removed version may rank above our current one at a replica. A replica ranks by dates, and within one
-/// millisecond only by the offered chain, which lacks the removed version. Tick 0 means that the tick is unknown.
-fn may_outrank(removed: Tick, marker_ms: Option<u64>, current: Option<&PortableVersion>) -> bool {
-    let current_ms = Tick(current.map_or(0, tick_of)).millis();
-    removed.0 == 0 || removed.millis().max(marker_ms.unwrap_or(0)) >= current_ms
-}
-
 /// Rebuilds an acknowledged marker from its entry, unless the key has since got an object or a later marker.
 fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Option<PortableVersion> {
     let write = &entry.write;
@@ -156,6 +151,12 @@ impl KeyReader {
     /// Whether the rule covers a version that no entry names.
     pub(super) const fn is_covered(&self, rule: &ReplicationRule, version: &PortableVersion) -> bool {
         (rule.sends_markers || !version.is_marker) && (rule.sends_existing || version.date_ms >= self.since_ms)
+    }
+
+    /// Whether the entry is that of an expiry which a failback has overtaken. Clients may have retagged or undeleted the
+    /// version at the promoted replica, so that expiry must not reach it (rule M14).
+    fn is_overtaken(&self, entry: &QueueEntry) -> bool {
+        entry.write.may_be_expiry() && Some(entry.queued_ms) < last_demotion_ms(&self.backend, self.bucket.settings.id)
     }
 
     /// `None`: the current version.
@@ -208,7 +209,7 @@ impl KeyReader {
             };
             match step_of(entry, &records, self.backend.agreed_ms()) {
                 SendStep::Wait if !self.is_planted(Planted::EntryDroppedUnread) => return Err(unsettled()),
-                SendStep::SendDeletion if may_delete => state.deletions.add_queued(entry),
+                SendStep::SendDeletion if may_delete && !self.is_overtaken(entry) => state.deletions.add_queued(entry),
                 _ => {}
             }
         }
@@ -217,16 +218,14 @@ impl KeyReader {
         let new_from = work.entries.iter().filter(is_new).map(|entry| entry.write.tick).min();
         state.missing_from = new_from.unwrap_or(if work.is_missing { 0 } else { u64::MAX });
         let marker = self.follow_vanished(work, rule, &records, &mut state).await?;
+        let has_versions = self.bucket.settings.versioning.has_versions();
         if keeps_versions {
-            // An amended version that the replica lacks must not become current there, so the current one follows it.
-            let is_amended = work
-                .entries
-                .iter()
-                .any(|entry| entry.write.kind == ChangeKind::Amendment);
+            // The current version is always offered. It must stay above an amended version that the replica lacks, and the
+            // replica's answer tells whether a removed one hides it.
             let listed_from = if state.is_of_pass {
-                Some(0)
+                0
             } else {
-                new_from.or(is_amended.then_some(u64::MAX))
+                new_from.unwrap_or(u64::MAX)
             };
             state.versions = self.chain(&work.key, records, listed_from).await?;
             // A write that has come since our read must stay above the marker, and then makes it superfluous.
@@ -237,8 +236,12 @@ impl KeyReader {
             if (state.versions.iter()).any(|version| is_null(version) && Some(version.date_ms) < work.held_null_ms) {
                 return Err(newer_at_target());
             }
+            let current_id = state.versions.last().map(|top| top.id.clone()).unwrap_or_default();
+            state.current_id = (has_versions && !work.is_missing).then_some(current_id);
         } else {
+            let has_vanished = has_versions && records.values().any(|(record, _)| record.shown().is_none());
             self.keep_current(work, rule, records, &mut state).await?;
+            state.may_differ = has_vanished && state.versions.is_empty();
             state.may_differ |= state
                 .versions
                 .iter()
@@ -261,7 +264,8 @@ impl KeyReader {
     ) -> SendResult<Option<PortableVersion>> {
         let versioning = self.bucket.settings.versioning;
         let entries = (work.entries.iter()).map(|entry| (entry, &records[&version_id(&entry.write.version)].0));
-        let mut vanished = Vec::from_iter(entries.filter(|(_, record)| record.shown().is_none()));
+        let mut vanished =
+            Vec::from_iter(entries.filter(|(entry, record)| record.shown().is_none() && !self.is_overtaken(entry)));
         if vanished.is_empty() || !versioning.has_versions() {
             return Ok(None);
         }
@@ -269,10 +273,6 @@ impl KeyReader {
         let (current, mut marker) = (self.current(&work.key).await?, None);
         for (entry, record) in vanished {
             let id = &entry.write.version;
-            // A tombstone keeps the tick of its version (rule V2), so most expired versions need no check.
-            state.may_differ |= may_outrank(record.tick_max(), entry.write.marker_ms, current.as_ref());
-            // A replica ranks a null version by the time at which it was read, which is unknown here.
-            state.may_differ |= version_id(id).is_null() && entry.write.kind == ChangeKind::Removal;
             if versioning == Versioning::Locked
                 && proves_lifted_hold(entry, record, rule.sends_removals)
                 && !self.is_planted(Planted::LiftedHoldSkipped)
@@ -299,13 +299,13 @@ impl KeyReader {
     }
 
     /// The named versions, and all versions from the predecessor of this tick on, oldest first.
-    async fn chain(&self, key: &str, mut named: NamedRecords, from: Option<u64>) -> SendResult<Vec<PortableVersion>> {
+    async fn chain(&self, key: &str, mut named: NamedRecords, from: u64) -> SendResult<Vec<PortableVersion>> {
         let has_versions = self.bucket.settings.versioning.has_versions();
         if !has_versions && named.is_empty() {
             named.insert(VersionId::NULL, self.read_current(key).await?);
         }
         let mut by_id: BTreeMap<VersionId, Vec<PortableVersion>> = BTreeMap::new();
-        let mut next = from.filter(|_| has_versions).map(|_| String::new());
+        let mut next = has_versions.then(String::new);
         while let Some(after) = next {
             let page = export::page_of_key(&self.backend, &self.bucket, key, &after).await?;
             next = page.next;
@@ -314,7 +314,7 @@ impl KeyReader {
                 if has_predecessor && !version.is_hidden_sibling {
                     break;
                 }
-                has_predecessor |= !version.is_hidden_sibling && Some(tick_of(&version)) < from;
+                has_predecessor |= !version.is_hidden_sibling && tick_of(&version) < from;
                 by_id.entry(version_id(&version.id)).or_default().push(version);
             }
             // An incomplete listing may show an older null version, which would replace a newer one at the target.
@@ -492,29 +492,5 @@ mod tests {
         assert!(proves(&amendment));
         amendment.write.dot = None;
         assert!(!proves(&amendment));
-    }
-
-    /// A fast clock gave a put and a later marker the same date. The put was removed, the replica went on serving it, and the
-    /// status reported no difference (seed 17987792780133 of the workload `replication`).
-    #[test]
-    fn a_removed_version_of_the_same_millisecond_is_checked_at_the_replica() {
-        let (removed, current) = (Tick::from_millis(5), version_at);
-        assert!(may_outrank(removed, None, Some(&current(removed.next()))));
-        assert!(!may_outrank(removed, None, Some(&current(Tick::from_millis(6)))));
-        assert!(may_outrank(Tick(0), None, Some(&current(removed))) && may_outrank(removed, None, None));
-    }
-
-    /// The marker of an expiry has the tick of the expired version, so it seemed older than a concurrent put.
-    #[test]
-    fn the_removed_marker_of_an_expiry_is_judged_by_its_date() {
-        let (expired, put) = (Tick::from_millis(5), version_at(Tick::from_millis(90)));
-        assert!(may_outrank(expired, Some(90), Some(&put)) && !may_outrank(expired, Some(89), Some(&put)));
-    }
-
-    fn version_at(tick: Tick) -> PortableVersion {
-        PortableVersion {
-            stamp: dot_text(Dot { tick, ..Dot::default() }),
-            ..PortableVersion::default()
-        }
     }
 }

@@ -44,8 +44,15 @@ pub struct LedgerPage {
     pub next: Option<String>,
 }
 
-/// `None`: the bucket is not replicated.
-pub async fn page(backend: &Backend, _: Operator, bucket: &Bucket, after: &str) -> BackendResult<Option<LedgerPage>> {
+/// `None`: the bucket is not replicated. `target_id` names the bucket about which the caller asks. Nothing is known to
+/// have reached it unless it is the one that the job fills.
+pub async fn page(
+    backend: &Backend,
+    _: Operator,
+    bucket: &Bucket,
+    after: &str,
+    target_id: Option<&str>,
+) -> BackendResult<Option<LedgerPage>> {
     let Some(rules) = backend.configuration_document(bucket, REPLICATION).await? else {
         return Ok(None);
     };
@@ -70,8 +77,12 @@ pub async fn page(backend: &Backend, _: Operator, bucket: &Bucket, after: &str) 
     let entries = Vec::from_iter(listed.versions().map(|entry| {
         let write: QueuedKey = item_of(entry.key, &entry.content).unwrap_or_default();
         LedgerEntry {
+            kind: if write.may_be_expiry() {
+                "expiry"
+            } else {
+                write.kind.word()
+            },
             key: write.key,
-            kind: write.kind.word(),
             version: write.version,
             date_ms: match write.kind {
                 // A removal takes no tick, so its queue entry has the only date.
@@ -86,7 +97,10 @@ pub async fn page(backend: &Backend, _: Operator, bucket: &Bucket, after: &str) 
     let read = RecordRef::new(backend, &queues, &key)
         .read_confirmed(WantedBodies::All)
         .await?;
-    let progress = ReplicationProgress::merged(&read, since_ms);
+    let mut progress = ReplicationProgress::merged(&read, since_ms);
+    if target_id.is_some_and(|id| progress.is_of_other_target(id)) {
+        progress = ReplicationProgress::default();
+    }
     let is_current = progress.rules == rules_digest(&rules);
     let unqueued_since_ms = if is_current {
         progress.unqueued_since_ms()

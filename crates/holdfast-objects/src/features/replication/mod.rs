@@ -10,7 +10,6 @@
 //! | `deletions.rs` | demands the evidence for each deletion at the target |
 //! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
 //! | `replica_key.rs` | lifts the holds, and removes or outranks the versions, that only a replica still has |
-//! | `surplus_dates.rs` | remembers which new versions those could hide |
 //! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
 //! | `differences.rs` | names the keys for which the target serves something else |
 //! | `sender.rs` | batches keys, and keeps large ones apart |
@@ -19,7 +18,7 @@
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
 //! | `pass.rs`, `surplus.rs` | walk both listings, send what differs, and count or prune what only the target has |
-//! | `unsent.rs`, `ledger.rs` | tell lifecycle and a failback which writes the target may lack |
+//! | `unsent.rs`, `ledger.rs` | tell lifecycle and a failback which writes the target may lack, and whether it has taken over |
 //! | `status.rs` | answers operators, and derives `x-amz-replication-status` |
 //! | `job.rs`, `activity.rs` | run all this on one node for each bucket, and keep its figures |
 //! | `replicas.rs` | is the receiving side: creates, promotes and demotes replicas |
@@ -48,7 +47,6 @@ pub mod state;
 pub mod status;
 mod store_probes;
 mod surplus;
-mod surplus_dates;
 pub mod target;
 mod to_replica;
 mod to_store;

@@ -22,9 +22,17 @@ pub(crate) struct QueuedKey {
     /// The write has lifted a legal hold, which no read shows once the version is removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) lifts_hold: bool,
-    /// The date of the marker that the write has removed. That of an expiry is later than its tick (rule V9).
+    /// Whether a lifecycle rule has caused this marker, deletion or removal. Release 0.4.0 did not record that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) marker_ms: Option<u64>,
+    pub(crate) is_expiry: Option<bool>,
+}
+
+impl QueuedKey {
+    /// A write of unknown cause counts as an expiry if it destroys a version, so that a failback asks about it.
+    pub(super) fn may_be_expiry(&self) -> bool {
+        let destroys = matches!(self.kind, ChangeKind::Deletion | ChangeKind::Removal);
+        self.is_expiry.unwrap_or(destroys)
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -72,5 +80,29 @@ impl Attribute for QueuedKey {
 
     fn encode(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_destruction_that_release_0_4_has_queued_may_be_an_expiry() {
+        for (fields, may_be_expiry) in [
+            (r#""kind":"removal","marker_ms":7"#, true),
+            (r#""kind":"deletion""#, true),
+            (r#""kind":"marker""#, false),
+            (r#""kind":"deletion","is_expiry":false"#, false),
+            (r#""kind":"marker","is_expiry":true"#, true),
+        ] {
+            let json = format!(r#"{{"key":"k","version":"null","dot":null,"tick":1,{fields}}}"#);
+            let write = QueuedKey::decode(Some(&json));
+            assert_eq!(
+                (write.key.as_str(), write.may_be_expiry()),
+                ("k", may_be_expiry),
+                "{json}"
+            );
+        }
     }
 }

@@ -11,7 +11,7 @@ use holdfast_core::types::planted::Planted;
 use holdfast_s3::portable::PortableVersion;
 
 use super::differences::{KeyDifference, version_lock};
-use super::key_state::{KeyState, is_null};
+use super::key_state::KeyState;
 use super::target::SendResult;
 use super::to_replica::{ReplicaWrites, list_replica};
 use crate::features::portable::export::position_after;
@@ -19,14 +19,24 @@ use crate::features::portable::export::position_after;
 /// How many of a key's newest versions are compared, which also limits the markers that one request removes.
 const NEWEST_VERSIONS: usize = 32;
 
+/// Why a key is compared. That decides how the replica may be corrected where versions that are gone here hide ours.
+/// Without any of these reasons, such a version may be a write that this cluster has lost, and must stay current.
+#[derive(Clone, Copy)]
+pub(super) struct ReconcileCause<'a> {
+    /// A client has removed a version of the key.
+    pub(super) follows_removal: bool,
+    /// The replica has stored this version only now, so all others that it has were written earlier or concurrently.
+    pub(super) stored_id: Option<&'a str>,
+    /// An operator has ordered the deletion of the replica's surplus, and a lock has prevented it.
+    pub(super) follows_prune: bool,
+}
+
 /// The result of comparing a key's current versions.
 #[derive(Default)]
 pub(super) struct Reconciled {
     pub(super) difference: Option<KeyDifference>,
     /// The ids of the markers that were removed at the replica.
     pub(super) removed: BTreeSet<String>,
-    /// If the replica's current version is not ours, the latest date by which it ranks a version of the key.
-    pub(super) surplus_ms: Option<u64>,
 }
 
 /// A text that sorts closely before the key. A replica of release 0.3 ignores the prefix, and lists from there.
@@ -95,15 +105,15 @@ impl ReplicaWrites<'_> {
             missing_from: u64::MAX,
             ..KeyState::default()
         };
-        self.send_alone(key, state).await.map(drop)
+        self.send_alone(key, state).await.0.map(drop)
     }
 
-    /// Compares the current versions. For a queued write it first corrects the replica, where versions that are gone here
-    /// may hide ours.
-    pub(super) async fn reconcile(&self, key: &str, is_queued: bool, follows_removal: bool) -> SendResult<Reconciled> {
+    /// Corrects the replica as far as the cause allows, and compares the current versions.
+    pub(super) async fn reconcile(&self, key: &str, cause: ReconcileCause<'_>) -> SendResult<Reconciled> {
         let (ours, mut found) = (self.reader.current_siblings(key).await?, Reconciled::default());
         let mut theirs = self.newest(key).await?;
-        let undeletes = follows_removal && !self.reader.is_planted(Planted::MarkerRemovalUnsent);
+        let is_latest = ours.first().is_some_and(|own| Some(own.id.as_str()) == cause.stored_id);
+        let undeletes = (cause.follows_removal || is_latest) && !self.reader.is_planted(Planted::MarkerRemovalUnsent);
         while undeletes && KeyDifference::at_replica(ours.first(), &theirs) == Some(KeyDifference::DeletedThere) {
             let markers = Vec::from_iter(theirs.iter().map_while(|held| held.is_marker.then(|| held.id.clone())));
             let state = self.reader.confirmed_surplus(key, &markers, true).await?;
@@ -111,23 +121,19 @@ impl ReplicaWrites<'_> {
                 break;
             }
             found.removed.extend(state.deletions.ids().iter().cloned());
-            self.send_alone(key, state).await?;
+            self.send_alone(key, state).await.0?;
             theirs = self.newest(key).await?;
         }
-        if is_queued && self.outrank_surplus(key, &ours, &theirs).await? {
+        let has_earlier_top = theirs.first().map(|top| top.date_ms) <= ours.first().map(|own| own.date_ms);
+        if (has_earlier_top || is_latest || cause.follows_prune) && self.outrank_surplus(key, &ours, &theirs).await? {
             theirs = self.newest(key).await?;
         }
         found.difference = KeyDifference::at_replica(ours.first(), &theirs);
-        if theirs.first().map(|top| &top.id) != ours.first().map(|own| &own.id) {
-            // A null version ranks by the time of its read.
-            let rank_ms = |held: &PortableVersion| held.date_ms.max(if is_null(held) { self.read_ms } else { 0 });
-            found.surplus_ms = theirs.iter().map(rank_ms).max();
-        }
         Ok(found)
     }
 
-    /// Moves our current version above the replica's, if that is gone here and has no later date. A replica orders equal
-    /// dates only by the offered chain, which lacks a removed version. Returns whether anything was sent.
+    /// Moves our current version above the replica's, if that is gone here. A replica ranks by dates and by the offered
+    /// chain, which lacks such a version. Returns whether anything was sent.
     async fn outrank_surplus(
         &self,
         key: &str,
@@ -137,9 +143,8 @@ impl ReplicaWrites<'_> {
         let (Some(own), Some((top, below))) = (ours.first(), theirs.split_first()) else {
             return Ok(false);
         };
-        let is_outranked = below.iter().any(|held| held.id == own.id)
-            && top.date_ms <= own.date_ms
-            && KeyDifference::at_replica(Some(own), theirs).is_some();
+        let is_outranked =
+            below.iter().any(|held| held.id == own.id) && KeyDifference::at_replica(Some(own), theirs).is_some();
         if !is_outranked {
             return Ok(false);
         }
@@ -152,7 +157,7 @@ impl ReplicaWrites<'_> {
             missing_from: u64::MAX,
             ..KeyState::default()
         };
-        self.send_alone(key, state).await.map(|_| true)
+        self.send_alone(key, state).await.0.map(|_| true)
     }
 }
 

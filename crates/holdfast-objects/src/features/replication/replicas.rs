@@ -16,12 +16,13 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, InvalidRequest};
-use holdfast_s3::portable::{ReplicaOrigin, VersionFrame, VersionReceipt};
+use holdfast_s3::portable::{ReplicaOrigin, VersionFrame};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::enqueue::CLOCK_OFFSET_MAX_MS;
+use super::target::origin_id;
 use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::backend::records::documents::{read_document, write_document};
@@ -34,7 +35,7 @@ use crate::features::imports::state::{ORIGIN_SETTING, forget_import};
 use crate::features::portable::FrameSource;
 use crate::features::portable::copied_limits::without_copied_limits;
 use crate::features::portable::export::{self, ExportedPage};
-use crate::features::portable::receive::{ReceiveOptions, receive};
+use crate::features::portable::receive::{ReceiveOptions, ReceivedStream, receive};
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
@@ -110,6 +111,13 @@ impl OriginBinding {
         let stored = backend.client.setting(&name).await?;
         stored.as_deref().map(Self::parse).transpose()
     }
+}
+
+/// When a failback has last demoted this bucket, in Unix milliseconds.
+pub(super) fn last_demotion_ms(backend: &Backend, bucket: BucketId) -> Option<u64> {
+    let registry = backend.client.registry();
+    let stored = registry.setting(&bucket_setting_name(bucket, ORIGIN_SETTING))?;
+    OriginBinding::parse(stored).ok()?.demoted_ms
 }
 
 fn contact_key(bucket: BucketId) -> String {
@@ -352,7 +360,7 @@ impl<'a> ReplicaAccess<'a> {
     }
 
     /// Takes a whole stream of writes, and returns one receipt for each version and deletion.
-    pub async fn write(&mut self, mut frames: FrameSource<'_>) -> BackendResult<Vec<VersionReceipt>> {
+    pub async fn write(&mut self, mut frames: FrameSource<'_>) -> BackendResult<ReceivedStream> {
         let VersionFrame::Origin(origin) = frames.next().await? else {
             return Err(InvalidRequest
                 .because("A stream to a replica must begin with its origin.")
@@ -364,10 +372,14 @@ impl<'a> ReplicaAccess<'a> {
             read_ms: Some(origin.read_ms),
             rights: Some(&|key, deletes| self.require_write(key, deletes)),
             tenant: self.caller.tenant(),
+            // Without versioning a key has one version, which no other can hide.
+            reports_current: origin.has_versions && !self.is_failback,
         };
-        let receipts = receive(self.backend, &self.bucket, frames, options).await;
+        let received = receive(self.backend, &self.bucket, frames, options).await;
         self.require_unpromoted().await?;
-        receipts
+        let mut received = received?;
+        received.end.replica = Some(origin_id(self.backend, self.bucket.settings.id));
+        Ok(received)
     }
 
     /// Decides where received versions rank. The origin's first contact after a demotion marks the failback as finished.

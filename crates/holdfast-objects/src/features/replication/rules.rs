@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::state::{ReplicationOrders, ReplicationProgress};
-use super::target::{TargetKind, target_kind};
+use super::target::{TargetKind, identify_target};
 use crate::access::{Caller, OpenBucket};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
@@ -94,7 +94,8 @@ async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRul
         return Err(InvalidArgument.because(message).into());
     }
     // A target that is away is accepted. The job asks again before it sends anything.
-    if timeout(PROBE_WITHIN, target_kind(backend, rules, bucket.settings.id)).await == Ok(Ok(TargetKind::Itself)) {
+    let target = timeout(PROBE_WITHIN, identify_target(backend, rules, bucket.settings.id)).await;
+    if matches!(target, Ok(Ok((TargetKind::Itself, _)))) {
         let message = "A bucket cannot be replicated to itself. Name another remote, or another bucket there.";
         return Err(InvalidArgument.because(message).into());
     }

@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
-use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, RemoteAddress};
+use holdfast_node::cluster::remotes::RemoteAddress;
 use holdfast_s3::admin::replication_status::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::replication::ReplicationRules;
 use metrics::{counter, describe_counter};
 use parking_lot::Mutex;
@@ -27,7 +29,7 @@ use super::key_state::KeyReader;
 use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
 use super::sender::{FAILURES, KeySender, SENT_BYTES, SENT_VERSIONS};
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
-use super::target::{ReplicationTarget, SendError, SendResult, TargetKind, target_kind};
+use super::target::{ReplicationTarget, SendError, SendResult, TargetKind, identify_target, remote_address};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::features::FeatureState;
@@ -142,6 +144,11 @@ impl ReplicationRun {
             active_ms: AtomicU64::new(backend.agreed_ms()),
             scanned_ms: AtomicU64::new(u64::MAX),
         };
+        let unsaved_passes = &FeatureState::of(backend).replication.unsaved_passes;
+        let unsaved_ms = unsaved_passes.lock().remove(&run.id);
+        if let Some(after_ms) = unsaved_ms {
+            run.owe_pass(after_ms);
+        }
         // Requests of the former job may still be on their way, so entries are kept for a while. That job has usually
         // stopped, so this one does not yield to it.
         run.note_other_jobs(&senders, &Announcements::default());
@@ -235,16 +242,16 @@ impl ReplicationRun {
         Ok(())
     }
 
-    /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused.
+    /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused, or of
+    /// the new target that has got them.
     pub(super) async fn save_differences(&self) -> BackendResult<()> {
-        let surplus = |progress: &ReplicationProgress| {
-            let counted = progress.last_pass.as_ref().map(|last| last.surplus);
-            (counted, progress.surplus_dates.clone())
-        };
+        let surplus = |progress: &ReplicationProgress| progress.last_pass.as_ref().map(|last| last.surplus);
         let is_saved = {
             let saved = self.saved.lock().await;
             let progress = self.progress.lock();
-            saved.differing == progress.differing && surplus(&saved) == surplus(&progress)
+            saved.differing == progress.differing
+                && surplus(&saved) == surplus(&progress)
+                && !saved.is_of_other_target(&progress.target_id)
         };
         if is_saved { Ok(()) } else { self.save().await }
     }
@@ -272,18 +279,27 @@ impl ReplicationRun {
     async fn contact(&self) -> SendResult<()> {
         const SET_AGAIN: &str = "to use it as it is, remove the bucket's rules and set them again";
         let fail = |why: &str| Err(SendError::Target(why.to_owned()));
-        let kind = target_kind(&self.backend, &self.sender.target.rules, self.id).await;
+        let address = remote_address(&self.backend, &self.sender.target.rules);
+        let target = identify_target(&self.backend, &self.sender.target.rules, self.id).await;
         // Sending during a failback could overwrite writes at the target that have not been copied back yet (rule M14).
         if self.sender.reader().bucket.settings.has_source() {
             return fail(FAILING_BACK);
         }
-        let keeps_versions = match kind? {
+        let (kind, target_id) = target?;
+        let keeps_versions = match kind {
             TargetKind::Plain => false,
             TargetKind::Replica => true,
             TargetKind::Missing => {
                 // A bucket that is made anew will be empty.
                 self.owe_pass(self.backend.agreed_ms());
                 return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
+            }
+            TargetKind::Forbidden => {
+                // A rebuilt store does not know our key. That is the only sign of it if the target names no identity.
+                if self.progress.lock().target_id.is_empty() {
+                    self.owe_pass(self.backend.agreed_ms());
+                }
+                return fail("the target answers 403: check the remote's key, which also needs s3:ListBucket");
             }
             TargetKind::Promoted => return fail(PROMOTED),
             TargetKind::Itself => return fail("the target is this bucket itself; correct the remote or the rules"),
@@ -304,7 +320,14 @@ impl ReplicationRun {
             .filter(|orders| orders.since_ms == since_ms)
             .and_then(|orders| orders.keeps_versions)
         {
-            Some(pinned) if pinned == keeps_versions => self.sender.connect(keeps_versions).await,
+            Some(pinned) if pinned == keeps_versions => {
+                if let Some(id) = target_id {
+                    self.progress.lock().note_target(&id, self.backend.agreed_ms());
+                }
+                self.sender.connect(keeps_versions).await?;
+                self.progress.lock().contacted = rules_digest(address.as_deref().unwrap_or_default());
+                Ok(())
+            }
             Some(true) => fail(&format!(
                 "the target was a replica, and is a plain bucket now; {SET_AGAIN}"
             )),
@@ -339,10 +362,14 @@ impl ReplicationRun {
 
     /// A new address may lead to another store, which must prove its kind, and may lack what the former one has.
     fn follow_address(&self) {
-        let name = [REMOTE_ADDRESSES, &self.sender.target.rules.remote].concat();
-        let registry = self.backend.client.registry();
-        let Some(Ok(RemoteAddress { url, .. })) = registry.setting(&name).map(|text| RemoteAddress::decode(text))
-        else {
+        let Some(address) = remote_address(&self.backend, &self.sender.target.rules) else {
+            return;
+        };
+        // A rebuilt replica has the address of the former one, but another key.
+        if self.progress.lock().contacted != rules_digest(&address) {
+            self.is_connected.send_replace(false);
+        }
+        let Ok(RemoteAddress { url, .. }) = RemoteAddress::decode(&address) else {
             return;
         };
         let former = std::mem::replace(&mut self.progress.lock().address, url.clone());
@@ -379,10 +406,6 @@ impl ReplicationRun {
             progress.floor_ms = progress.floor_ms.min(since_ms);
             progress.confirmed_ms = progress.confirmed_ms.min(since_ms);
         }
-        if !count.has_gap {
-            let sent_before_ms = progress.floor_ms.saturating_sub(lateness_ms(&self.backend));
-            progress.surplus_dates.forget_before(sent_before_ms);
-        }
         progress.problems = problems;
         Ok(count)
     }
@@ -400,7 +423,10 @@ impl ReplicationRun {
         let differing = progress.differences(count).count() as u64;
         drop(progress);
         let trouble = match failure {
-            Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why.replace(PROMOTED, PROMOTED_ADVICE)),
+            Some((since, why)) if since.elapsed() >= FAILING_AFTER => {
+                let held = if self.holds_expiry() { "expiry waits, and " } else { "" };
+                Some(format!("{held}{}", why.replace(PROMOTED, PROMOTED_ADVICE)))
+            }
             _ if problems == 1 => Some("1 key cannot be sent".to_owned()),
             _ if problems > 1 => Some(format!("{problems} keys cannot be sent")),
             _ if differing > 0 => Some("some keys differ at the target".to_owned()),
@@ -413,6 +439,15 @@ impl ReplicationRun {
             trouble,
         };
         self.show(Some(figures).filter(|_| !self.is_paused()));
+    }
+
+    /// Whether a target that does not answer keeps lifecycle rules of this bucket from acting (rule J3).
+    fn holds_expiry(&self) -> bool {
+        let (registry, name) = (
+            self.backend.client.registry(),
+            bucket_setting_name(self.id, LIFECYCLE.name),
+        );
+        registry.setting(&name).is_some() && self.orders().keeps_versions != Some(false)
     }
 
     /// Shows the bucket in this node's metrics and conditions, or no longer.
@@ -446,5 +481,9 @@ impl ReplicationRun {
 impl Drop for ReplicationRun {
     fn drop(&mut self) {
         self.show(None);
+        let now_ms = self.backend.agreed_ms();
+        let unsaved_ms = self.progress.lock().unsaved_pass_ms(self.saved.get_mut(), now_ms);
+        let unsaved_passes = &FeatureState::of(&self.backend).replication.unsaved_passes;
+        unsaved_passes.lock().extend(unsaved_ms.map(|ms| (self.id, ms)));
     }
 }

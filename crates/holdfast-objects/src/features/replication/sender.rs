@@ -19,13 +19,13 @@ use tokio::time::sleep;
 use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
 use super::late_requests::LateRequests;
-use super::queue::lateness_ms;
 use super::queued_key::ChangeKind;
+use super::replica_key::ReconcileCause;
 use super::state::ReplicationProgress;
 use super::store_probes::StoreProbes;
 use super::surplus::SurplusVersions;
 use super::target::{ReplicationTarget, SendError, SendResult};
-use super::to_replica::{BATCH_KEYS, BATCHED_BYTES_MAX, ReplicaWrites};
+use super::to_replica::{BATCH_KEYS, BATCHED_BYTES_MAX, ReplicaCurrent, ReplicaWrites, SentKey, greet_replica};
 use super::to_store::StoreWrites;
 use crate::features::imports::state::Amount;
 
@@ -80,15 +80,15 @@ pub(super) struct KeySender {
 #[derive(Default)]
 struct SentState {
     may_differ: bool,
-    may_be_hidden: bool,
+    current_id: Option<String>,
     deleted: BTreeSet<String>,
 }
 
 impl SentState {
     fn of(state: &KeyState) -> Self {
         Self {
-            may_differ: state.may_differ || state.may_be_hidden,
-            may_be_hidden: state.may_be_hidden,
+            may_differ: state.may_differ,
+            current_id: state.current_id.clone(),
             deleted: state.deletions.ids().clone(),
         }
     }
@@ -126,7 +126,7 @@ impl KeySender {
     pub(super) async fn connect(&self, keeps_versions: bool) -> SendResult<()> {
         self.keeps_versions.store(keeps_versions, Ordering::Relaxed);
         if keeps_versions {
-            self.to_replica(&self.reader()).greet().await?;
+            greet_replica(&self.target, &self.reader().bucket).await?;
         }
         Ok(())
     }
@@ -150,6 +150,7 @@ impl KeySender {
             reader,
             read_ms: self.latest_read_ms.fetch_add(1, Ordering::Relaxed) + 1,
             latest_read_ms: &self.latest_read_ms,
+            progress: &self.progress,
         }
     }
 
@@ -217,8 +218,6 @@ impl KeySender {
                 .await?;
         }
         state.may_differ |= self.progress.lock().differing.names(&work.key);
-        let newest = state.versions.last().filter(|_| !work.entries.is_empty());
-        state.may_be_hidden = newest.is_some_and(|newest| self.progress.lock().surplus_dates.contains(newest.date_ms));
         Ok(state)
     }
 
@@ -238,14 +237,22 @@ impl KeySender {
         reader: &KeyReader,
         work: &KeyWork,
         sent: SentState,
-        mut outcome: SendResult<Amount>,
+        (mut outcome, current): SentKey,
     ) -> SendResult<Amount> {
         // A pass counts what it prunes.
         if outcome.is_ok() && work.surplus.is_empty() {
             self.note_deleted(&work.key, &sent.deleted);
         }
-        if outcome.is_ok() && sent.may_differ {
-            outcome = self.check(reader, work, sent.may_be_hidden).boxed().await.and(outcome);
+        let cause = ReconcileCause {
+            follows_removal: work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal),
+            stored_id: current.stored_id.as_deref(),
+            follows_prune: !work.surplus.is_empty() && matches!(outcome, Err(SendError::PartlyRefused(..))),
+        };
+        let may_be_hidden = sent.current_id.is_some() && sent.current_id != current.reported_id;
+        if cause.follows_prune || outcome.is_ok() && (sent.may_differ || may_be_hidden) {
+            let checked = self.check(reader, &work.key, cause).boxed().await;
+            // A prune must keep its count of deletions.
+            outcome = outcome.and_then(|amount| checked.map(|()| amount));
         }
         if matches!(outcome, Err(SendError::Unanswered(_))) {
             self.late_requests.lock().note_unanswered(&work.key, Instant::now());
@@ -264,20 +271,15 @@ impl KeySender {
     }
 
     /// Records whether the target serves something else for a key that has been sent, and is still claimed.
-    async fn check(&self, reader: &KeyReader, work: &KeyWork, may_be_hidden: bool) -> SendResult<()> {
-        let (key, _slot) = (&work.key, self.lookups.acquire().await);
-        let follows_removal = work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal) || may_be_hidden;
-        if !follows_removal && !self.progress.lock().differing.is_worth_checking(key) {
+    async fn check(&self, reader: &KeyReader, key: &str, cause: ReconcileCause<'_>) -> SendResult<()> {
+        let _slot = self.lookups.acquire().await;
+        let may_correct = cause.follows_removal || cause.follows_prune || cause.stored_id.is_some();
+        if !may_correct && !self.progress.lock().differing.is_worth_checking(key) {
             return Ok(());
         }
         let difference = if self.keeps_versions() {
-            let (replica, is_queued) = (self.to_replica(reader), !work.entries.is_empty());
-            let found = replica.reconcile(key, is_queued, follows_removal).await?;
+            let found = self.to_replica(reader).reconcile(key, cause).await?;
             self.note_deleted(key, &found.removed);
-            if let Some(date_ms) = found.surplus_ms {
-                let earliest_ms = replica.read_ms.saturating_sub(lateness_ms(&reader.backend));
-                self.progress.lock().surplus_dates.insert(date_ms, earliest_ms);
-            }
             found.difference
         } else {
             self.to_store(reader, key).difference().await?
@@ -329,20 +331,17 @@ impl KeySender {
         join_all(checks).await
     }
 
-    async fn send_to_store(
-        &self,
-        reader: &KeyReader,
-        states: Vec<(&str, SendResult<KeyState>)>,
-    ) -> Vec<SendResult<Amount>> {
+    async fn send_to_store(&self, reader: &KeyReader, states: Vec<(&str, SendResult<KeyState>)>) -> Vec<SentKey> {
         let mut outcomes = Vec::new();
         for (key, state) in states {
-            outcomes.push(match state {
+            let outcome = match state {
                 Ok(state) if state.versions.iter().any(|version| version.size > BATCHED_BYTES_MAX) => {
                     Err(SendError::Alone)
                 }
                 Ok(state) => self.to_store(reader, key).send(state).await,
                 Err(error) => Err(error),
-            });
+            };
+            outcomes.push((outcome, ReplicaCurrent::default()));
         }
         outcomes
     }
@@ -365,7 +364,8 @@ impl KeySender {
             let outcome = if self.keeps_versions() {
                 replica.send_alone(&work.key, state).await
             } else {
-                self.to_store(&reader, &work.key).send(state).await
+                let outcome = self.to_store(&reader, &work.key).send(state).await;
+                (outcome, ReplicaCurrent::default())
             };
             let outcome = self.conclude(&reader, work, sent, outcome).await;
             if outcome != Err(SendError::Alone) {

@@ -19,7 +19,6 @@ use super::announcements::Announcements;
 use super::differences::DifferingKeys;
 use super::late_requests::LEASE_SETTLES_WITHIN;
 use super::queue::QueueCount;
-use super::surplus_dates::SurplusDates;
 use crate::backend::Backend;
 use crate::backend::records::{RecordRef, WriteOptions};
 use crate::error::BackendResult;
@@ -83,6 +82,10 @@ pub struct ReplicationProgress {
     pub(crate) rules: String,
     /// The URL of the remote that the job has last seen.
     pub(crate) address: String,
+    /// The digest of the remote's address and key id at the last successful contact.
+    pub(super) contacted: String,
+    /// The identity of the bucket that the job fills. It is empty if the target has never named one.
+    pub(super) target_id: String,
     /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
     pub(crate) floor_ms: u64,
     /// The floor when counts began to have gaps. Silent members may hold entries from then on, so the floor returns here.
@@ -101,7 +104,6 @@ pub struct ReplicationProgress {
     pub problems: KeyList,
     /// Keys for which the target serves something else, although nothing is left to send.
     pub(crate) differing: DifferingKeys,
-    pub(super) surplus_dates: SurplusDates,
     /// The latest lease renewal of each node that has recently replicated the bucket.
     pub(super) senders: Announcements,
     /// The last read of this record had a gap or failed, or its last write failed. Two nodes may then have replicated the
@@ -171,7 +173,6 @@ impl ReplicationProgress {
     /// Adds what another node has found to differ, or to be owed.
     pub(super) fn merge(&mut self, other: &Self) {
         self.differing.merge(&other.differing);
-        self.surplus_dates.merge(&other.surplus_dates);
         if let Some(announced_ms) = self.senders.merge(&other.senders)
             && (self.is_isolated || other.is_isolated)
         {
@@ -217,7 +218,7 @@ impl ReplicationProgress {
             .await
     }
 
-    /// Takes back the times that a wrong clock has stored, which would stop all passes until they come.
+    /// Resets timestamps that lie in the future, which would postpone every pass.
     pub(super) fn forget_future(&mut self, now_ms: u64) {
         let is_ahead = |ms: u64| ms > now_ms + AHEAD_MS_MAX;
         let is_of_future = |pass: &PassProgress| is_ahead(pass.began_ms.max(pass.ended_ms.unwrap_or(0)));
@@ -260,6 +261,29 @@ impl ReplicationProgress {
         for pass in self.pass.iter_mut().chain(&mut self.last_pass) {
             pass.began_ms = pass.began_ms.min(after_ms);
         }
+    }
+
+    /// Whether this progress describes another bucket than the one with this identity.
+    pub(super) fn is_of_other_target(&self, id: &str) -> bool {
+        !self.target_id.is_empty() && self.target_id != id
+    }
+
+    /// Demands a pass if the target is not known to be the bucket that the job has filled so far.
+    pub(super) fn note_target(&mut self, id: &str, now_ms: u64) {
+        if self.target_id != id {
+            id.clone_into(&mut self.target_id);
+            self.owe_pass(now_ms);
+            self.replaced_until_ms = 0;
+        }
+    }
+
+    /// The time after which a pass must begin because of what this progress knows and `saved` does not.
+    pub(super) fn unsaved_pass_ms(&self, saved: &Self, now_ms: u64) -> Option<u64> {
+        let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > saved.unqueued_until_ms);
+        // Another job cannot notice announcements that were never stored.
+        let is_unnoticed = self.is_isolated && (self.senders != saved.senders || !saved.is_isolated);
+        let has_sent = self.senders != Announcements::default();
+        owed_ms.max((is_unnoticed && has_sent).then(|| now_ms + LEASE_SETTLES_WITHIN.as_millis() as u64))
     }
 
     /// Whether a whole pass has sent, or named as differing, whatever was queued at this time. If not, one is now owed.
@@ -323,5 +347,31 @@ mod tests {
             own.merge(&other);
             assert_eq!(own.unqueued_until_ms > 1_000, is_owed);
         }
+    }
+
+    /// A replica was rebuilt at its address. It counted as up to date, and a failback took all that it lacked for deleted.
+    #[test]
+    fn only_another_bucket_needs_a_pass() {
+        let json = r#"{"surplus_dates": [[1, 2]], "last_pass": {"began_ms": 5}}"#;
+        let mut progress: ReplicationProgress = serde_json::from_str(json).unwrap();
+        assert!(!progress.is_of_other_target("first"));
+        progress.target_id = "first".into();
+        progress.note_target("first", 10);
+        assert_eq!(progress.unqueued_since_ms(), None);
+        progress.replace_entries(8, 20);
+        progress.note_target("second", 20);
+        assert_eq!(progress.unqueued_since_ms(), Some(0));
+        assert!(progress.is_of_other_target("first"));
+    }
+
+    #[test]
+    fn a_job_that_ends_while_it_is_isolated_leaves_a_pass_owing() {
+        let (mut own, mut saved) = (ReplicationProgress::default(), ReplicationProgress::default());
+        own.senders.renew(NodeId(1), 1_000);
+        assert_eq!(own.unsaved_pass_ms(&saved, 2_000), None);
+        own.is_isolated = true;
+        assert!(own.unsaved_pass_ms(&saved, 2_000) > Some(2_000));
+        saved.clone_from(&own);
+        assert_eq!(own.unsaved_pass_ms(&saved, 2_000), None);
     }
 }

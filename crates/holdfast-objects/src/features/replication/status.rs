@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::activity::ReplicationCoverage;
 use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
+use super::target::remote_address;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, RequestResult};
@@ -76,6 +77,12 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
         if document.is_some_and(|document| rules_digest(&document) != progress.rules) {
             // The job has not seen these rules yet, and will owe a pass for them.
             progress.unqueued_until_ms = backend.agreed_ms();
+        }
+        let address = remote_address(backend, &rules).filter(|_| !progress.contacted.is_empty());
+        let is_new_remote = address.is_some_and(|address| rules_digest(&address) != progress.contacted);
+        if is_new_remote && progress.failure.is_none() && !rules.is_paused() {
+            // The changed remote may lead to another bucket, which the job has not identified yet.
+            progress.owe_pass(backend.agreed_ms());
         }
         BackendResult::Ok(())
     };

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::ids::BucketId;
+use holdfast_node::cluster::remotes::REMOTE_ADDRESSES;
 use holdfast_remote::{FailureClass, RemoteClient, RemoteError, RemoteRequest, StoreRefusal};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::encoding::headers;
@@ -26,6 +27,8 @@ use crate::features::remotes;
 /// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
 pub const ORIGIN_HEADER: &str = "x-holdfast-origin";
 pub const ITSELF: &str = "itself";
+/// The header in which any bucket answers such a sender with its own [`origin_id`]. Release 0.4.0 does not.
+pub const TARGET_HEADER: &str = "x-holdfast-target";
 
 /// A message is cut to this length before it reaches logs and status.
 const MESSAGE_CHARS_MAX: usize = 300;
@@ -109,6 +112,7 @@ pub fn origin_id(backend: &Backend, bucket: BucketId) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TargetKind {
     Missing,
+    Forbidden,
     Plain,
     Replica,
     Promoted,
@@ -169,11 +173,12 @@ impl ReplicationTarget {
     }
 }
 
-pub(super) async fn target_kind(
+/// Returns the kind of the target, and its identity if it is a Holdfast bucket that names one.
+pub(super) async fn identify_target(
     backend: &Backend,
     rules: &ReplicationRules,
     bucket: BucketId,
-) -> SendResult<TargetKind> {
+) -> SendResult<(TargetKind, Option<String>)> {
     let call = TargetCall {
         method: Method::HEAD,
         headers: vec![(ORIGIN_HEADER.into(), origin_id(backend, bucket))],
@@ -181,22 +186,28 @@ pub(super) async fn target_kind(
     };
     let answer = exchange(backend, rules, call).await?;
     match answer.status {
-        StatusCode::NOT_FOUND => return Ok(TargetKind::Missing),
-        StatusCode::FORBIDDEN => {
-            let why = "the target answers 403: check the remote's key, which also needs s3:ListBucket";
-            return Err(SendError::Target(why.into()));
-        }
+        StatusCode::NOT_FOUND => return Ok((TargetKind::Missing, None)),
+        StatusCode::FORBIDDEN => return Ok((TargetKind::Forbidden, None)),
         _ => {}
     }
-    match headers::value(&answer.successful()?.headers, REPLICA_PARAMETER).as_deref() {
-        None => Ok(TargetKind::Plain),
-        Some("open") => Ok(TargetKind::Replica),
-        Some("promoted") => Ok(TargetKind::Promoted),
-        Some(ITSELF) => Ok(TargetKind::Itself),
-        Some(_) => Err(SendError::Target(
-            "the target is a replica of an unknown kind; upgrade this cluster".into(),
-        )),
-    }
+    let answered = answer.successful()?.headers;
+    let kind = match headers::value(&answered, REPLICA_PARAMETER).as_deref() {
+        None => TargetKind::Plain,
+        Some("open") => TargetKind::Replica,
+        Some("promoted") => TargetKind::Promoted,
+        Some(ITSELF) => TargetKind::Itself,
+        Some(_) => {
+            let why = "the target is a replica of an unknown kind; upgrade this cluster";
+            return Err(SendError::Target(why.into()));
+        }
+    };
+    Ok((kind, headers::value(&answered, TARGET_HEADER).map(|id| shortened(&id))))
+}
+
+/// The stored address of the remote, with the id of its key.
+pub(super) fn remote_address(backend: &Backend, rules: &ReplicationRules) -> Option<Arc<str>> {
+    let name = [REMOTE_ADDRESSES, &rules.remote].concat();
+    backend.client.registry().setting(&name).cloned()
 }
 
 async fn client(backend: &Backend, rules: &ReplicationRules) -> SendResult<RemoteClient> {

@@ -10,14 +10,16 @@ use bytes::{Bytes, BytesMut};
 use futures_core::stream::BoxStream;
 use futures_util::future::{join_all, ready};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_s3::portable::{
     CONTENT_TYPE, PortableVersion, REPLICA_PARAMETER, ReplicaOrigin, StreamEnd, VERSIONS_PER_REQUEST_MAX,
     VersionAddress, VersionFrame, VersionFrameReader, VersionReceipt,
 };
 use http::Method;
+use parking_lot::Mutex;
 
 use super::key_state::{KeyReader, KeyState, tick_of};
+use super::state::ReplicationProgress;
 use super::target::{ReplicationTarget, SendError, SendResult, TargetCall, origin_id, shortened};
 use crate::features::imports::state::Amount;
 
@@ -43,6 +45,18 @@ struct Offer {
     is_answered: bool,
 }
 
+/// What a replica's answers say about the current version of a key.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(super) struct ReplicaCurrent {
+    /// The id of its current version after the last request. `None`: it has not reported one.
+    pub(super) reported_id: Option<String>,
+    /// The id of our newest version, if the replica has stored it only now.
+    pub(super) stored_id: Option<String>,
+}
+
+/// The outcome of sending one key.
+pub(super) type SentKey = (SendResult<Amount>, ReplicaCurrent);
+
 /// The offers of one key, oldest first, and what has become of them.
 #[derive(Default, Debug)]
 struct KeyOffers {
@@ -52,6 +66,7 @@ struct KeyOffers {
     /// One refused version does not keep the others of its key from being sent.
     refusal: Option<String>,
     failure: Option<SendError>,
+    current: ReplicaCurrent,
 }
 
 impl KeyOffers {
@@ -131,7 +146,7 @@ impl KeyOffers {
     ) {
         let first_open = |offers: &[Offer]| offers.iter().position(|offer| !offer.is_answered);
         let (before, mut is_chain_broken) = (first_open(&self.offers), false);
-        let mut follows_held_sibling = false;
+        let (mut follows_held_sibling, newest_id) = (false, self.offers.last().map(|last| last.version.id.clone()));
         for (offer, receipt) in self.offers[window].iter_mut().zip(receipts) {
             if offer.version.is_hidden_sibling {
                 follows_held_sibling |= receipt == VersionReceipt::Present;
@@ -146,6 +161,9 @@ impl KeyOffers {
                 VersionReceipt::Stored => {
                     let bytes = if had_body { offer.version.size } else { 0 };
                     self.sent += Amount { versions: 1, bytes };
+                    if !offer.is_deletion && newest_id.as_ref() == Some(&offer.version.id) {
+                        self.current.stored_id.clone_from(&newest_id);
+                    }
                 }
                 VersionReceipt::Present => self.sent.versions += u64::from(offer.is_deletion),
                 VersionReceipt::NeedsBody { parts_held } => {
@@ -176,9 +194,9 @@ impl KeyOffers {
         }
     }
 
-    fn outcome(self) -> SendResult<Amount> {
+    fn outcome(self) -> SentKey {
         let refusal = self.refusal.map(|why| SendError::PartlyRefused(why, self.sent));
-        self.failure.or(refusal).map_or(Ok(self.sent), Err)
+        (self.failure.or(refusal).map_or(Ok(self.sent), Err), self.current)
     }
 }
 
@@ -190,16 +208,13 @@ pub(super) struct ReplicaWrites<'a> {
     pub(super) read_ms: u64,
     /// The highest `read_ms` that this job has used, or that the replica has reported.
     pub(super) latest_read_ms: &'a AtomicU64,
+    /// Learns from each answer which replica has given it.
+    pub(super) progress: &'a Mutex<ReplicationProgress>,
 }
 
 impl ReplicaWrites<'_> {
-    /// Sends no version. It proves that the replica accepts this origin and its key.
-    pub(super) async fn greet(&self) -> SendResult<()> {
-        self.post(stream::empty().boxed(), 0).await.map(drop)
-    }
-
     /// Sends several keys in the same requests. A key that is too large for that ends in [`SendError::Alone`].
-    pub(super) async fn send_batch(&self, states: Vec<(&str, SendResult<KeyState>)>) -> Vec<SendResult<Amount>> {
+    pub(super) async fn send_batch(&self, states: Vec<(&str, SendResult<KeyState>)>) -> Vec<SentKey> {
         let mut keys = Vec::new();
         for (key, state) in states {
             let mut offers = KeyOffers::default();
@@ -248,12 +263,14 @@ impl ReplicaWrites<'_> {
         if offered.is_empty() {
             return false;
         }
-        let mut receipts = self.post(stream::iter(frames).boxed(), count).await.map(Vec::into_iter);
+        let answer = self.post(stream::iter(frames).boxed(), count).await;
+        let mut answer = answer.map(|(receipts, end)| (receipts.into_iter(), end.current.into_iter()));
         for (index, window) in offered {
-            match &mut receipts {
-                Ok(receipts) => {
+            match &mut answer {
+                Ok((receipts, reported_ids)) => {
                     let own = receipts.by_ref().take(window.len());
                     keys[index].take_receipts(window, own, self.latest_read_ms);
+                    keys[index].current.reported_id = reported_ids.next().flatten();
                 }
                 Err(error) => keys[index].failure = Some(error.clone()),
             }
@@ -261,37 +278,27 @@ impl ReplicaWrites<'_> {
         true
     }
 
-    pub(super) async fn send_alone(&self, key: &str, state: KeyState) -> SendResult<Amount> {
+    pub(super) async fn send_alone(&self, key: &str, state: KeyState) -> SentKey {
         let mut offers = KeyOffers::new(key, state);
         while let Some(window) = offers.window() {
-            let receipts = self
-                .post(offers.frames(window.clone(), self.reader), window.len())
-                .await?;
-            offers.take_receipts(window, receipts.into_iter(), self.latest_read_ms);
+            let frames = offers.frames(window.clone(), self.reader);
+            match self.post(frames, window.len()).await {
+                Ok((receipts, mut end)) => {
+                    offers.take_receipts(window, receipts.into_iter(), self.latest_read_ms);
+                    offers.current.reported_id = end.current.pop().flatten();
+                }
+                Err(error) => offers.failure = Some(error),
+            }
         }
         offers.outcome()
     }
 
-    async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<Vec<VersionReceipt>> {
-        let bucket = &self.reader.bucket;
-        let origin = VersionFrame::Origin(ReplicaOrigin {
-            id: origin_id(&self.reader.backend, bucket.settings.id),
-            bucket: bucket.name.clone(),
-            has_versions: bucket.settings.versioning.has_versions(),
-            has_lock: bucket.settings.versioning == Versioning::Locked,
-            read_ms: self.read_ms,
-        });
-        let end = VersionFrame::End(StreamEnd::default());
-        let frames = stream::iter([Ok(origin)]).chain(frames).chain(stream::iter([Ok(end)]));
-        let pieces = frames.flat_map(|frame| stream::iter(frame.map_or_else(|error| vec![Err(error)], pieces_of)));
-        let call = TargetCall {
-            method: Method::POST,
-            query: vec![(REPLICA_PARAMETER, String::new())],
-            headers: vec![("content-type".into(), CONTENT_TYPE.into())],
-            body: Some(pieces.boxed()),
-            ..TargetCall::default()
-        };
-        let (frames, _) = read_frames(self.target.send(call).await?.successful()?.body)?;
+    async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<(Vec<VersionReceipt>, StreamEnd)> {
+        let (frames, end) = post_frames(self.target, &self.reader.bucket, self.read_ms, frames).await?;
+        if let Some(id) = &end.replica {
+            let now_ms = self.reader.backend.agreed_ms();
+            self.progress.lock().note_target(&shortened(id), now_ms);
+        }
         let receipts = Vec::from_iter(frames.into_iter().filter_map(|frame| match frame {
             VersionFrame::Receipt(receipt) => Some(receipt),
             _ => None,
@@ -299,8 +306,40 @@ impl ReplicaWrites<'_> {
         if receipts.len() != offer_count {
             return Err(SendError::Target("the replica's answer lacks receipts".into()));
         }
-        Ok(receipts)
+        Ok((receipts, end))
     }
+}
+
+/// Sends no version. It proves that the replica is not promoted, and accepts this origin and its key.
+pub(super) async fn greet_replica(target: &ReplicationTarget, bucket: &Bucket) -> SendResult<()> {
+    let (read_ms, frames) = (target.backend.agreed_ms(), stream::empty().boxed());
+    post_frames(target, bucket, read_ms, frames).await.map(drop)
+}
+
+async fn post_frames(
+    target: &ReplicationTarget,
+    bucket: &Bucket,
+    read_ms: u64,
+    frames: FrameStream,
+) -> SendResult<(Vec<VersionFrame>, StreamEnd)> {
+    let origin = VersionFrame::Origin(ReplicaOrigin {
+        id: origin_id(&target.backend, bucket.settings.id),
+        bucket: bucket.name.clone(),
+        has_versions: bucket.settings.versioning.has_versions(),
+        has_lock: bucket.settings.versioning == Versioning::Locked,
+        read_ms,
+    });
+    let end = VersionFrame::End(StreamEnd::default());
+    let frames = stream::iter([Ok(origin)]).chain(frames).chain(stream::iter([Ok(end)]));
+    let pieces = frames.flat_map(|frame| stream::iter(frame.map_or_else(|error| vec![Err(error)], pieces_of)));
+    let call = TargetCall {
+        method: Method::POST,
+        query: vec![(REPLICA_PARAMETER, String::new())],
+        headers: vec![("content-type".into(), CONTENT_TYPE.into())],
+        body: Some(pieces.boxed()),
+        ..TargetCall::default()
+    };
+    read_frames(target.send(call).await?.successful()?.body)
 }
 
 fn pieces_of(frame: VersionFrame) -> Vec<SendResult<Bytes>> {
@@ -382,7 +421,7 @@ mod tests {
         assert_eq!((key.window(), key.offers[3].body_from), (Some(1..5), Some(2)));
         answer(&mut key, vec![Present, Present, Stored, Present]);
         assert_eq!(key.window(), None);
-        assert_eq!(key.outcome().unwrap().versions, 2);
+        assert_eq!(key.outcome().0.unwrap().versions, 2);
     }
 
     #[test]
@@ -390,7 +429,7 @@ mod tests {
         for (hidden, is_repeated) in [(Present, true), (Stored, false)] {
             let mut key = offers(&[true, false]);
             answer(&mut key, vec![hidden, Stored]);
-            assert_eq!(key.outcome() == Err(SendError::Alone), is_repeated);
+            assert_eq!(key.outcome().0 == Err(SendError::Alone), is_repeated);
         }
     }
 
@@ -404,13 +443,13 @@ mod tests {
         answer(&mut key, vec![Present, Stored]);
         // A prune that met one locked version did not count the others of its key, and the status kept them as surplus.
         let sent = WINDOW_OFFERS as u64;
-        assert!(matches!(key.outcome(), Err(SendError::PartlyRefused(_, amount)) if amount.versions == sent));
+        assert!(matches!(key.outcome().0, Err(SendError::PartlyRefused(_, amount)) if amount.versions == sent));
     }
 
     #[test]
     fn rounds_end_if_the_replica_never_takes_a_body() {
         let mut key = offers(&[false]);
         (0..IDLE_ROUNDS_MAX).for_each(|_| answer(&mut key, vec![NeedsBody { parts_held: 0 }]));
-        assert!(key.window().is_none() && key.outcome().is_err());
+        assert!(key.window().is_none() && key.outcome().0.is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! Tells lifecycle which versions the target may still lack. Those do not expire (rule J3).
+//! Tells lifecycle which versions the target may still lack. Those do not expire, and neither does any
+//! replicated key while a replica may have been promoted (rule J3).
 //!
 //! The job's progress covers what passes send. Its count of the queue comes from ordinary listings, which may miss an
 //! entry, so the queue is listed again by confirmed reads.
@@ -7,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Tick;
@@ -14,12 +16,16 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use tokio::time::timeout;
+use tracing::debug;
 
 use super::activity::ReplicationCoverage;
 use super::queue::lateness_ms;
 use super::queued_key::QueuedKey;
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
 use super::status::coverage_of;
+use super::target::{ReplicationTarget, SendResult, TargetKind, identify_target};
+use super::to_replica::greet_replica;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::backend::records::RecordRef;
@@ -30,6 +36,19 @@ use crate::storage::queue::{DurableQueue, item_of};
 
 /// Bounds the memory. Behind so many keys, every later version counts as unsent.
 const QUEUED_KEYS_MAX: usize = 10_000;
+/// How long a replica's answer permits expiries. A failback undoes those that were written after a promotion (rule M14).
+const ANSWER_VALID_FOR: Duration = Duration::from_secs(1);
+/// A target that takes longer counts as unreachable.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// What the target has answered to the question whether this bucket is still its origin.
+#[derive(Clone, Copy)]
+enum OriginRole {
+    Unasked,
+    Confirmed(Instant),
+    /// This lasts for the rest of the lifecycle pass, so that the pass waits for at most one timeout.
+    Doubtful,
+}
 
 /// What the target of a bucket may have lacked when this was read.
 pub(crate) struct UnsentVersions {
@@ -39,6 +58,8 @@ pub(crate) struct UnsentVersions {
     coverage: ReplicationCoverage,
     /// For each queued key, the earliest date of a version that may wait.
     queued: HashMap<String, u64>,
+    progress: ReplicationProgress,
+    role: OriginRole,
 }
 
 impl UnsentVersions {
@@ -92,8 +113,9 @@ impl UnsentVersions {
             .read_confirmed(WantedBodies::All)
             .await?;
         let progress = Some(ReplicationProgress::merged(&read, orders.since_ms))
-            .filter(|progress| progress.rules == rules_digest(&document));
-        let mut coverage = coverage_of(&progress.unwrap_or_default(), late_ms);
+            .filter(|progress| progress.rules == rules_digest(&document))
+            .unwrap_or_default();
+        let mut coverage = coverage_of(&progress, late_ms);
         coverage.dates.end = coverage.dates.end.min(until_ms);
         Ok(Self {
             rules: backend.parsed(Arc::clone(&document))?,
@@ -101,7 +123,50 @@ impl UnsentVersions {
             orders,
             coverage,
             queued,
+            progress,
+            role: OriginRole::Unasked,
         })
+    }
+
+    pub(crate) fn is_replicated(&self, key: &str) -> bool {
+        self.rules.rule_for(key).is_some()
+    }
+
+    /// Whether clients may be working at a promoted replica, where they can retag or undelete what is due here.
+    pub(crate) async fn may_be_replaced(&mut self, backend: &Arc<Backend>, bucket: &Bucket) -> bool {
+        match self.role {
+            // Only a replica can be promoted.
+            _ if self.orders.keeps_versions == Some(false) => return false,
+            OriginRole::Confirmed(at) if at.elapsed() < ANSWER_VALID_FOR => return false,
+            OriginRole::Doubtful => return true,
+            OriginRole::Unasked | OriginRole::Confirmed(_) => {}
+        }
+        let answer = timeout(ANSWER_WITHIN, Box::pin(self.is_origin(backend, bucket))).await;
+        if matches!(answer, Ok(Ok(true))) {
+            self.role = OriginRole::Confirmed(Instant::now());
+            return false;
+        }
+        debug!(
+            bucket = bucket.name,
+            ?answer,
+            "expiry waits until the replica accepts this origin"
+        );
+        self.role = OriginRole::Doubtful;
+        true
+    }
+
+    /// Asks the target whether it is the replica that the job fills, and still takes this bucket's writes.
+    async fn is_origin(&self, backend: &Arc<Backend>, bucket: &Bucket) -> SendResult<bool> {
+        let (kind, id) = identify_target(backend, &self.rules, bucket.settings.id).await?;
+        if kind != TargetKind::Replica || id.is_some_and(|id| self.progress.is_of_other_target(&id)) {
+            return Ok(false);
+        }
+        let target = ReplicationTarget {
+            backend: Arc::clone(backend),
+            rules: Arc::clone(&self.rules),
+        };
+        // After a failback to another cluster, the replica is open again, but refuses this origin.
+        greet_replica(&target, bucket).await.map(|()| true)
     }
 
     /// Whether the target is to get this version, and may not have it yet.
@@ -146,6 +211,8 @@ mod tests {
                 ..ReplicationCoverage::default()
             },
             queued: HashMap::from([("r/queued".into(), 50)]),
+            progress: ReplicationProgress::default(),
+            role: OriginRole::Unasked,
         };
         for (key, date_ms, is_held) in [
             ("r/sent", 50, false),

@@ -186,7 +186,7 @@ impl ObjectRef<'_> {
             self.finish_lock(headers).await?;
         }
         let record = self.unjudged();
-        let pending = record.before_store(None).await?;
+        let pending = record.before_store(None, false).await?;
         let outcome = self.backend.client.complete_upload(id, record.upload(step)).await;
         record.after_store(pending, outcome).await
     }

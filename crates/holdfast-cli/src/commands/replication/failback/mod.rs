@@ -65,13 +65,13 @@ pub struct FailbackArgs {
     /// Trusted certificates of that cluster, in PEM, if they differ from those of this one
     #[arg(long, value_name = "FILE")]
     from_ca_bundle: Option<PathBuf>,
-    /// Keep the objects that are gone at the replica, because it may have lost them
+    /// Keep the objects that are gone at the replica, because it may have lost them. An undelete there still holds
     #[arg(long)]
     keep_missing: bool,
     /// Delete those objects here, too. With --yes, one of these two flags must decide
     #[arg(long, overrides_with = "keep_missing")]
     delete_missing: bool,
-    /// Do not bring back the versions that were removed or lost here. The replica keeps them
+    /// Do not bring back the versions that were removed, expired or lost here. The replica keeps them
     #[arg(long)]
     keep_removed: bool,
     /// Bring those versions back. With --yes, one of these two flags must decide
@@ -358,7 +358,9 @@ impl Failback {
     fn require_consent(&self, version: &PortableVersion, fate: WriteFate) -> Result<(), Failure> {
         let (verb, flags) = match fate {
             _ if self.report.has_printed(version, fate) => return Ok(()),
-            WriteFate::Removed if !self.deletes_missing => ("deleted", "--delete-missing or --keep-missing"),
+            WriteFate::Removed if !self.deletes_missing && !self.keeps_missing => {
+                ("deleted", "--delete-missing or --keep-missing")
+            }
             WriteFate::Restored if !self.restores_removed => ("restored", "--restore-removed or --keep-removed"),
             _ => return Ok(()),
         };
@@ -371,7 +373,7 @@ impl Failback {
     /// Compares both buckets, and prints the fates. With `copies`, it carries out the plans.
     async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
         let theirs = self.replica.state().await?;
-        let mut past = self.origin.past(theirs.returned_ms).await?;
+        let mut past = self.origin.past(Some(&theirs)).await?;
         (past.keeps_missing, past.is_new_origin) = (self.keeps_missing, self.is_new_origin);
         past.keeps_removed = self.keeps_removed && !self.is_new_origin;
         let sender = ReplicaOrigin {

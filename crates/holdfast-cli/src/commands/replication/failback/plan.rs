@@ -4,6 +4,7 @@
 //!
 //! **Invariants.** One of our versions is deleted or replaced only if the replica is known to have had it, or after it has
 //! been saved. What clients wrote at the replica ends up above ours. A plan that was carried out leaves nothing to do.
+//! An expiry that never arrived does not hold, because clients may have retagged or undeleted its version at the replica.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub enum WriteFate {
     Deleted,
     /// Our deletion never arrived, and they have written the key since.
     Overwritten,
+    /// Our marker of an expiry never arrived, and would hide what they serve. It is removed.
+    Unexpired,
     /// Our change of tags or ACL never arrived, and stays. It comes with their version, whose values it replaces.
     Amended,
     /// Our tags, ACL or lifted hold may never have arrived, and theirs replace them.
@@ -112,6 +115,15 @@ fn is_deletion(write: &WaitingWrite) -> bool {
     matches!(write.kind.as_str(), "deletion" | "removal")
 }
 
+fn is_expiry(write: &WaitingWrite) -> bool {
+    write.kind == "expiry"
+}
+
+/// The object that a get returns.
+fn served(versions: &[PortableVersion]) -> Option<&PortableVersion> {
+    versions.last().filter(|current| !current.is_marker)
+}
+
 impl SharedPast {
     fn waiting(&self, key: &str) -> impl Iterator<Item = &WaitingWrite> {
         self.waiting.get(key).into_iter().flatten()
@@ -131,16 +143,37 @@ impl SharedPast {
         })
     }
 
-    /// Whether the replica has certainly had our version.
-    fn has_arrived(&self, own: &PortableVersion) -> bool {
+    /// Whether the queue and the progress prove that our version has reached the replica.
+    fn was_sent(&self, own: &PortableVersion) -> bool {
         let may_be_it =
             |write: &WaitingWrite| !is_deletion(write) && write.kind != "amendment" && write.date_ms <= own.date_ms;
-        self.is_returned(own)
-            || !self.keeps_missing && self.is_replicated(own)
-                && self.ledger.unqueued_since_ms.is_none_or(|ms| own.date_ms < ms)
-                && !self.ledger.failed_keys.contains(&own.key)
-                // A queue entry that cannot be parsed has an empty key, and may belong to any object.
-                && !self.waiting(&own.key).chain(self.waiting("")).any(may_be_it)
+        self.is_replicated(own)
+            && self.ledger.unqueued_since_ms.is_none_or(|ms| own.date_ms < ms)
+            && !self.ledger.failed_keys.contains(&own.key)
+            // A queue entry that cannot be parsed has an empty key, and may belong to any object.
+            && !self.waiting(&own.key).chain(self.waiting("")).any(may_be_it)
+    }
+
+    /// Whether the replica has certainly had our version, so that its absence there proves a deletion.
+    fn has_arrived(&self, own: &PortableVersion) -> bool {
+        self.is_returned(own) || !self.keeps_missing && self.was_sent(own)
+    }
+
+    /// Whether our version is the marker of an expiry that never arrived, and would hide the object that they serve.
+    fn is_unsent_expiry(&self, own: &PortableVersion, theirs: &[PortableVersion]) -> bool {
+        let mut writes = self
+            .waiting(&own.key)
+            .filter(|write| write.version == own.id)
+            .peekable();
+        let can_be_undone = |object: &PortableVersion| {
+            if is_null(own) {
+                // A null marker has destroyed its object, which must come back in its place.
+                is_null(object) && !self.keeps_removed
+            } else {
+                theirs.iter().all(|it| it.id != own.id)
+            }
+        };
+        own.is_marker && served(theirs).is_some_and(can_be_undone) && writes.peek().is_some() && writes.all(is_expiry)
     }
 
     /// Whether a client has written their version since the promotion.
@@ -165,6 +198,7 @@ impl SharedPast {
 
     pub fn plan(&self, ours: &[PortableVersion], theirs: &[PortableVersion]) -> KeyPlan {
         let mut plan = KeyPlan::default();
+        let ours = &self.undo_expiries(ours, theirs, &mut plan);
         let there: HashMap<_, _> = theirs.iter().enumerate().map(|(at, it)| (identity(it), at)).collect();
         let is_there = |own: &PortableVersion| there.contains_key(&identity(own));
         let mut kept = self.repeat_deletions(ours, theirs, &mut plan);
@@ -246,6 +280,23 @@ impl SharedPast {
         plan
     }
 
+    /// Plans the removal of the markers of unsent expiries. Returns our other versions.
+    fn undo_expiries(
+        &self,
+        ours: &[PortableVersion],
+        theirs: &[PortableVersion],
+        plan: &mut KeyPlan,
+    ) -> Vec<PortableVersion> {
+        let (markers, others): (Vec<_>, Vec<_>) =
+            ours.iter().cloned().partition(|own| self.is_unsent_expiry(own, theirs));
+        for marker in markers {
+            plan.steps
+                .extend((!is_null(&marker)).then(|| KeyStep::Delete(marker.clone())));
+            plan.fates.push((marker, WriteFate::Unexpired));
+        }
+        others
+    }
+
     /// Plans the deletion of versions that had reached the replica and are now missing there. Returns the versions that stay.
     fn repeat_deletions<'a>(
         &self,
@@ -253,8 +304,15 @@ impl SharedPast {
         theirs: &[PortableVersion],
         plan: &mut KeyPlan,
     ) -> Vec<&'a PortableVersion> {
+        // Keeping a marker saves no data. If it hides what they serve, it lets our lifecycle rules destroy that object.
+        let newest_object = ours.iter().rfind(|own| !own.is_marker);
+        let undeleted =
+            served(theirs).filter(|object| !self.is_new(object) && newest_object.is_none_or(|own| own.id == object.id));
+        let is_undeleted = |own: &PortableVersion| {
+            own.is_marker && undeleted.is_some_and(|object| object.date_ms <= own.date_ms) && self.was_sent(own)
+        };
         // The values of a null version share their id, so one that has not arrived protects them all.
-        let unsent = ours.iter().filter(|own| !self.has_arrived(own));
+        let unsent = ours.iter().filter(|own| !self.has_arrived(own) && !is_undeleted(own));
         let mut staying: HashSet<&String> = theirs.iter().chain(unsent).map(|it| &it.id).collect();
         for own in ours.iter().filter(|own| lock_of(own).is_active(self.now_ms)) {
             if staying.insert(&own.id) {
@@ -351,6 +409,14 @@ impl SharedPast {
                     ..PortableVersion::default()
                 };
                 plan.fates.push((deleted, fate));
+            } else if self
+                .waiting(&other.key)
+                .any(|write| is_expiry(write) && write.version == other.id)
+            {
+                let mut here = ours.iter().chain(plan.steps.iter().map(KeyStep::version));
+                if here.all(|own| own.id != other.id) {
+                    plan.fates.push((other.clone(), WriteFate::Withheld));
+                }
             }
         }
     }

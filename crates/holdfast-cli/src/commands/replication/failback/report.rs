@@ -102,6 +102,7 @@ impl FailbackReport {
             WriteFate::Saved => "the object never arrived; it is saved in another bucket, and replaced".to_owned(),
             WriteFate::Deleted => "the deletion never arrived; it still holds".to_owned(),
             WriteFate::Overwritten => "the deletion never arrived; the replica's object replaces it".to_owned(),
+            WriteFate::Unexpired => "the expiry never arrived; it is undone, and the rules judge again".to_owned(),
             WriteFate::Reverted => {
                 format!("tags {tag_text}, ACL {acl_text} and lock {lock_text} give way to the replica's")
             }

@@ -50,11 +50,15 @@ impl SiteBucket {
         Ok(self.rest.promote_replica(&self.name).await.map(drop)?)
     }
 
-    /// Reads the origin's whole queue. `returned_ms` is that of the replica.
-    pub async fn past(&self, returned_ms: Option<u64>) -> Result<SharedPast, Failure> {
+    /// Reads the origin's whole queue. With a replica, the result says what that very bucket has got.
+    pub async fn past(&self, replica: Option<&ReplicationEnd>) -> Result<SharedPast, Failure> {
         let (mut waiting, mut after) = (HashMap::<String, Vec<_>>::new(), String::new());
         loop {
-            let state = self.rest.replication_end(&self.name, &after).await?.into_typed();
+            let answer = match replica {
+                Some(replica) => self.rest.replication_end_towards(&self.name, &after, &replica.id).await,
+                None => self.rest.replication_end(&self.name, &after).await,
+            };
+            let state = answer?.into_typed();
             let mut ledger = state.ledger.ok_or_else(|| not_replicated(&self.name))?;
             for write in ledger.waiting.drain(..) {
                 waiting.entry(write.key.clone()).or_default().push(write);
@@ -68,7 +72,7 @@ impl SiteBucket {
                 ledger,
                 waiting,
                 demoted_ms: state.demoted_ms.filter(|_| state.is_replica),
-                returned_ms: returned_ms.unwrap_or(0),
+                returned_ms: replica.and_then(|replica| replica.returned_ms).unwrap_or(0),
                 now_ms: state.now_ms,
                 keeps_missing: false,
                 is_new_origin: false,

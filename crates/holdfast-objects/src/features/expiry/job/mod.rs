@@ -5,8 +5,8 @@
 //! `expiry/version_walk.rs` puts the versions of a key in order.
 //!
 //! **Invariant**: objects are deleted only by rules that a majority has confirmed within the last
-//! second, by a trusted time (rule J2), and once the bucket's target has them (rule J3). The listing only proposes
-//! versions; each is judged again by a confirmed read (rule J1).
+//! second, by a trusted time (rule J2), and once the bucket's target has them and has not taken over (rule J3). The
+//! listing only proposes versions; each is judged again by a confirmed read (rule J1).
 
 mod checkpoints;
 
@@ -288,6 +288,8 @@ impl Pass {
             (self.shard, self.is_whole) = (None, false);
             return Ok(ControlFlow::Continue(()));
         }
+        // The target may be slow, so it is asked before the rules are confirmed.
+        self.hold_if_replaced(&job.backend).await;
         let rules = backend.parsed::<LifecycleRules>(self.plan.document.clone())?;
         if !self.confirm_rules(backend).await? || !self.follow_replication(backend).await? {
             return Ok(ControlFlow::Break(()));
@@ -500,6 +502,18 @@ impl Pass {
             None => None,
         };
         Ok(self.due_keys.is_empty())
+    }
+
+    /// Leaves the replicated keys that are due to a later pass, if their replica may have been promoted (rule J3).
+    async fn hold_if_replaced(&mut self, backend: &Arc<Backend>) {
+        let Some(unsent) = &mut self.unsent else { return };
+        let replicated = self.due_keys.iter().filter(|due| unsent.is_replicated(&due.key));
+        let count: usize = replicated.map(|due| due.versions.len()).sum();
+        if count > 0 && unsent.may_be_replaced(backend, &self.plan.bucket).await {
+            self.due_keys.retain(|due| !unsent.is_replicated(&due.key));
+            self.waiting += count as u64;
+            self.checkpoint.needs_retry = true;
+        }
     }
 
     fn note(&mut self, is_removed: BackendResult<bool>) {

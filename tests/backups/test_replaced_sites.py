@@ -1,0 +1,177 @@
+"""An origin whose replica has taken over, and a replica that was built anew (rules J3, M12, M14)."""
+
+import pytest
+from fixtures import contents
+from fixtures.cluster import until
+from fixtures.comparison import inventory, read
+from fixtures.contents import put, put_many, tag_set
+from fixtures.faulty_proxy import Request, error
+from fixtures.site import wait_for_status
+from test_failback import PHOTOS, Sites, sites  # noqa: F401
+from test_replication import PARTLY, assert_equal, is_sent, keys_of, replicate, versioned_bucket, wait_for
+
+soak, one_node = pytest.mark.soak, pytest.mark.cluster(nodes=1)
+short_days = pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=2"])
+BY_TAG = {"ID": "by-tag", "Status": "Enabled", "Filter": {"Tag": {"Key": "t", "Value": "expire"}}, "Expiration": {"Days": 1}}
+OLD_VERSIONS = {"ID": "old", "Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+
+
+def set_rules(s3, *rules):
+    s3.put_bucket_lifecycle_configuration(**PHOTOS, LifecycleConfiguration={"Rules": list(rules)})
+
+
+def await_completed(s3, key, **version):
+    """Lifecycle judges by the same dates as this header, so from then on only the replica's role can hold an expiry."""
+    wait_for_status(lambda: s3.head_object(**PHOTOS, Key=key, **version)["ReplicationStatus"], lambda status: status == "COMPLETED")
+
+
+def await_lifecycle_passes(site):
+    """An object outside the replicated prefix expires in any case. Once two have in turn, a whole pass lies between."""
+    s3 = site.s3()
+    for _ in range(2):
+        put(s3, "photos", "local", Tagging="t=expire")
+        wait_for_status(lambda: keys_of(s3, "photos"), lambda keys: "local" not in keys)
+
+
+@soak
+@short_days
+@pytest.mark.parametrize("is_versioned", [False, True], ids=["retagged", "undeleted"])
+def test_a_replaced_origin_expires_nothing(sites, is_versioned):  # noqa: F811
+    """The origin expired what clients had saved at the promoted replica, and after the failback its queue did so there."""
+    a, b, first = sites.a, sites.b, sites.first
+    a.create_bucket(**PHOTOS)
+    if is_versioned:
+        contents.set_versioning(a, "photos", "Enabled")
+    version = put(a, "photos", "k", Tagging="t=keep" if is_versioned else "t=expire")
+    body, address = read(a, "photos", "k"), {"VersionId": version} if is_versioned else {}
+    if is_versioned:
+        a.delete_object(**PHOTOS, Key="k")
+    replicate(first, sites.second, "photos", url=sites.out.url, flags=["--prefix", "k", "--replicate-removals"])
+    await_completed(a, "k", **address)
+    sites.promote()
+    if is_versioned:
+        sites.second.holdfast("undelete", "hf://photos/k")
+    else:
+        b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
+
+    sites.out.go_away()
+    set_rules(a, BY_TAG, OLD_VERSIONS)
+    for _ in ("unreachable", "promoted"):
+        await_lifecycle_passes(first)
+        assert a.get_object(**PHOTOS, Key="k", **address)["Body"].read() == body
+        sites.out.recover()
+    wait_for_status(first.findings, lambda findings: "photos: expiry waits" in str(findings.get("replication_behind")))
+    assert "lifecycle rules expire no replicated key" in first.holdfast("replication", "status").stdout
+
+    sites.fail_back("--keep-missing", "--restore-removed")
+    await_lifecycle_passes(first)
+    assert [read(s3, "photos", "k") for s3 in (a, b)] == [body, body]
+    a.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
+    wait_for_status(lambda: keys_of(b, "photos"), lambda keys: not keys)
+
+
+@soak
+@short_days
+@pytest.mark.parametrize(("is_versioned", "flag"), [(False, "--restore-removed"), (False, "--keep-removed"), (True, None)])
+def test_an_expiry_that_never_arrived_is_not_sent_after_a_failback(sites, is_versioned, flag):  # noqa: F811
+    """The queue did not tell an expiry from a client's deletion, so it deleted what clients had retagged at the replica."""
+    a, b, first = sites.a, sites.b, sites.first
+    a.create_bucket(**PHOTOS)
+    if is_versioned:
+        contents.set_versioning(a, "photos", "Enabled")
+    put(a, "photos", "k", Tagging="t=expire")
+    body = read(a, "photos", "k")
+    sites.replicate()
+    sites.out.fault = lambda request: error(500, "InternalError") if b'"key":"k"' in (request.body or b"") else request.forward()
+    set_rules(a, BY_TAG)
+    wait_for(first, lambda status: status["writes_waiting"])
+    sites.second.holdfast("replication", "promote", "photos", "--yes")
+    sites.out.fault = Request.forward
+    b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
+
+    assert sites.fail_back("--dry-run")[0] == {"k": "unexpired" if is_versioned else "restored"}
+    assert first.holdfast(*sites.command[:-1], "--yes", check=False).returncode == 2
+    done = first.holdfast(*sites.command, "--yes", *filter(None, [flag]), check=False)
+    wait_for(first, is_sent)
+    assert read(b, "photos", "k") == body
+    assert (done.returncode, keys_of(a, "photos")) == ((PARTLY, []) if flag == "--keep-removed" else (0, ["k"]))
+
+
+def rebuild_replica(second):
+    second.holdfast("replication", "promote", "photos", "--yes")
+    second.holdfast("rb", "--all-versions", "--yes", "hf://photos")
+    second.holdfast("mb", "--replica", "hf://photos")
+
+
+@one_node
+def test_a_replica_that_was_built_anew_gets_everything(site, new_site):
+    """It had the address and the name of the former one, so it got only new writes, and was *up to date*."""
+    replica, s3 = new_site(), site.s3()
+    s3.create_bucket(**PHOTOS)
+    put_many(s3, "photos", "abc")
+    replicate(site, replica, "photos")
+    wait_for(site, is_sent)
+    rebuild_replica(replica)
+    put(s3, "photos", "d")
+    assert_equal(site, replica, "photos")
+
+
+@soak
+@one_node
+def test_a_new_key_of_the_remote_makes_an_idle_origin_identify_its_replica(sites, new_site):  # noqa: F811
+    sites.a.create_bucket(**PHOTOS)
+    put(sites.a, "photos", "cat")
+    sites.replicate()
+    rebuilt = new_site()
+    rebuilt.holdfast("mb", "--replica", "hf://photos")
+    key, store = rebuilt.result("key", "create", "first-site", "--rights", "replicate", "--bucket", "photos"), rebuilt.store()
+    store.access_key, store.secret_key = key["access_key_id"], key["secret_access_key"]
+    sites.out.store = store
+    sites.first.holdfast("remote", "set", "offsite", *store.remote_arguments(sites.out.url))
+    assert_equal(sites.first, rebuilt, "photos")
+
+
+@soak
+@one_node
+def test_a_failback_deletes_nothing_that_a_new_replica_never_got(sites):  # noqa: F811
+    sites.a.create_bucket(**PHOTOS)
+    put_many(sites.a, "photos", "abc")
+    sites.replicate()
+    rebuild_replica(sites.second)
+    sites.out.fault = lambda request: error(500, "InternalError") if request.method == "GET" else request.forward()
+    put(sites.a, "photos", "d")
+    wait_for(sites.first, lambda status: not status["writes_waiting"])
+    sites.second.holdfast("replication", "promote", "photos", "--yes")
+    sites.out.recover()
+    fates, result = sites.fail_back()
+    assert (fates, result["differences"]["deleted"]) == (dict.fromkeys("abc", "current"), 0)
+    sites.assert_roles_are_restored()
+
+
+@soak
+@one_node
+def test_a_failback_from_a_former_replica_deletes_nothing_that_only_its_successor_got(sites, new_site):  # noqa: F811
+    sites.a.create_bucket(**PHOTOS)
+    sites.replicate()
+    sites.promote()
+    successor = new_site()
+    replicate(sites.first, successor, "photos")
+    put(sites.a, "photos", "later")
+    until(lambda: keys_of(successor.s3(), "photos"))
+    wait_for(sites.first, is_sent)
+    fates, preview = sites.fail_back("--dry-run")
+    assert (fates, preview["differences"]["deleted"]) == ({"later": "current"}, 0)
+
+
+@soak
+@one_node
+def test_a_prune_makes_the_origins_version_current_above_a_locked_one(site, new_site):
+    """A prune could not delete the locked version that hid it, so somebody had to write the key again."""
+    replica, s3 = new_site(), versioned_bucket(site)
+    site.holdfast("bucket", "set", "photos", "--lock", "governance:1d")
+    kept, gone = (put(s3, "photos", "cat", ChecksumAlgorithm="CRC32") for _ in range(2))
+    replicate(site, replica, "photos")
+    wait_for(site, is_sent)
+    s3.delete_object(**PHOTOS, Key="cat", VersionId=gone, BypassGovernanceRetention=True)
+    assert site.holdfast("replication", "prune", "photos", "--yes", check=False).returncode == PARTLY
+    assert [one["id"] for one in inventory(replica.s3(), "photos")["cat"]] == [kept, gone]
