@@ -172,27 +172,18 @@ class Client:
                 raise (Violation if is_wrong else Unknown)(f"{source}: its move to {target} fails with {failure}")
         self.oracle.doubtful_moves.remove((source, target))
 
-    def begin_upload(self, key, headers, parts):
-        """Sends numbered parts, and returns the upload's id and the document that completes it."""
-        upload = self.store.send("POST", key, headers=headers, uploads="").xml().findtext("UploadId")
-        etags = {}
-        for number, part in parts:
-            etags[number] = self.store.send("PUT", key, part, customer_headers(key), partNumber=number, uploadId=upload).headers["etag"]
-        listed = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in etags.items())
-        return upload, f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>"
-
     def upload(self, is_large=False):
         """Some uploads replace their last part. Few have two parts, because the first must then be large."""
         key, parts = self.target(), [(2, self.body()) for _ in range(self.random.choice([1, 1, 2]))]
         if is_large or self.random.random() < 0.05:
             parts.insert(0, (1, self.random.randbytes(PART_BYTES_MIN)))
         version = self.new_version(key, digest(b"".join(dict(parts).values())))
-        upload, document = self.begin_upload(key, headers_of(version), parts)
+        upload, document = self.store.begin_upload(key, headers_of(version), parts)
         self.create(key, version, lambda: self.store.send("POST", key, document, customer_headers(key), uploadId=upload))
 
     def abort_upload(self):
         key = self.target()
-        upload, _ = self.begin_upload(key, customer_headers(key), [(1, self.body())])
+        upload, _ = self.store.begin_upload(key, customer_headers(key), [(1, self.body())])
         self.store.send("DELETE", key, uploadId=upload)
 
     def remove_version(self):
@@ -212,9 +203,8 @@ class Client:
             raise
 
     def write_tag(self, key, version, tag):
-        document = f"<Tagging><TagSet><Tag><Key>t</Key><Value>{tag}</Value></Tag></TagSet></Tagging>"
         with writing(key, replaced(key.state, version, version._replace(tag=tag))):
-            self.store.send("PUT", key, document, tagging="", versionId=version.id if key.has_versions else None)
+            self.store.set_tag(key, tag, versionId=version.id if key.has_versions else None)
 
     def set_tag(self):
         self.write_tag(*self.stored_version(), self.new_name())
@@ -304,7 +294,7 @@ class Client:
             raise Violation(f"the new bucket {bucket} has {found}")
         send("PUT", key, self.body())
         send("DELETE", bucket, ok=(409,))
-        self.begin_upload(key, {}, [(1, self.body())])
+        self.store.begin_upload(key, {}, [(1, self.body())])
         send("DELETE", key)
         send("DELETE", bucket)
         self.oracle.deleted_buckets.add(bucket)

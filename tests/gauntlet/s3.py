@@ -5,6 +5,7 @@ import hashlib
 import http.client
 import re
 import time
+import zlib
 from datetime import datetime
 from typing import NamedTuple
 from urllib.parse import quote, urlencode
@@ -21,10 +22,15 @@ SIGNER = S3(ACCESS_KEY, SECRET_KEY)
 TRANSIENT = (b"ConditionalRequestConflict", b"OperationAborted", b"RequestTimeout")
 NAMED_KEY, CUSTOMER_KEY = "gauntlet", bytes(range(32))
 SSE = "x-amz-server-side-encryption"
+CHECKSUM_ALGORITHM, CRC32 = "x-amz-checksum-algorithm", "x-amz-checksum-crc32"
 
 
 def md5(content):
     return base64.b64encode(hashlib.md5(content).digest()).decode()
+
+
+def crc32(content):
+    return base64.b64encode(zlib.crc32(content).to_bytes(4)).decode()
 
 
 ENCRYPTIONS = {
@@ -85,14 +91,14 @@ def headers_of(version):
 class Store:
     """A site as clients see it. `machines` returns the machines to try, in order."""
 
-    def __init__(self, tally, machines):
-        self.tally, self.machines = tally, machines
+    def __init__(self, tally, machines, signer=SIGNER, timeout_s=TIMEOUT_S):
+        self.tally, self.machines, self.signer, self.timeout_s = tally, machines, signer, timeout_s
         # While a machine runs the last release, an internal error only counts as an unknown outcome.
         self.is_upgraded = True
 
     def send(self, method, path, body=b"", headers=None, ok=(200, 204), is_rest=False, **parameters):
         query = urlencode({name: value for name, value in parameters.items() if value is not None}, quote_via=quote)
-        body = body.encode() if isinstance(body, str) else body
+        path, body = quote(str(path)), body.encode() if isinstance(body, str) else body
         for machine in self.machines():
             port, began, is_upgraded = machine.port + is_rest, time.monotonic(), self.is_upgraded
             request = f"{machine.host} {method} {path}?{query}"
@@ -102,9 +108,9 @@ class Store:
             else:
                 sent |= {"x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
                 sent |= {"content-md5": md5(body)} if body else {}
-                sent["authorization"] = SIGNER.signature(method, f"/{path}", query, sent)
+                sent["authorization"] = self.signer.signature(method, f"/{path}", query, sent)
             try:
-                reply = Reply(*ask(machine.address, port, method, f"/{path}", query, sent, body, TIMEOUT_S))
+                reply = Reply(*ask(machine.address, port, method, f"/{path}", query, sent, body, self.timeout_s))
             except ConnectionRefusedError:
                 continue
             except (OSError, http.client.HTTPException) as error:
@@ -164,6 +170,20 @@ class Store:
         if not version or version.etag != etag:
             raise Violation(f"{key}: version {version_id} is listed with the ETag {etag}, but a get shows {version}")
         return version._replace(tag=self.tag(key, version_id))
+
+    def set_tag(self, key, tag, **options):
+        self.send("PUT", key, f"<Tagging><TagSet><Tag><Key>t</Key><Value>{tag}</Value></Tag></TagSet></Tagging>", tagging="", **options)
+
+    def begin_upload(self, key, headers, parts):
+        """Sends numbered parts, and returns the upload's id and the document that completes it."""
+        upload = self.send("POST", key, headers=headers, uploads="").xml().findtext("UploadId")
+        listed = {}
+        for number, part in parts:
+            checksum = {CRC32: crc32(part)} if CHECKSUM_ALGORITHM in headers else {}
+            etag = self.send("PUT", key, part, customer_headers(key) | checksum, partNumber=number, uploadId=upload).headers["etag"]
+            element = f"<ChecksumCRC32>{checksum[CRC32]}</ChecksumCRC32>" if checksum else ""
+            listed[number] = f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag>{element}</Part>"
+        return upload, f"<CompleteMultipartUpload>{''.join(listed.values())}</CompleteMultipartUpload>"
 
     def buckets(self):
         return {name.text for name in self.send("GET", "").xml().iter("Name")}

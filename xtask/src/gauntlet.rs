@@ -13,6 +13,10 @@ const LAST_RELEASE: &str = "4244b1a";
 pub const RELEASE_0_3: &str = "76c31b5";
 /// Options that are passed on as they are.
 const PASSED_ON: &[&str] = &["--minutes", "--seed", "--file-system", "--sector-bytes", "--memory-mib"];
+/// The same for `--recipes`.
+const PASSED_TO_RECIPES: &[&str] = &["--seed", "--runs", "--nodes", "--only"];
+/// The runs of the step `recipes`. Only five nodes can play the recipes for lost nodes.
+const RECIPE_RUNS: &[&str] = &["--runs 5", "--nodes 5"];
 /// The runs of the step `file-systems`. Each combines conditions, because a run takes minutes.
 const FILE_SYSTEM_RUNS: &[&str] = &[
     "--file-system ext4 --sector-bytes 4096 --without-root",
@@ -22,23 +26,29 @@ const FILE_SYSTEM_RUNS: &[&str] = &[
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {
-    faults::require_hosts()?;
+    let plays_recipes = has_flag(arguments, "--recipes");
+    let (module, passed_on) = if plays_recipes {
+        ("gauntlet.recipes", PASSED_TO_RECIPES)
+    } else {
+        faults::require_hosts()?;
+        ("gauntlet", PASSED_ON)
+    };
     setup::run()?;
     let root = process::workspace_root();
     let given = |name| option_value(arguments, name).map(|path| root.join(path));
-    let old = (!has_flag(arguments, "--no-upgrade"))
+    let old = (!plays_recipes && !has_flag(arguments, "--no-upgrade"))
         .then(|| given("--from").map_or_else(last_release, Ok))
         .transpose()?;
     let new = given("--binary").map_or_else(|| build::program("holdfast", CHECKED), Ok)?;
     let mut gauntlet = command(setup::python());
-    gauntlet.current_dir(root.join("tests")).args(["-B", "-m", "gauntlet"]);
+    gauntlet.current_dir(root.join("tests")).args(["-B", "-m", module]);
     // The fixtures share their cluster starter with the benchmarks.
     gauntlet.env("PYTHONPATH", root.join("bench"));
     gauntlet.arg("--binary").arg(new);
     if let Some(old) = old {
         gauntlet.arg("--from").arg(old);
     }
-    for name in PASSED_ON {
+    for name in passed_on {
         if let Some(value) = option_value(arguments, name) {
             gauntlet.args([name, value]);
         }
@@ -56,6 +66,16 @@ pub fn on_file_systems() -> Outcome {
         let arguments = ["--no-upgrade", "--minutes", "1"].into_iter().chain(options.split(' '));
         let outcome = run(&Vec::from_iter(arguments.map(str::to_owned)));
         faults::skip_without_hosts(&format!("the gauntlet with {options}"), outcome)?;
+    }
+    Ok(())
+}
+
+/// A step of `soak`: the manual's recipes, with new seeds.
+pub fn recipes() -> Outcome {
+    for options in RECIPE_RUNS {
+        println!("   cargo xtask gauntlet --recipes {options}");
+        let arguments = ["--recipes"].into_iter().chain(options.split(' '));
+        run(&Vec::from_iter(arguments.map(str::to_owned)))?;
     }
     Ok(())
 }

@@ -71,6 +71,8 @@ usage: cargo xtask COMMAND
   gauntlet [--minutes M] [--seed S] [--binary FILE] [--from OLD_FILE | --no-upgrade]
            [--file-system TYPE] [--sector-bytes N] [--without-root] [--memory-mib N]
                                             all features, faults and an upgrade at once, judged by an oracle; needs Linux and root
+  gauntlet --recipes [--seed S] [--runs N] [--nodes 1|3|5] [--only STORY,...] [--binary FILE]
+                                            the manual's recipes in random order, judged by a model of all bytes
   arm64                                     builds for arm64, and tests vector code, formats and name resolution, by qemu if need be
   upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE, node by node, under load
   image [--minio] [--profile dist|release|dev] [--tag NAME] [--binary FILE]

@@ -191,6 +191,12 @@ const SOAK: Sequence = Sequence {
             run: || faults::skip_without_hosts("the gauntlet", gauntlet::run(&[])),
         },
         Step {
+            name: "recipes",
+            proves: "the manual's recipes for disasters, rewinds and syncs destroy only what they may, in any order",
+            is_beside: false,
+            run: gauntlet::recipes,
+        },
+        Step {
             name: "file-systems",
             proves: "the gauntlet holds on ext4, XFS, btrfs, sectors of 4 KiB, without O_DIRECT or root, and in 512 MiB",
             is_beside: false,
