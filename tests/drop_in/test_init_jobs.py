@@ -71,6 +71,17 @@ def test_settings_of_the_server_do_not_end_the_job(host):
             assert [preflight(f"{store.url}/app/new", origin) for origin in (ORIGIN, "https://other.example.org")] == [ORIGIN, None]
 
 
+@on_holdfast
+def test_a_setting_that_cannot_hold_is_refused_and_changes_nothing(host):
+    refused = ["root_access=off", "root_acess=off"]
+    refused = [f"api cors_allow_origin={ORIGIN} {more}" for more in refused] + ["region name=eu-west-3", "notify_kafka:a brokers=b"]
+    with host.serving(f"mkdir -p data/app; exec {SERVER}", ROOT_KEY) as store:
+        host.initialise("\n".join(f"if mc admin config set store {line}; then exit 1; fi" for line in refused))
+        assert preflight(f"{store.url}/app/new", "https://other.example.org") == "https://other.example.org"
+        host.initialise("mc admin config set store logger_webhook:a auth_token=kelp")
+    assert "`logger_webhook` has no effect" in host.log.read_text() and "kelp" not in host.log.read_text()
+
+
 SEEDING = """
     mc alias set own http://127.0.0.1:$PORT $MINIO_ROOT_USER $MINIO_ROOT_PASSWORD
     mc --version
