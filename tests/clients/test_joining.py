@@ -135,7 +135,7 @@ with check("the cluster secret admits a node only through a member that is told 
     b.kill()
     b.start("--cluster-secret-file", SECRET_FILE)
     e = Server("e", 4).start("--join", b.address, "--cluster-secret-file", SECRET_FILE)
-    until(lambda: "has no cluster secret" in e.log.read_text())
+    until(lambda: "its secret admits no further node" in e.log.read_text())
     b.kill()
     b.start("--cluster-secret-file", SECRET_FILE, "--admit-by-secret")
     e.serves()

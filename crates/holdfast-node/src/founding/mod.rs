@@ -31,14 +31,14 @@ mod registration;
 mod settings_error;
 mod token;
 
-pub(crate) use admission::challenge::{ChallengeFailure, ProofKeys};
-pub(crate) use admission::{Admitter, Applicant, JoinService};
+pub(crate) use admission::challenge::{ChallengeFailure, INVALID_TOKEN, ProofKeys};
+pub(crate) use admission::{Admitter, Applicant, Entitlement, JoinService};
 pub(crate) use founder::finished_founding;
 pub(crate) use founder::state::FoundingState;
 pub use founder::{FoundConfig, Founder, found_alone, found_together};
 pub use join::credential::CredentialSource;
 pub use join::seeds::{SeedAddress, Seeds, same_address};
-pub use join::{JoinConfig, join};
+pub use join::{JOINING_KEY_FILE, JoinConfig, join, join_existing};
 pub(crate) use message::{FoundedReply, JoinMessage};
 pub use proof::SharedSecret;
 pub use registered_with::RegisteredWith;

@@ -45,6 +45,7 @@ pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
 pub use keys::RotationError;
 pub use members::levels::OlderMember;
 pub use members::list::{stored_eras, stored_host};
+pub use members::returning::ReturningNode;
 pub use members::search::NoMajority;
 pub use salvage::FormerMember;
 pub use shutdown::StopError;
@@ -119,6 +120,7 @@ struct Inner {
     /// When the disk usage was last handed to gossip, in monotonic microseconds.
     disk_reported_us: AtomicU64,
     autopilot: Mutex<layouts::autopilot::AutopilotTimes>,
+    returning: Mutex<members::returning::ReturningNodes>,
     /// Clients that wait for the answer to a request.
     waiting: Mutex<HashMap<u64, oneshot::Sender<Answer>>>,
     /// Clients that wait for the result of a Chord lookup.
@@ -252,6 +254,7 @@ impl RunningNode {
             timer: timer::WakeupTimer::default(),
             started: Instant::now(),
             members_behind: Mutex::new(Vec::new()),
+            returning: Mutex::default(),
             stopping: AtomicBool::new(false),
             store_events: completions.clone(),
             events: Mutex::new(Some(broadcast::Sender::new(EVENTS_BUFFERED_MAX))),

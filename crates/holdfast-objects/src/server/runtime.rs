@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::node::{NodeLoad, RefillStatus, RefillWaits, SizeSample};
-use holdfast_node::runtime::RunningNode;
+use holdfast_core::types::ids::NodeId;
+use holdfast_node::runtime::{ReturningNode, RunningNode};
 use holdfast_store::{Statistics, StoreFailure};
 
 use super::Operator;
@@ -71,5 +72,18 @@ impl<'a> NodeRuntime<'a> {
     /// This takes no proof, because the operator's order may arrive in a datagram from the member that has checked it.
     pub fn give_up_refill(self) {
         self.0.give_up_refill();
+    }
+
+    pub fn returning_nodes(self) -> Vec<ReturningNode> {
+        self.0.returning_nodes()
+    }
+
+    /// This takes no proof, for the same reason as [`Self::give_up_refill`].
+    pub fn approve_return(self, id: NodeId) {
+        self.0.approve_return(id);
+    }
+
+    pub fn end_maintenance_set_before(self, member: NodeId, before_ms: u64) {
+        self.0.end_maintenance_set_before(member, before_ms);
     }
 }

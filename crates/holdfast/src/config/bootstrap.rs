@@ -28,6 +28,8 @@ pub enum BootstrapMode {
         token_file: Option<PathBuf>,
         /// The secret that all nodes share.
         secret_file: Option<PathBuf>,
+        /// Where the cluster may exist already, because this node has only lost its disk.
+        seeds: Option<Seeds>,
     },
     /// It registers with the founder.
     Join { seeds: Seeds, credential: Credential },
@@ -48,10 +50,11 @@ const MAKE_SECRET: &str = "make a secret with `openssl rand -hex 32`, put it int
                            --cluster-secret-file";
 
 pub fn bootstrap_mode(settings: &NodeSettings, own_address: &str) -> Result<BootstrapMode, Failure> {
-    let found = |members| BootstrapMode::Found {
+    let found = |members, seeds| BootstrapMode::Found {
         members,
         token_file: settings.token_file.clone(),
         secret_file: settings.cluster_secret_file.clone(),
+        seeds,
     };
     match (settings.found, settings.cluster_of, &settings.join, &settings.token) {
         (Some(0), ..) | (_, Some(0), ..) => Err(Failure::usage(
@@ -70,11 +73,11 @@ pub fn bootstrap_mode(settings: &NodeSettings, own_address: &str) -> Result<Boot
             "the founder makes the join token, and cannot be given one",
             "leave --token out here; give the joining nodes the token that this node writes to DIR/join-token",
         )),
-        (Some(members), None, None, None) => Ok(found(members)),
+        (Some(members), None, None, None) => Ok(found(members, None)),
         (None, Some(members), join, None) => {
             let seeds = match join {
                 Some(join) => seeds(join)?,
-                None if members == 1 => return Ok(found(1)),
+                None if members == 1 => return Ok(found(1, None)),
                 None => {
                     return Err(Failure::usage(
                         "--cluster-of needs --join, to know which node founds the cluster",
@@ -89,7 +92,7 @@ pub fn bootstrap_mode(settings: &NodeSettings, own_address: &str) -> Result<Boot
                 )),
                 Some(first) if same_address(first, own_address) => {
                     credential(settings)?;
-                    Ok(found(members))
+                    Ok(found(members, Some(seeds)))
                 }
                 Some(_) => Ok(BootstrapMode::Join {
                     credential: credential(settings)?,
@@ -221,6 +224,7 @@ mod tests {
             members: 3,
             token_file: Some("t".into()),
             secret_file: None,
+            seeds: None,
         };
         assert_eq!(found, expected);
         let join = of(NodeSettings {
@@ -269,6 +273,7 @@ mod tests {
             members: 5,
             token_file: None,
             secret_file: Some("/run/secret".into()),
+            seeds: Some(seeds("holdfast-0.holdfast,holdfast-1.holdfast")),
         };
         assert_eq!(of(alike("holdfast-0.holdfast")), founder);
         assert_eq!(of(alike("HOLDFAST-0.holdfast.")), founder);

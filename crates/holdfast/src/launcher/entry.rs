@@ -46,6 +46,7 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) ->
                     members: *count,
                     token_file: None,
                     secret_file: None,
+                    seeds: None,
                 };
             }
         },

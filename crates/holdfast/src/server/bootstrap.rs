@@ -3,7 +3,8 @@
 use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
-    FoundConfig, Founder, FoundingError, JoinConfig, NodeDescription, Registration, SettingsError, found_alone, join,
+    CredentialSource, FoundConfig, Founder, FoundingError, JOINING_KEY_FILE, JoinConfig, NodeDescription, Registration,
+    SettingsError, found_alone, join, join_existing,
 };
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{ClusterSpec, MemberAddresses};
@@ -56,7 +57,16 @@ pub async fn bootstrap(
             members,
             token_file,
             secret_file,
+            seeds,
         } => {
+            // A launcher's other workers register with this founding, and could not follow it into another cluster.
+            let returning = seeds.clone().zip(secret_file.clone()).filter(|_| worker.is_none());
+            let returning = returning.map(|(seeds, secret_file)| JoinConfig {
+                data: data.clone(),
+                seeds,
+                credential: CredentialSource::SecretFile(secret_file),
+                description: description.clone(),
+            });
             let secret = match secret_file {
                 Some(path) => Some(admission::await_secret(path).await),
                 None => None,
@@ -84,14 +94,10 @@ pub async fn bootstrap(
             if worker.is_none() || *members as usize > config.directories.len() {
                 admission::log_how_to_join(config, data_dir, *members);
             }
-            let root = secrets::root_key(config)?;
-            let founding = founder
-                .run(listener, encode_cluster(config, root))
-                .await
-                .map_err(founding_failure)?;
+            let identity = found_or_return(config, founder, listener, returning).await?;
             data_dir.remove(JOIN_TOKEN_FILE)?;
-            info!(cluster = %founding.identity.cluster, members = founding.members.len(), "the cluster is founded");
-            Ok(founding.identity)
+            data_dir.remove(JOINING_KEY_FILE)?;
+            Ok(identity)
         }
         BootstrapMode::Join { seeds, credential } => {
             info!(%seeds, own = config.node_advertise, "looking for a member or the founder, to join its cluster");
@@ -103,6 +109,26 @@ pub async fn bootstrap(
             };
             Ok(join(joining).await.map_err(founding_failure)?.identity)
         }
+    }
+}
+
+/// Founds the cluster, unless one with the same secret admits this node first. The founding goes on meanwhile, because
+/// the operator may be about to wipe the other nodes, too.
+async fn found_or_return(
+    config: &ServerConfig,
+    founder: Founder,
+    listener: NodeListener,
+    returning: Option<JoinConfig>,
+) -> Result<NodeIdentity, Failure> {
+    let (own, root) = (founder.token().cluster, secrets::root_key(config)?);
+    let existing = async move { Some(join_existing(returning?, own).await) };
+    tokio::select! {
+        founding = founder.run(listener, encode_cluster(config, root)) => {
+            let founding = founding.map_err(founding_failure)?;
+            info!(cluster = %founding.identity.cluster, members = founding.members.len(), "the cluster is founded");
+            Ok(founding.identity)
+        }
+        Some(joined) = existing => Ok(joined.map_err(founding_failure)?.identity),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The admitting side of the proofs. It challenges each node that connects, checks its
 //! proof of the secret, and proves in turn that it knows the secret.
 
-use crate::founding::admission::Applicant;
+use crate::founding::admission::{Applicant, Entitlement};
 use crate::founding::founder::state::random;
 use crate::founding::message::{JoinMessage, REGISTER_BYTES_MAX, receive, send};
 use crate::founding::proof::{CredentialKind, JoinKey, Prover, SharedSecret, Transcript};
@@ -30,11 +30,10 @@ pub struct ProofKeys {
 }
 
 /// Why a token admits no node.
-const INVALID_TOKEN: &str = "the join token is not valid, or no longer; get one with `holdfast cluster token`, or \
+pub const INVALID_TOKEN: &str = "the join token is not valid, or no longer; get one with `holdfast cluster token`, or \
                              from the founder of a cluster that is not founded yet";
 
-/// Why the secret admits no node.
-const SECRET_ENDED: &str = "that node has no cluster secret to admit by; start it with --cluster-secret-file and \
+const NO_SECRET: &str = "that node has no cluster secret to admit by; start it with --cluster-secret-file and \
                             --admit-by-secret, or join with a token";
 
 /// Why a node was not registered.
@@ -83,7 +82,7 @@ pub async fn challenge(
             .map(JoinKey::of_token)
             .collect(),
         (CredentialKind::Secret, Some(secret)) => vec![JoinKey::of_secret(secret)],
-        (CredentialKind::Secret, None) => return Err(ChallengeFailure::Refused(SECRET_ENDED.into())),
+        (CredentialKind::Secret, None) => return Err(ChallengeFailure::Refused(NO_SECRET.into())),
     };
     let Some(proved) = candidates
         .iter()
@@ -118,9 +117,10 @@ pub async fn challenge(
     Ok(Applicant {
         public_key,
         description,
-        refusal_if_new: match kind {
-            CredentialKind::Token => (keys.founding_token.is_some() && proved == 0).then_some(INVALID_TOKEN),
-            CredentialKind::Secret => (!keys.admits_by_secret).then_some(SECRET_ENDED),
+        entitlement: match kind {
+            CredentialKind::Token if keys.founding_token.is_some() && proved == 0 => Entitlement::FoundingToken,
+            CredentialKind::Secret if !keys.admits_by_secret => Entitlement::SecretOnly,
+            _ => Entitlement::Join,
         },
     })
 }

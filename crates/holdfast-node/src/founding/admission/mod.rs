@@ -30,8 +30,18 @@ const SERVED_MAX: usize = NODES_MAX + 2 * UNPROVED_MAX;
 pub(crate) struct Applicant {
     pub(crate) public_key: Vec<u8>,
     pub(crate) description: NodeDescription,
-    /// After the founding, its token and its secret only repeat the answer to a member that missed it.
-    pub(crate) refusal_if_new: Option<&'static str>,
+    pub(crate) entitlement: Entitlement,
+}
+
+/// What an applicant's proof is good for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Entitlement {
+    /// A valid token, or the secret at a node that admits by it.
+    Join,
+    /// After the founding, its token only repeats the answer to a member that missed it.
+    FoundingToken,
+    /// After the founding, the secret does the same, and lets a node ask an operator for a member's place.
+    SecretOnly,
 }
 
 /// Makes members of nodes. A node may ask again after any step, and then gets the same id.

@@ -138,8 +138,8 @@ impl Registrar {
             expected = state.expected,
             names = names.join(", "),
             "waiting for more nodes to register. If this node was a member of a cluster before, it has lost its \
-             identity: stop it, and restore its identity directory from a backup. Without one, start it with --join and \
-             the address of another member, and without --found or --cluster-of"
+             identity: stop it, and restore its identity directory from a backup. Without one, put the address of \
+             another member first in --join, leave --found out, and run `holdfast recover` there"
         );
     }
 

@@ -92,16 +92,20 @@ pub struct RegisteredConnection {
     pub authority: [u8; 32],
 }
 
-/// Registers with the node at this address, if it is the founder or a member.
-pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<RegisteredConnection, RegisterError> {
+/// Dials a founder or a member, and exchanges the proofs with it.
+pub async fn authenticate(
+    credential: &JoinCredential,
+    own_address: &str,
+    at: &SeedAddress,
+) -> Result<(FrameReader, FrameWriter, Transcript), RegisterError> {
     let stream = TcpStream::connect(at.address).await?;
-    if is_itself(&stream, &joining.description.node_address) {
+    if is_itself(&stream, own_address) {
         let itself = "that is this node itself, which does not found the cluster; the founder is the node with \
                       --found, or the one whose own node address comes first in --join";
         return Err(RegisterError::Retry(itself.into()));
     }
     configure_socket(&stream)?;
-    let (trusted, asked_for) = match &joining.credential {
+    let (trusted, asked_for) = match credential {
         JoinCredential::Token(token) => (TrustedAuthority::Pinned(token.fingerprint), token.cluster),
         JoinCredential::Secret(_) => (TrustedAuthority::Any, UNKNOWN_CLUSTER),
     };
@@ -118,7 +122,14 @@ pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<Register
     // An earlier message could arrive together with the end of the handshake, after which nothing
     // may follow.
     reader.expect(FrameKind::Welcome).await?;
-    let seen = prove(joining, trusted, &sent_along, &mut reader, &mut writer).await?;
+    let seen = prove(credential, trusted, &sent_along, &mut reader, &mut writer).await?;
+    Ok((reader, writer, seen))
+}
+
+/// Registers with the node at this address, if it is the founder or a member.
+pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<RegisteredConnection, RegisterError> {
+    let (mut reader, mut writer, seen) =
+        authenticate(&joining.credential, &joining.description.node_address, &at).await?;
     let register = JoinMessage::Register {
         public_key: joining.public_key.clone(),
         signature: seen.sign(&joining.key).map_err(RegisterError::Fatal)?,
@@ -155,7 +166,7 @@ pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<Register
 
 /// Each side proves that it knows the secret. Returns what both have seen.
 async fn prove(
-    joining: &JoinRequest,
+    credential: &JoinCredential,
     trusted: TrustedAuthority,
     sent_along: &[CertificateDer<'static>],
     reader: &mut FrameReader,
@@ -165,7 +176,7 @@ async fn prove(
         JoinMessage::Challenge { cluster, nonce } => (cluster, nonce),
         other => return Err(denied(other)),
     };
-    if let JoinCredential::Token(token) = &joining.credential
+    if let JoinCredential::Token(token) = credential
         && token.cluster != cluster
     {
         return Err(RegisterError::Denied(FoundingError::Founder(
@@ -180,7 +191,7 @@ async fn prove(
         founder_nonce,
         joiner_nonce: random().map_err(RegisterError::Fatal)?,
     };
-    let (kind, key) = (joining.credential.kind(), joining.credential.key());
+    let (kind, key) = (credential.kind(), credential.key());
     let proof = JoinMessage::Prove {
         kind,
         nonce: seen.joiner_nonce,

@@ -15,18 +15,24 @@ use super::message::{ANSWER_BYTES_MAX, FoundedReply, JoinMessage, receive};
 use super::registered_with::RegisteredWith;
 use super::registration::NodeDescription;
 use super::{FoundedMember, FoundingError, SettingsError};
-use crate::founding::join::connection::{JoinRequest, RegisterError, RegisteredConnection, register, unexpected};
+use crate::founding::join::connection::{
+    JoinRequest, RegisterError, RegisteredConnection, authenticate, register, unexpected,
+};
 use crate::founding::join::credential::CredentialSource;
 use crate::founding::join::seeds::{SeedAddress, Seeds};
 use crate::identity::files::{self, PUBLIC, SECRET};
 use crate::identity::{IdentityError, MEMBERS_FILE, NodeIdentity, PRIVATE_KEY_TAG, from_pem, keyring, to_pem};
 use crate::tls::authority::{fingerprint, generate_key, public_key};
+use holdfast_core::types::ids::ClusterId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
+
+/// The file in the data directory that holds the node's key until it has an identity.
+pub const JOINING_KEY_FILE: &str = "identity.joining";
 
 /// Timeout for connection, TLS, proofs, registration and the founder's sync.
 const REGISTER_WITHIN: Duration = Duration::from_secs(10);
@@ -65,7 +71,7 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
         let problem = "the data directory has a store but no identity, and a node joins only empty";
         return Err(SettingsError::new(problem, "restore `identity` from a backup, or move `store` away").into());
     }
-    let key_path = config.data.join("identity.joining");
+    let key_path = config.data.join(JOINING_KEY_FILE);
     let key = load_or_make_key(&key_path)?;
     let public_key = public_key(&key)?;
     let mut wait_log = WaitLog::default();
@@ -118,6 +124,35 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
         identity,
         members: founded.members,
     })
+}
+
+/// For a node that waits to found the cluster `own`: joins another one as soon as a seed of it proves the credential.
+/// A founder that has lost its disk thus finds its former cluster. Without such a seed, this never returns.
+pub async fn join_existing(config: JoinConfig, own: ClusterId) -> Result<FoundedMember, FoundingError> {
+    let own_address = &config.description.node_address;
+    loop {
+        sleep(BACKOFF_MAX).await;
+        let Ok(credential) = config.credential.read() else {
+            continue;
+        };
+        let mut probes = JoinSet::new();
+        for at in config.seeds.addresses(own_address).await.0 {
+            let (credential, own_address) = (credential.clone(), own_address.clone());
+            // A node that waits for this founding accepts no connection, so its probe runs into the timeout.
+            probes.spawn(timeout(REGISTER_WITHIN, async move {
+                let (_, _, seen) = authenticate(&credential, &own_address, &at).await.ok()?;
+                (seen.cluster != own).then_some(at)
+            }));
+        }
+        while let Some(probe) = probes.join_next().await {
+            if let Ok(Ok(Some(at))) = probe {
+                info!(%at, "a cluster with this secret exists already, so this node asks to join it");
+                drop(probes);
+                let seeds = Seeds::parse(&at.address.to_string(), at.address.port())?;
+                return join(JoinConfig { seeds, ..config }).await;
+            }
+        }
+    }
 }
 
 fn load_or_make_key(path: &Path) -> Result<Vec<u8>, FoundingError> {

@@ -20,8 +20,9 @@ use crate::clock::unix_s;
 use crate::cluster::secrets::{ADMIN_TOKEN_SETTING, ROOT_KEY_SETTING, TOKEN_KEY};
 use crate::encoding::put_bytes;
 use crate::founding::{
-    Admitter, Applicant, ChallengeFailure, FoundedReply, FoundingState, JoinMessage, JoinService, JoinToken,
-    NodeDescription, ProofKeys, Registration, SharedSecret, TokenSecret, finished_founding, node_id, same_address,
+    Admitter, Applicant, ChallengeFailure, Entitlement, FoundedReply, FoundingState, INVALID_TOKEN, JoinMessage,
+    JoinService, JoinToken, NodeDescription, ProofKeys, Registration, SharedSecret, TokenSecret, finished_founding,
+    node_id, same_address,
 };
 use crate::runtime::{ClusterSpec, Inner, JoinSecretFile, MemberAddresses, RunningNode};
 use crate::tls::authority::fingerprint;
@@ -32,6 +33,9 @@ const TOKEN_LIFE_H: u64 = 24;
 /// After this timeout a member uses its own copy of the secrets, because its majority may depend on the
 /// very node that wants to join.
 const SECRETS_WITHIN: Duration = Duration::from_secs(2);
+
+const SECRET_ENDED: &str = "the cluster is founded, so its secret admits no further node; join with a token from \
+                            `holdfast cluster token`, or start a member with --admit-by-secret";
 
 impl RunningNode {
     /// A token that admits nodes through any member, and its end in Unix milliseconds.
@@ -185,21 +189,42 @@ impl AdmittingMember {
             .and_then(|inner| inner.running())
             .ok_or_else(|| ChallengeFailure::later("that node is stopping"))
     }
+
+    /// The founding whose answers this member repeats. A stolen backup of the founder has that token and a registered
+    /// key, and must not get new keys.
+    fn open_founding(&self, node: &RunningNode) -> Option<&FoundingState> {
+        (self.founding.as_ref()).filter(|_| node.inner.keys.keyring().is_as_founded())
+    }
+
+    /// Judges a node that has proved the secret to a member that does not admit by it.
+    fn check_secret_holder(&self, node: &RunningNode, id: NodeId, address: &str) -> Result<(), ChallengeFailure> {
+        let (layout, now) = (node.layout(), std::time::Instant::now());
+        let (is_member, is_founder) = (layout.role(id).is_some(), self.open_founding(node).is_some());
+        let has_address = |at: &MemberAddresses| layout.is_serving(at.node) && same_address(&at.peer, address);
+        let former = node.addresses().into_iter().find(has_address).filter(|_| !is_member);
+        let mut returning = node.inner.returning.lock();
+        if let Some(former) = &former {
+            returning.note_request(id, former.node, now);
+        }
+        match former {
+            _ if returning.is_approved(id, now) || (is_member && is_founder) => Ok(()),
+            Some(former) => Err(ChallengeFailure::Later(format!(
+                "the node has the address of the member {}, but an empty data directory; mount its disk and restart \
+                 it, or, if the disk is new, run `holdfast recover` on a running node",
+                name_of(&layout, former.node)
+            ))),
+            None if is_founder => Err(ChallengeFailure::Refused(SECRET_ENDED.into())),
+            // The founder may still repeat its answer, or another member may admit by the secret.
+            None => Err(ChallengeFailure::later(SECRET_ENDED)),
+        }
+    }
 }
 
 #[async_trait]
 impl Admitter for AdmittingMember {
     async fn proof_keys(&self) -> Result<ProofKeys, ChallengeFailure> {
         let node = self.node()?;
-        // A stolen backup of the founder has this token and a registered key, and must not get new keys.
-        let founding = self
-            .founding
-            .as_ref()
-            .filter(|_| node.inner.keys.keyring().is_as_founded());
-        let secret_file = self
-            .secret_file
-            .as_ref()
-            .filter(|file| file.admits_new_nodes || founding.is_some());
+        let (founding, secret_file) = (self.open_founding(&node), self.secret_file.as_ref());
         let secret = match secret_file.map(|file| file.path.clone()) {
             Some(path) => tokio::task::spawn_blocking(move || SharedSecret::read(&path).ok()).await,
             None => Ok(None),
@@ -229,9 +254,12 @@ impl Admitter for AdmittingMember {
             .iter()
             .find(|known| known.public_key == applicant.public_key)
             .map_or_else(|| node_id(&applicant.public_key), |known| known.id);
+        if applicant.entitlement == Entitlement::SecretOnly {
+            self.check_secret_holder(&node, id, &new.node_address)?;
+        }
         if node.layout().role(id).is_none() {
-            if let Some(refusal) = applicant.refusal_if_new {
-                return Err(ChallengeFailure::Refused(refusal.into()));
+            if applicant.entitlement == Entitlement::FoundingToken {
+                return Err(ChallengeFailure::Refused(INVALID_TOKEN.into()));
             }
             node.add_spare(id, new.clone()).await?;
         }

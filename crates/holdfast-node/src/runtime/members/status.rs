@@ -244,4 +244,12 @@ impl RunningNode {
     pub fn set_maintenance(&self, node: NodeId, on: bool) {
         self.inner.feed(Input::Maintain(node, on));
     }
+
+    /// Clears a member's maintenance mark, if it was set before this Unix millisecond.
+    pub fn end_maintenance_set_before(&self, node: NodeId, before_ms: u64) {
+        let mut marks = self.members().into_iter().filter_map(|member| member.maintenance);
+        if marks.any(|mark| mark.node == node && mark.at_ms < before_ms) {
+            self.set_maintenance(node, false);
+        }
+    }
 }
