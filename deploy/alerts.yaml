@@ -118,11 +118,14 @@ groups:
       - alert: HoldfastFragmentsMissing
         expr: |
           max by (job) (holdfast_health_finding{kind="fragments_missing"}) == 1
-            unless max by (job) (holdfast_health_finding{kind="maintenance"}) == 1
+            unless (
+              max by (job) (holdfast_health_finding{kind="maintenance"}) == 1
+                unless max by (job) (holdfast_health_finding{kind=~"node_down|disk_failed"}) == 1
+            )
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "coded chunks have lacked fragments for 15 minutes, and no member is in maintenance"
+          summary: "coded chunks have lacked fragments for 15 minutes, and not only by maintenance"
           do: "`holdfast cluster status --details` says how many more they can lose; stop nothing else until all members are up and have disk space"
       - alert: HoldfastEmptySlots
         expr: max by (job) (holdfast_health_finding{kind="empty_slots"}) == 1
@@ -176,7 +179,7 @@ groups:
             and on (job, host, path) holdfast_disk_idle{cause!~"removed|waiting"} offset 2m
         labels: { severity: warning }
         annotations:
-          summary: "the disk at {{ $labels.path }} on {{ $labels.host }} is out of service ({{ $labels.cause }}): {{ $labels.error }}"
+          summary: "the disk at {{ $labels.path }} on {{ $labels.host }} has failed, or cannot be used ({{ $labels.cause }}): {{ $labels.error }}"
           do: "`holdfast cluster status` has the next step; if the disk is broken, replace it, and keep the old one until you know that no object is missing"
       - alert: HoldfastDiskUnused
         expr: max by (job, host, path, cause) (holdfast_disk_idle{cause=~"removed|waiting"}) == 1

@@ -23,7 +23,7 @@ SMALL = 2
 LARGE, LATER = 32 << 20, 2 << 20
 # Five message lives, as tests/scripts.toml has them.
 GATE_S = 5
-WELL = "No write waits for a node, and no damage is known."
+WELL = "No damage is known."
 STORE = next(Path(nodes.DATA, f"node-{SMALL}").glob("**/store"))
 
 

@@ -72,7 +72,7 @@ with check("after a removal the cluster is not green until the chunks are copied
     assert health_with(" left. Some objects may lack a copy")["level"] == "watch"
     cluster("tune --throttle off --yes")
     says("layout --wait", 0, "No change is under way")
-    health_with("All 3 nodes up. No write waits")
+    health_with("All 3 nodes up. No damage is known")
 
 with check("the last node goes on by force, and has every object"):
     nodes.kill(1)

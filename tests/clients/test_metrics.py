@@ -103,7 +103,10 @@ with check("buckets are counted, but only for a reader with credentials"):
 
 with check("no alert fires for a healthy cluster, or for maintenance"):
     assert_firing(healthy, set(), minutes=1500)
-    assert_firing(healthy | found("maintenance", "copies_missing"), set())
+    assert_firing(healthy | found("maintenance", "copies_missing", "fragments_missing"), set())
+
+with check("maintenance does not hide the fragments that a failure has taken"):
+    assert_firing(healthy | found("maintenance", "disk_failed", "fragments_missing"), {"HoldfastFragmentsMissing"})
 
 with check("a cluster that does not answer raises an alert, but one node or another program does not"):
     down = {'up{job="holdfast",instance="a"}': "0"}

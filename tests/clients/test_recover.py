@@ -53,11 +53,13 @@ def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine: C
         os.kill(worker, signal.SIGKILL)
     machine.wait_for_members(disks - 2)
     text = status_with(machine, "mount empty disks there, and run `holdfast recover`")
-    assert [line.split()[0] for line in text.splitlines()] == ["Problem:", "Risk:", "Do:"]
+    *lines, hint = text.splitlines()
+    assert [line.split()[0] for line in lines] == ["Problem:", "Risk:", "Do:"] and hint == "Add --details for more."
     assert len(text.split()) < 80 and all(str(path) in text for path in dead)
     assert "fragments" in machine.holdfast("cluster", "status", "--details", check=False).stdout
     too_early = machine.holdfast("recover", "--yes", check=False)
     assert too_early.returncode == UNAVAILABLE and too_early.stdout.startswith("Problem:")
+    assert "nothing to do until you mount empty disks there." in too_early.stdout and "holdfast recover" not in too_early.stdout
 
     for path in dead:
         path.unlink()

@@ -660,7 +660,7 @@ def a_node_dies(opened):
             sentence(page, "node-2")
             page.locator(".sentence").get_by_role("link", name="What to do").click()
             page.locator(".sentence").get_by_text("Details").click()
-            told = sentence(page, r"node-2 (was lost just now|is down for \d+ s)\.What to do: .*Some objects have 2 copies instead of 3 "
+            told = sentence(page, r"node-2 (was lost just now|has been down for \d+ s)\.What to do: .*Some objects have 2 copies instead of 3 "
                                   r"until it is back\..*[\d,]+ writes wait for node-2 on node-")
             print(f"     “{told}”")
             page.go_back()
@@ -675,7 +675,7 @@ def a_node_dies(opened):
         nodes.start(VICTIM)
         with check("it returns, what waited travels home, and all is well again"):
             # Nothing is left to wait for once the load has hands free.
-            sentence(page, r"All 5 nodes up\. No write waits", timeout=90_000)
+            sentence(page, r"All 5 nodes up\. No damage is known", timeout=90_000)
             assert page.locator(".ring .node.down").count() == 0
             page.goto("/console/activity")
             page.get_by_role("button", name="Up and down", exact=True).click()

@@ -30,8 +30,8 @@ COMMAND_S_MAX = 300
 EFFECT_S = 20
 # Advice with changing numbers could go on for ever without repeating itself.
 ALTERNATIVES_MAX = 20
-# A single directory always has the first finding, and the second depends on the machine that runs the test.
-HARMLESS = {"single_copy", "disk_low"}
+# This finding depends on the machine that runs the test.
+HARMLESS = {"disk_low"}
 NEXT_ALTERNATIVE = re.compile(r"(?<=[.;]) (?=(?:otherwise|or|else|if|only if|without one|failing that)\b)|, or (?!`)", re.IGNORECASE)
 # Steps that need hands. A test provides those that its story allows.
 MANUAL = {

@@ -7,6 +7,7 @@ import errno
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -266,6 +267,64 @@ def test_a_full_disk_qualifies_the_sentence(bays):
     enlarge = ["mount", "-o", f"remount,size={3 * DISK_MIB}m", paths[0]]
     assert "make room" in follow_until_healthy(machine, paths, {"make room": lambda: sh(*enlarge)})
     assert machine.status()["protection"]["sentence"] == "Can lose 2 disks."
+
+
+def fill_cluster(machine, paths):
+    """Starts the machine on disks with little room, and stores objects until they refuse. Returns the keys of those."""
+    for path in paths:
+        mount_empty(path)
+    machine.start(paths)
+    store_objects(machine)
+    for path in paths:
+        disk = os.statvfs(path)
+        # A tenth of the disk is the reserve.
+        sh("fallocate", "--length", str(disk.f_bavail * disk.f_frsize - ((DISK_MIB // 10 + 12) << 20)), path / ".filler")
+    keys = []
+    while takes_write(machine, key := f"filler/{len(keys)}"):
+        keys.append(key)
+    wait_for_diagnosis(machine, "problem", "full")
+    return keys
+
+
+def takes_write(machine, key):
+    try:
+        machine.s3().put_object(Bucket=BUCKET, Key=key, Body=os.urandom(2 << 20))
+    except ClientError as error:
+        assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 503, error
+        return False
+    return True
+
+
+@pytest.mark.soak
+def test_a_full_cluster_is_told_to_use_its_new_disk(bays):
+    """After a seventh disk was added, as `cluster space` advises, the status still said "Enlarge the disk, or delete"."""
+    paths, machine = bays(7)
+    fill_cluster(machine, paths[:-1])
+    machine.stop()
+    mount_empty(paths[-1])
+    machine.start(paths)
+    assert "full" in wait_for_diagnosis(machine, "action", "`holdfast recover`")["problem"]
+    machine.holdfast("recover", "--yes", check=False)
+    assert [member["role"] for member in machine.status()["members"]] == ["serving"] * 7
+    machine.wait_for(lambda: takes_write(machine, "more"), bool)
+
+
+@pytest.mark.soak
+def test_a_full_cluster_without_a_disk_gets_its_deleted_space_back(bays):
+    """The status advised `cluster remove`, which was refused for lack of space, and `free-space` was refused, too."""
+    paths, machine = bays(6)
+    keys = fill_cluster(machine, paths)
+    sh("umount", "--lazy", paths[1])
+    action = wait_for_diagnosis(machine, "action", "Space is low")["action"]
+    assert set(re.findall(r"`holdfast ([^`]+)`", action)) == {"recover"}
+    machine.s3().delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key} for key in keys]})
+    assert "`holdfast recover`" in machine.holdfast("cluster", "free-space", check=False).stderr
+    # The rebuild may need some of the deleted space itself.
+    machine.holdfast("recover", "--yes", "--no-wait")
+    until(lambda: machine.holdfast("cluster", "free-space", check=False).returncode == 0)
+    machine.wait_for(lambda: takes_write(machine, "more"), bool)
+    machine.holdfast("cluster", "layout", "--wait")
+    assert readable(machine) == set(BODIES)
 
 
 @pytest.mark.soak

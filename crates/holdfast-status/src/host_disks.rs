@@ -19,6 +19,8 @@ pub struct HostDisks {
     pub own_devices: Vec<String>,
     /// Whether the operator has allowed members to share a drive.
     pub may_share_drive: bool,
+    /// Whether the operator has chosen the capacity. Otherwise it is the size of the disk on the first day.
+    pub has_set_capacity: bool,
     /// The directories that no worker serves, in the order of `--data`. `None` without a launcher.
     pub idle: Option<watch::Receiver<Vec<IdleDisk>>>,
 }
@@ -68,6 +70,11 @@ pub enum IdleCause {
 }
 
 impl IdleCause {
+    /// Whether the disk itself is at fault. No maintenance explains that.
+    pub(crate) const fn is_fault(self) -> bool {
+        matches!(self, Self::Failed | Self::Hung | Self::Retired)
+    }
+
     /// The name in REST and in the metrics. Alerts depend on it, so it must not change.
     #[must_use]
     pub const fn name(self) -> &'static str {

@@ -4,6 +4,8 @@
 //! fills first, and the space that others have left then does not count. If buckets are coded, new data are expected in
 //! the forms of the stored ones. During a conversion, the estimate is that for the time after it.
 //!
+//! While a member is down, the others take its share as well, so a failure never adds room.
+//!
 //! **Weak**: the rows of small objects take more than their bytes, and deleted data that are not freed yet count as
 //! used.
 
@@ -77,7 +79,18 @@ pub(crate) fn estimate_room(
         })
     };
     let room = |shares: &MemberShares| {
-        let disks = shares.iter().filter_map(|(id, share)| disk(id, *share));
+        let is_up = |id: &NodeId| members.get(id).is_some_and(|health| health.is_up);
+        let share_up: f64 = shares.iter().filter(|(id, _)| is_up(id)).map(|(_, share)| share).sum();
+        let factor = shares.values().sum::<f64>() / share_up;
+        // A member holds at most one copy. One that is down keeps its share, which it gets when it returns.
+        let present = |id: &NodeId, share: f64| {
+            if is_up(id) {
+                (share * factor).min(1.0).max(share)
+            } else {
+                share
+            }
+        };
+        let disks = shares.iter().filter_map(|(id, share)| disk(id, present(id, *share)));
         first_to_fill(&Vec::from_iter(disks))
     };
     let copies = layout.homes_count(largest_n(layout, buckets)[1]);
@@ -366,6 +379,25 @@ mod tests {
             let found = 6.0 * DISK.usable() as f64 / room.bytes as f64;
             assert!((found / overhead - 1.0).abs() < 0.04, "{sizes:?}: {found}");
             assert!(room.forms_text().contains(words), "{}", room.forms_text());
+        }
+    }
+
+    /// The room grew as disks died, because those whose space was unknown were left out and passed their share to nobody.
+    #[test]
+    fn the_room_shrinks_with_each_disk_that_is_down() {
+        let layout = converting().converted();
+        let room = |down: u64| {
+            let health = |id| MemberHealth {
+                is_up: id > down,
+                disk: Some(DISK).filter(|_| id > down),
+                ..MemberHealth::default()
+            };
+            let members = (1..=6).map(|id| (NodeId(id), health(id))).collect();
+            estimate_room(&layout, &[], &[], &members).unwrap().bytes as f64
+        };
+        for down in 1..=3 {
+            let expected = room(0) * (6 - down) as f64 / 6.0;
+            assert!((room(down) / expected - 1.0).abs() < 0.04, "{down}: {}", room(down));
         }
     }
 

@@ -108,7 +108,7 @@ pub async fn create(
     })
     .await?;
     let reported = report(archive, nodes, &summary, options).await;
-    let warning = |error| format!("the cluster's status will not show this backup: {error}");
+    let warning = |error| format!("the cluster could not record this backup, and forgets it at a restart: {error}");
     warnings.extend(reported.err().map(warning));
     Ok(CreatedBackup { summary, warnings })
 }

@@ -33,10 +33,7 @@ pub struct ClusterJson {
     #[cfg_attr(feature = "openapi", schema(example = "1 of 3 nodes is down."))]
     pub headline: String,
     /// The messages of all findings in one string
-    #[cfg_attr(
-        feature = "openapi",
-        schema(example = "All 3 nodes up. No write waits for a node, and no damage is known.")
-    )]
+    #[cfg_attr(feature = "openapi", schema(example = "All 3 nodes up. No damage is known."))]
     pub sentence: String,
     /// Severity of the worst finding
     #[cfg_attr(feature = "openapi", schema(schema_with = super::words::levels))]

@@ -64,7 +64,7 @@ pub struct Recovery {
 pub struct RecoveryProposal {
     /// Names this step, with these members, in this layout
     pub id: String,
-    /// `replace`, `remove`, `add`, `take_over`, `give_up` or `end_refill`
+    /// `replace`, `remove`, `add`, `admit`, `take_over`, `give_up` or `end_refill`
     pub step: Cow<'static, str>,
     pub summary: String,
     pub risks: Vec<String>,

@@ -1,12 +1,54 @@
 //! The findings about overdue backups and unfinished restores, and the line of status about the last backup.
 
 use holdfast_core::types::import::ImportState;
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::backend::Backend;
 use holdfast_objects::features::backup::history::{BackupHistory, ReportedBackup};
+use holdfast_objects::server::conditions::{MemberConditions, RaisedCondition};
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::wording::{duration_text, join_names};
 
+/// These conditions are no findings. The count is the Unix millisecond at which a backup began, and the detail its archive.
+const UNRECORDED_WHOLE: &str = "backup_whole";
+const UNRECORDED_WITH_GAPS: &str = "backup_with_gaps";
+
 impl ClusterHealth<'_> {
+    pub(super) fn has_recent_backup(&self) -> bool {
+        self.backups.last_whole.is_some() && !self.backups.is_overdue(self.now_ms)
+    }
+
+    /// Says in whole sentences when the last whole backup began, and whether a later one has gaps.
+    pub(super) fn backup_text(&self) -> String {
+        let latest = |recorded: Option<&ReportedBackup>, kind: &str| {
+            let unrecorded = self.reporting().filter_map(|(_, report)| report.conditions.get(kind));
+            let unrecorded = unrecorded.map(|one| (one.count, one.detail.clone()));
+            unrecorded
+                .chain(recorded.map(|one| (one.began_ms, one.archive.clone())))
+                .max()
+        };
+        let describe = |(began_ms, archive): (u64, String)| {
+            format!(
+                "{} ago, to {archive}",
+                duration_text(self.now_ms.saturating_sub(began_ms))
+            )
+        };
+        let whole = latest(self.backups.last_whole.as_ref(), UNRECORDED_WHOLE);
+        let partial = latest(
+            self.backups.last.as_ref().filter(|last| !last.is_whole),
+            UNRECORDED_WITH_GAPS,
+        )
+        .filter(|(began_ms, _)| whole.as_ref().is_none_or(|(whole_ms, _)| whole_ms <= began_ms))
+        .map(|last| format!("The last backup, {}, was not whole.", describe(last)));
+        match (whole.map(describe), partial) {
+            (None, None) if self.has_majority() => "No backup is known.".to_owned(),
+            (None, None) => "No backup was recorded before the failure.".to_owned(),
+            (None, Some(partial)) => format!("No whole backup is known. {partial}"),
+            (Some(whole), None) => format!("Last whole backup: {whole}."),
+            (Some(whole), Some(partial)) => format!("Last whole backup: {whole}. {partial}"),
+        }
+    }
+
     pub(super) fn backup_findings(&self) -> impl Iterator<Item = HealthFinding> {
         self.overdue_backup().into_iter().chain(self.unfinished_restores())
     }
@@ -41,18 +83,25 @@ impl ClusterHealth<'_> {
     }
 }
 
-/// Says in whole sentences when the last whole backup began, and whether a later one has gaps.
-pub(crate) fn backup_text(history: &BackupHistory, now_ms: u64) -> String {
-    let describe = |backup: &ReportedBackup| {
-        let age = duration_text(now_ms.saturating_sub(backup.began_ms));
-        format!("{age} ago, to {}", backup.archive)
+/// Keeps the report of a backup in this member's memory, because the cluster has too few members up to store it.
+pub fn raise_unrecorded_backup(conditions: &MemberConditions, backup: &ReportedBackup) {
+    let kind = if backup.is_whole {
+        UNRECORDED_WHOLE
+    } else {
+        UNRECORDED_WITH_GAPS
     };
-    let partial = history.last.as_ref().filter(|last| !last.is_whole);
-    let partial = partial.map(|last| format!("The last backup, {}, was not whole.", describe(last)));
-    match (history.last_whole.as_ref().map(describe), partial) {
-        (None, None) => "No backup is known.".to_owned(),
-        (None, Some(partial)) => format!("No whole backup is known. {partial}"),
-        (Some(whole), None) => format!("Last whole backup: {whole}."),
-        (Some(whole), Some(partial)) => format!("Last whole backup: {whole}. {partial}"),
+    conditions.raise(kind, backup.began_ms.min(unix_ms()), &backup.archive);
+}
+
+/// Drops those reports once the cluster has stored a later one.
+pub(crate) fn clear_recorded_backups(backend: &Backend) {
+    let raised = backend.conditions.all();
+    for kind in [UNRECORDED_WHOLE, UNRECORDED_WITH_GAPS] {
+        let is_superseded = |unrecorded: &RaisedCondition| {
+            (BackupHistory::cached(backend).last).is_some_and(|last| last.began_ms >= unrecorded.count)
+        };
+        if raised.get(kind).is_some_and(is_superseded) {
+            backend.conditions.clear(kind);
+        }
     }
 }

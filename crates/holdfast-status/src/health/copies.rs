@@ -253,7 +253,8 @@ impl ClusterHealth<'_> {
                 .filter_map(|is_back| self.waiting_writes(is_back)),
         );
         findings.extend(self.catching_up());
-        findings.extend(self.too_few_nodes());
+        let is_covered = |finding: &HealthFinding| finding.kind == FindingKind::SingleCopy && self.has_recent_backup();
+        findings.extend(self.too_few_nodes().filter(|finding| !is_covered(finding)));
         for finding in &mut findings {
             match finding.kind {
                 FindingKind::Unavailable => finding.advice = self.advice_on_failing_requests(),
@@ -319,11 +320,12 @@ impl ClusterHealth<'_> {
         let short = (self.buckets.iter()).filter(|(_, row)| asked(row) > nodes && !is_complete(row));
         let most = short.clone().map(|(_, row)| asked(row)).max()?;
         if nodes == 1 {
-            return Some(FindingKind::SingleCopy.says(format!("1 of {most} copies: one lost disk loses everything.")));
+            let text = "All objects are on one disk, and there is no recent backup.";
+            return Some(FindingKind::SingleCopy.says(text.to_owned()));
         }
         let names: Vec<&str> = short.map(|(name, _)| *name).collect();
         Some(FindingKind::FewerNodesThanCopies.says(format!(
-            "{nodes} of {most} copies: there are too few {} for {}.",
+            "There are too few {} for {}: objects have {nodes} copies instead of {most}.",
             self.members_noun(),
             buckets_text(&names, ["", ""])
         )))

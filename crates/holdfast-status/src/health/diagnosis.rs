@@ -3,12 +3,9 @@
 //! **Invariant**: a finding that needs action is the problem, or is listed among the others, or is a consequence of
 //! a cause that is shown.
 
-use holdfast_core::layout::Layout;
-
 use super::outage::Outage;
 use super::recovery::{NextStep, RecoveryPlan, RecoveryStep};
-use super::{ClusterHealth, FindingKind, HealthFinding, HealthLevel, HealthSummary, IdleDiskHealth};
-use crate::layout_change::{auto_advice, unusable_space};
+use super::{ClusterHealth, FindingKind, HealthFinding, HealthLevel, IdleDiskHealth};
 use crate::wording::sentence;
 
 pub struct HealthDiagnosis {
@@ -16,6 +13,8 @@ pub struct HealthDiagnosis {
     pub problem: String,
     pub(crate) risk: String,
     pub(crate) action: String,
+    /// What `holdfast recover` says in place of `action`, if that would send the operator to `holdfast recover` again.
+    pub action_in_recovery: Option<String>,
     pub plan: Option<RecoveryPlan>,
     /// Whether carrying out the plan is the next thing to do.
     pub(crate) is_ready: bool,
@@ -31,6 +30,7 @@ impl HealthDiagnosis {
             problem: first.text,
             risk: fixed_risk(first.kind).unwrap_or("Requests fail.").to_owned(),
             action: sentence(&first.advice),
+            action_in_recovery: None,
             plan: None,
             is_ready: false,
             others: causes,
@@ -50,29 +50,38 @@ impl ClusterHealth<'_> {
             causes.sort_by_key(|one| one.kind == FindingKind::DiskFailed);
         }
         if causes.iter().any(|one| takes_copies(one.kind)) {
-            causes.retain(|one| !is_consequence(one.kind));
+            // A planned stop or change does not explain a member that is behind, and the next stop must wait for it.
+            let is_planned = |kind| matches!(kind, FindingKind::Maintenance | FindingKind::Changing);
+            let has_failure = causes.iter().any(|one| takes_copies(one.kind) && !is_planned(one.kind));
+            causes.retain(|one| !is_consequence(one.kind) || (one.kind == FindingKind::CatchingUp && !has_failure));
         }
-        if let Some(NextStep { action, plan, is_ready }) = self.step_without_outage() {
-            let (kind, problem) = match self.stuck_refills() {
-                Some(stuck) => (FindingKind::Refilling, self.stuck_refill_text(&stuck)),
-                None if plan.as_ref().is_some_and(|plan| plan.step == RecoveryStep::GiveUp) => (
+        if let Some(NextStep {
+            action, plan, is_ready, ..
+        }) = self.step_without_outage()
+        {
+            let full = causes.iter().find(|one| one.kind == FindingKind::DiskFull);
+            let (kind, problem) = match (self.stuck_refills(), full) {
+                (Some(stuck), _) => (FindingKind::Refilling, self.stuck_refill_text(&stuck)),
+                _ if plan.as_ref().is_some_and(|plan| plan.step == RecoveryStep::GiveUp) => (
                     FindingKind::ChangeStuck,
                     "The rebuild is stuck: votes on conditional writes are damaged, and too few copies are left."
                         .to_owned(),
                 ),
-                None => (
+                (None, Some(full)) => (full.kind, full.text.clone()),
+                (None, None) => (
                     FindingKind::FewerNodesThanCopies,
                     format!("Too few {} hold data.", self.members_noun()),
                 ),
             };
             let adds = plan.as_ref().is_some_and(|plan| plan.step == RecoveryStep::Add);
-            let is_mended = |kind| adds && matches!(kind, FindingKind::EmptySlots | FindingKind::SingleCopy);
+            let is_mended = |kind| adds && kind == FindingKind::EmptySlots;
             causes.retain(|one| one.kind != kind && !is_mended(one.kind));
             return Some(HealthDiagnosis {
                 kind,
                 problem,
                 risk: self.present_risk(),
                 action,
+                action_in_recovery: None,
                 plan,
                 is_ready,
                 others: causes,
@@ -101,7 +110,12 @@ impl ClusterHealth<'_> {
         let mut others = Vec::from_iter(findings.iter().filter(|one| !is_explained(one.kind)).cloned());
         others.extend(self.idle_disk_findings(outage.idle.iter().filter(is_apart)));
         others.retain(|one| needs_action(one.kind));
-        let NextStep { action, plan, is_ready } = outage.next_step();
+        let NextStep {
+            action,
+            action_in_recovery,
+            plan,
+            is_ready,
+        } = outage.next_step();
         let mut problem = outage.problem();
         problem.extend(
             self.damage_beyond_budget()
@@ -116,6 +130,7 @@ impl ClusterHealth<'_> {
             problem,
             risk: self.present_risk(),
             action,
+            action_in_recovery,
             plan,
             is_ready,
             others,
@@ -146,32 +161,12 @@ impl ClusterHealth<'_> {
     }
 }
 
-impl HealthSummary {
-    /// Improvements that can wait, and would distract during a failure. Finding them walks all partitions, so they are
-    /// no part of the summary that each scrape of the metrics computes.
-    pub(crate) fn tips(&self, layout: &Layout) -> Vec<String> {
-        let findings = &self.findings;
-        if findings.iter().any(|one| takes_copies(one.kind)) {
-            return Vec::new();
-        }
-        let optional = findings.iter().filter(|one| {
-            use FindingKind::{AllNodesNeeded, DiskUnused};
-            matches!(one.kind, DiskUnused | AllNodesNeeded)
-        });
-        optional
-            .map(|one| format!("{} {}", one.text, sentence(&one.advice)))
-            .chain(auto_advice(layout).map(|why| format!("{why} Run `holdfast cluster erasure auto`.")))
-            .chain(unusable_space(layout))
-            .collect()
-    }
-}
-
 fn needs_action(kind: FindingKind) -> bool {
     kind.level() > HealthLevel::Good && !matches!(kind, FindingKind::WritesWaiting | FindingKind::Repairing)
 }
 
 /// Whether this cause puts copies out of reach, and so explains the consequences.
-const fn takes_copies(kind: FindingKind) -> bool {
+pub(super) const fn takes_copies(kind: FindingKind) -> bool {
     use FindingKind::{ChangeStuck, Changing, DiskFailed, DiskFull, EmptySlots, Maintenance, NodeDown, Refilling};
     matches!(
         kind,
@@ -195,6 +190,9 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::MasterKeyMissing | Kind::MasterKeyFileChanged => "Encrypted objects are lost with the key's last copy.",
         Kind::CertificateExpired | Kind::CertificateExpiring => "Clients cannot connect without a valid certificate.",
         Kind::ChecksumsDiffer | Kind::CodingMismatch | Kind::DeletionRefused => "Faulty hardware may damage data.",
+        Kind::CatchingUp => {
+            "Recent writes have fewer copies than usual, and another stop would leave them fewer still."
+        }
         Kind::DiskStalled => "Requests may be slow, and the disk may be about to fail.",
         Kind::ClockOff => "Signed requests may be refused there, and deletions free no space.",
         Kind::ClockJumped => "Accepting a wrong time would expire objects and end locks early.",

@@ -10,6 +10,9 @@ use holdfast_objects::server::conditions::CLOCK_JUMPED;
 /// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
 pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
 
+/// An empty directory does not show whether a node's disk is new, so this advice comes first.
+pub(super) const MOUNT_IT: &str = "If the data are only not mounted there, mount the disk, and restart the node.";
+
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum HealthLevel {
@@ -219,7 +222,7 @@ impl FindingKind {
             Self::CertificateExpired => "A certificate has expired.",
             Self::MasterKeyMissing => "The master key is missing.",
             Self::MasterKeyFileChanged => "A master key file is lost.",
-            Self::DiskFailed => "A disk is out of service.",
+            Self::DiskFailed => "A disk cannot be used.",
             Self::DiskStalled => "A disk does not answer.",
             Self::DiskFull => "A disk is full.",
             Self::ChangeStuck => "A change is stuck.",
@@ -243,9 +246,9 @@ impl FindingKind {
             Self::UnsafeNoSync => "Writes are not synced.",
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
-            Self::SingleCopy => "Objects have no second copy.",
             Self::SharedDrive => "Directories share a drive.",
             Self::NodeDown
+            | Self::SingleCopy
             | Self::Strays
             | Self::DiskUnused
             | Self::SpaceHeld
@@ -254,7 +257,7 @@ impl FindingKind {
         }
     }
 
-    /// Whether the summary may still say, despite this finding, that no write waits and no damage is known.
+    /// Whether the summary may still say, despite this finding, that no damage is known.
     pub(super) const fn leaves_data_sound(self) -> bool {
         matches!(
             self,
@@ -281,6 +284,7 @@ impl FindingKind {
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged => HealthLevel::Alarm,
             Self::DiskUnused
+            | Self::SingleCopy
             | Self::SpaceHeld
             | Self::AllNodesNeeded
             | Self::FewerNodesThanCopies
@@ -330,7 +334,7 @@ impl FindingKind {
             Self::ChecksumsDiffer => "pieces of one chunk disagreed in the last hour; none is dropped",
             Self::DeletionRefused => "a deletion failed its safety check. The data were kept, and a drain may not end",
             Self::NodeDown => "a node or host is down",
-            Self::DiskFailed => "a [disk is out of service](#idle-disks)",
+            Self::DiskFailed => "a [disk has failed, or cannot be used](#idle-disks)",
             Self::DiskStalled => {
                 "a disk has [hung for 5 s](speed.md#slow-disks), or cannot read data that another may lack"
             }
@@ -366,7 +370,7 @@ impl FindingKind {
             Self::UnsafeNoSync => "a power cut loses writes",
             Self::VersionsDiffer => "members run different releases",
             Self::Repairing => "a repair is running, or damaged copies are being restored",
-            Self::SingleCopy => "one lost disk loses everything",
+            Self::SingleCopy => "all objects are on one disk, and there is no recent backup",
             Self::SharedDrive => "several directories [lie on one drive](disks.md#directories-on-one-drive)",
             Self::Converting => "objects are being converted to another code",
             Self::Strays => "extra copies take space until their fragments are in place",
@@ -408,15 +412,15 @@ impl FindingKind {
             }
             Self::DiskFull => "enlarge the disk, or delete unneeded objects and run `holdfast cluster free-space`",
             Self::ChangeStuck => {
-                "start what is down, and free space on full disks; else run `holdfast recover` for what is lost, \
-                 or `holdfast cluster cancel` in step 1"
+                "start what is down, and free space on full disks (`holdfast cluster free-space`); else run \
+                 `holdfast recover` for what is lost, or `holdfast cluster cancel` in step 1"
             }
             Self::Changing => "keep everything running; `holdfast cluster layout --wait` shows the progress",
             Self::Refilling => "keep everything running until the data is copied back",
             Self::ClockJumped => "set the clock; if it is right, run `holdfast cluster accept-clock`",
             Self::ClockOff => "run `timedatectl set-ntp true` on that machine; it needs no restart",
             Self::Maintenance => {
-                "start it when its maintenance is over, and then end the mark with `holdfast cluster \
+                "start it when its maintenance is over. The mark ends an hour later, or with `holdfast cluster \
                  maintenance NAME --off`"
             }
             Self::CopiesMissing => "stop nothing else until everything is up and has disk space",
@@ -474,7 +478,7 @@ impl FindingKind {
             Self::CodingMismatch => "run `holdfast repair`; if it happens again on the same machine, test its memory",
             Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
             Self::Strays => "nothing: the extra copies go once every fragment is in place",
-            Self::SingleCopy => "add two nodes (`holdfast cluster token`), or keep a backup",
+            Self::SingleCopy => "keep a backup (`holdfast backup create`), or add two nodes (`holdfast cluster token`)",
             Self::SharedDrive => {
                 "stop the server, copy each further directory to a drive of its own (`cp -a`), mount that at its path, \
                  and start the server. If they are meant to share a drive, add --allow-shared-disk"

@@ -8,7 +8,9 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
+use super::idle_disks::predicates;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
+use crate::host_disks::IdleCause;
 use crate::wording::{counted, join_names};
 
 impl ClusterHealth<'_> {
@@ -83,7 +85,7 @@ impl ClusterHealth<'_> {
     }
 
     /// The headline's count of what is down, if members are disks.
-    pub(super) fn disks_down_text(&self) -> String {
+    pub(super) fn disks_down_text(&self, idle: &[IdleDiskHealth]) -> String {
         let (members, absent) = (&self.view.members, self.absent_hosts());
         let is_apart = |member: &&MemberStatus| !member.up && !absent.contains_key(self.host(member.id));
         let disks = members.iter().filter(is_apart).count();
@@ -99,8 +101,15 @@ impl ClusterHealth<'_> {
                 counted(disks as u64, "other disk", "other disks")
             ),
         };
-        let verb = if absent.len() + disks == 1 { "is" } else { "are" };
-        format!("{subject} {verb} down.")
+        let has_failed = |member: &MemberStatus| {
+            (idle.iter()).any(|idle| idle.member == Some(member.id) && idle.disk.cause.is_fault())
+        };
+        let [one, several] = if members.iter().all(|member| member.up || has_failed(member)) {
+            predicates(IdleCause::Failed)
+        } else {
+            ["is down", "are down"]
+        };
+        format!("{subject} {}.", if absent.len() + disks == 1 { one } else { several })
     }
 
     /// The headline's count if all members are disks that are up. `has_failed`: a disk that is no member has failed.

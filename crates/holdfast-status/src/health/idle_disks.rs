@@ -39,7 +39,7 @@ pub(crate) struct IdleDiskHealth {
     pub(crate) disk: IdleDisk,
     /// The member that served there, while the layout has it.
     pub(crate) member: Option<NodeId>,
-    /// That member is in maintenance, so nobody is alerted.
+    /// That member is in maintenance and the disk is not at fault, so nobody is alerted.
     pub(crate) is_planned: bool,
     pub(crate) advice: String,
     pub(super) has_launcher: bool,
@@ -86,7 +86,7 @@ impl ClusterHealth<'_> {
                     host: host.to_owned(),
                     disk: reported.disk.clone(),
                     member: member.map(|member| member.id),
-                    is_planned: member.is_some_and(|member| member.maintenance),
+                    is_planned: member.is_some_and(|member| member.maintenance) && !reported.disk.cause.is_fault(),
                     advice: String::new(),
                     has_launcher: reported.has_launcher,
                     role: self.disk_role(&reported.disk, member),
@@ -149,14 +149,18 @@ impl ClusterHealth<'_> {
         let since = match disk.since_ms {
             0 => String::new(),
             since_ms => format!(
-                " It has been out of service for {}.",
+                " That began {} ago.",
                 duration_text(self.now_ms.saturating_sub(since_ms))
             ),
+        };
+        let retries = match disk.cause {
+            IdleCause::Retired => " After three failures in an hour, it is not tried again.",
+            _ => "",
         };
         HealthFinding {
             kind: kind_of(disk.cause),
             text: format!(
-                "The disk at {} on host {host}{name} {what}{}.{since}",
+                "The disk at {} on host {host}{name} {what}{}.{since}{retries}",
                 disk.path,
                 idle.error_text()
             ),
@@ -199,7 +203,7 @@ impl ClusterHealth<'_> {
         // We promise the automatic replacement only in the plain case: one dead disk, and a majority to admit the new one.
         let is_automatic = self.layout.settings().replace_after_ms > 0
             && (member.is_some() || idle.disk.member.is_some())
-            && !idle.is_planned
+            && member.is_none_or(|member| !member.maintenance)
             && self.has_majority()
             && (self.view.members.iter()).all(|other| other.up || Some(other.id) == idle.member);
         let remedy = self.remedy(idle, &idle.disk.path, is_automatic);
@@ -265,15 +269,11 @@ const fn kind_of(cause: IdleCause) -> FindingKind {
 /// What a sentence says of one disk, and of several.
 pub(super) const fn predicates(cause: IdleCause) -> [&'static str; 2] {
     match cause {
-        IdleCause::Failed => ["has failed", "have failed"],
+        IdleCause::Failed | IdleCause::Retired => ["has failed", "have failed"],
         IdleCause::Hung => ["hangs", "hang"],
         IdleCause::Full => ["is too full to start", "are too full to start"],
         IdleCause::NotMounted => ["is not mounted", "are not mounted"],
         IdleCause::Refused => ["is refused", "are refused"],
-        IdleCause::Retired => [
-            "is retired after three failures in an hour",
-            "are retired after three failures in an hour",
-        ],
         IdleCause::Removed => ["was removed from the cluster", "were removed from the cluster"],
         IdleCause::Waiting => ["waits to join", "wait to join"],
     }

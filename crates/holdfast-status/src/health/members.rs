@@ -17,6 +17,8 @@ use crate::wording::{bytes_text, counted, dead_bytes_text, duration_text, join_n
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
 /// after it is up.
 const REPORTS_WITHIN_MS: u64 = 10_000;
+/// Gossip's timestamps lag by some seconds, so a shorter absence gets no figure.
+const JUST_NOW_MS: u64 = 5_000;
 const CERTIFICATE_WARNING_S: u64 = 14 * 86_400;
 
 impl ClusterHealth<'_> {
@@ -66,12 +68,20 @@ impl ClusterHealth<'_> {
         });
         let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| member.maintenance);
         let (swapped, down): (Vec<_>, Vec<_>) = down.into_iter().partition(|member| self.is_swapped(member));
+        let (returning, down): (Vec<_>, Vec<_>) =
+            (down.into_iter()).partition(|member| self.returning_as(member).is_some());
+        findings.extend((!returning.is_empty()).then(|| HealthFinding {
+            kind: FindingKind::NodeDown,
+            text: self.returning_text(&returning),
+            advice: format!("if the data are only not mounted there, mount the disk; otherwise {RECOVER}"),
+        }));
         if !swapped.is_empty() {
             // No duration is given, because gossip's is that of the last change of state, which a swap can renew.
             let names = member_names(self.layout, swapped.iter().map(|member| member.id));
             findings.push(HealthFinding {
                 kind: FindingKind::NodeDown,
                 text: match swapped.len() {
+                    1 if !self.has_disks() => format!("{names} is down, and a new node has joined at its address."),
                     1 => format!("{names} is down, and a new disk has joined at its path."),
                     _ => format!("{names} are down, and new disks have joined at their paths."),
                 },
@@ -181,12 +191,15 @@ impl ClusterHealth<'_> {
     /// Describes a member that is down, and since when. Gossip takes some seconds to agree on a member
     /// whose connection broke, and until then its timestamp belongs to the previous state.
     pub(super) fn since_when(&self, member: &MemberStatus) -> String {
-        let lasted = duration_text(self.now_ms.saturating_sub(member.since_ms));
+        let lasted_ms = self.now_ms.saturating_sub(member.since_ms);
+        let (lasted, is_recent) = (duration_text(lasted_ms), lasted_ms < JUST_NOW_MS);
         match member.state {
             MemberState::Up | MemberState::Suspect => "was lost just now".to_owned(),
+            MemberState::Down if is_recent => "was lost just now".to_owned(),
+            MemberState::Stopped if is_recent => "was stopped just now".to_owned(),
             MemberState::Unheard if self.has_disks() => "has not been seen since this host started".to_owned(),
             MemberState::Unheard => "has not been seen since this node started".to_owned(),
-            MemberState::Down => format!("is down for {lasted}"),
+            MemberState::Down => format!("has been down for {lasted}"),
             MemberState::Stopped => format!("was stopped {lasted} ago"),
         }
     }
@@ -209,7 +222,14 @@ impl ClusterHealth<'_> {
             _ => format!("The disks {of}{places} are full: they refuse new data."),
         };
         let dead = dead_bytes_text(full.iter().map(|member| self.dead_bytes(member)));
-        Some(FindingKind::DiskFull.says(text + &dead))
+        let mut finding = FindingKind::DiskFull.says(text + &dead);
+        if self.spares_with_room().next().is_some() {
+            finding.advice = format!(
+                "run `holdfast recover`, which gives the spares their share; or {}",
+                finding.advice
+            );
+        }
+        Some(finding)
     }
 
     pub(super) fn is_low(&self, member: &MemberStatus) -> bool {

@@ -35,12 +35,14 @@ mod recovery;
 mod refill;
 mod replication;
 mod report;
+mod returning;
 #[cfg(test)]
 mod runbook_table;
 mod spares;
 mod stalled_disk;
 #[cfg(test)]
 mod tests;
+mod tips;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -62,7 +64,8 @@ use holdfast_store::DiskBytes;
 use super::layout_change::{NamedBucket, SharedDrives};
 use super::wording::join_names;
 
-pub(crate) use backups::backup_text;
+pub(crate) use backups::clear_recorded_backups;
+pub use backups::raise_unrecorded_backup;
 pub(crate) use diagnosis::HealthDiagnosis;
 pub(crate) use finding::HealthFinding;
 pub use finding::{FindingKind, HealthLevel};
@@ -108,6 +111,9 @@ pub struct HealthSummary {
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
     pub members_are_disks: bool,
     pub change: ChangeProgress,
+    /// Says when the last backup began. Empty at a gateway.
+    pub(crate) backup_text: String,
+    member_tips: Vec<String>,
 }
 
 /// What the health summary knows of one member, such as its version and its disk space.
@@ -145,7 +151,9 @@ impl HealthSummary {
             NodesText::Closing(text) => (Some(text.clone()), text),
             NodesText::HeadlineOnly(text) => (None, text),
         };
-        let worst = findings.first().map_or("", |finding| finding.kind.headline());
+        // The count of what is down includes the failed disks.
+        let worst = (findings.first()).filter(|worst| closing.is_some() || worst.kind != FindingKind::DiskFailed);
+        let worst = worst.map_or("", |finding| finding.kind.headline());
         let texts = findings.iter().map(|finding| finding.text.clone());
         Self {
             headline: format!("{worst} {nodes}").trim().to_owned(),
@@ -159,6 +167,8 @@ impl HealthSummary {
             idle_disks: Vec::new(),
             members_are_disks: false,
             change: ChangeProgress::default(),
+            backup_text: String::new(),
+            member_tips: Vec::new(),
         }
     }
 
@@ -222,7 +232,7 @@ impl ClusterHealth<'_> {
         findings.extend(of_change);
         self.adapt_advice_on_losses(&mut findings);
         let members = &self.view.members;
-        let nodes = self.nodes_text(&findings);
+        let nodes = self.nodes_text(&findings, &idle_disks);
         let stalled = self.raised(FindingKind::DiskStalled);
         let idle_path = |member: &MemberStatus| {
             let idle = idle_disks
@@ -261,14 +271,16 @@ impl ClusterHealth<'_> {
             idle_disks,
             members_are_disks: self.has_disks(),
             change,
+            backup_text: self.backup_text(),
+            member_tips: self.member_tips(),
             ..summary
         }
     }
 
-    fn nodes_text(&self, findings: &[HealthFinding]) -> NodesText {
+    fn nodes_text(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> NodesText {
         let (all, up) = (self.view.members.len(), self.members_up().count());
         if up < all && self.has_disks() {
-            return NodesText::HeadlineOnly(self.disks_down_text());
+            return NodesText::HeadlineOnly(self.disks_down_text(idle));
         }
         if up < all {
             let verb = if all - up == 1 { "is" } else { "are" };
@@ -291,8 +303,7 @@ impl ClusterHealth<'_> {
             many => text.push_str(&format!(" {} are spares, and hold no objects.", join_names(many))),
         }
         if findings.iter().all(|finding| finding.kind.leaves_data_sound()) {
-            let member = if self.has_disks() { "disk" } else { "node" };
-            text.push_str(&format!(" No write waits for a {member}, and no damage is known."));
+            text.push_str(" No damage is known.");
         }
         NodesText::Closing(text)
     }

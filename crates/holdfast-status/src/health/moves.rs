@@ -224,6 +224,8 @@ impl ClusterHealth<'_> {
         };
         if wait_ms == 0 {
             "is off".to_owned()
+        } else if dead.maintenance {
+            "waits while the maintenance mark is set".to_owned()
         } else if is_left_alone {
             "leaves a stopped server alone".to_owned()
         } else if serving < 3 {

@@ -20,8 +20,13 @@ impl<'a> Outage<'a> {
     pub(super) fn of(health: &'a ClusterHealth<'a>, idle: &'a [IdleDiskHealth]) -> Option<Self> {
         let dead = Vec::new();
         let mut outage = Self { health, idle, dead };
-        let is_dead =
-            |member: &&MemberStatus| !member.maintenance || health.is_swapped(member) || outage.has_empty_disk(member);
+        let is_dead = |member: &&MemberStatus| {
+            !member.maintenance
+                || outage.idle_disk(member).is_some_and(|idle| idle.disk.cause.is_fault())
+                || health.is_swapped(member)
+                || health.returning_as(member).is_some()
+                || outage.has_empty_disk(member)
+        };
         outage.dead = health.absent_members().filter(is_dead).collect();
         outage.dead.sort_by_key(|&member| (member.name.len(), &member.name));
         (!outage.dead.is_empty()).then_some(outage)
@@ -39,8 +44,15 @@ impl<'a> Outage<'a> {
     /// What broke, in sentences.
     pub(super) fn problem(&self) -> String {
         let (health, mut hosts) = (self.health, self.health.absent_hosts());
-        hosts.retain(|host, _| self.dead.iter().any(|dead| health.host(dead.id) == *host));
-        let mut disks = self.dead.clone();
+        let (returning, mut disks): (Vec<&MemberStatus>, Vec<_>) =
+            (self.dead.iter().copied()).partition(|dead| health.returning_as(dead).is_some());
+        // The dead disks of a host in maintenance are named themselves.
+        hosts.retain(|host, _| {
+            disks
+                .iter()
+                .any(|dead| health.host(dead.id) == *host && !dead.maintenance)
+        });
+        let of_returning = (!returning.is_empty()).then(|| health.returning_text(&returning));
         disks.retain(|dead| !hosts.contains_key(health.host(dead.id)));
         let of_hosts = match Vec::from_iter(hosts.keys().copied())[..] {
             [] => None,
@@ -48,7 +60,7 @@ impl<'a> Outage<'a> {
             ref several => Some(format!("Hosts {} are down.", join_names(several))),
         };
         let of_disks = (!disks.is_empty()).then(|| self.dead_disks_text(&disks));
-        Vec::from_iter(of_hosts.into_iter().chain(of_disks)).join(" ")
+        Vec::from_iter(of_returning.into_iter().chain(of_hosts).chain(of_disks)).join(" ")
     }
 
     fn dead_disks_text(&self, dead: &[&MemberStatus]) -> String {

@@ -15,9 +15,10 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
+use super::finding::MOUNT_IT;
 use super::outage::Outage;
 use super::report::RegisterReport;
-use super::{ClusterHealth, FindingKind, IdleDiskHealth, backup_text};
+use super::{ClusterHealth, FindingKind, IdleDiskHealth};
 use crate::host_disks::IdleCause;
 use crate::layout_change::{member_names, stamp_text};
 use crate::wording::sentence;
@@ -32,8 +33,10 @@ pub enum RecoveryStep {
     Replace,
     /// The remaining members share the places of dead ones.
     Remove,
-    /// Spares fill the places that a removal has left empty.
+    /// Spares fill the places that a removal has left empty, or relieve full disks.
     Add,
+    /// Nodes that have returned with an empty disk join as spares.
+    Admit,
     /// Half of a machine goes on without the other half (rule T6).
     TakeOver,
     /// Dead members are removed, although they may hold the only copies of some writes.
@@ -48,6 +51,7 @@ impl RecoveryStep {
             Self::Replace => "replace",
             Self::Remove => "remove",
             Self::Add => "add",
+            Self::Admit => "admit",
             Self::TakeOver => "take_over",
             Self::GiveUp => "give_up",
             Self::EndRefill => "end_refill",
@@ -66,30 +70,36 @@ pub struct RecoveryPlan {
     pub step: RecoveryStep,
     pub summary: String,
     pub risks: Vec<String>,
-    /// `None` for [`RecoveryStep::EndRefill`], which changes no layout.
+    /// `None` for [`RecoveryStep::EndRefill`] and [`RecoveryStep::Admit`], which request no change of the layout.
     pub change: Option<ChangeRequest>,
+    /// The nodes that [`RecoveryStep::Admit`] lets join.
+    pub admitted: Vec<NodeId>,
 }
 
 /// What the operator should do, and the step that the cluster can take now, if any.
 pub(super) struct NextStep {
     pub(super) action: String,
+    /// Replaces `action` in the answer of `holdfast recover`, while the step waits for hardware.
+    pub(super) action_in_recovery: Option<String>,
     pub(super) plan: Option<RecoveryPlan>,
     /// False if new hardware should come first. The plan is then for an operator who has none.
     pub(super) is_ready: bool,
 }
 
 impl NextStep {
-    const fn manual(action: String) -> Self {
+    pub(super) const fn manual(action: String) -> Self {
         Self {
             action,
+            action_in_recovery: None,
             plan: None,
             is_ready: false,
         }
     }
 
-    fn proposed(action: impl Into<String>, plan: RecoveryPlan) -> Self {
+    pub(super) fn proposed(action: impl Into<String>, plan: RecoveryPlan) -> Self {
         Self {
             action: action.into(),
+            action_in_recovery: None,
             plan: Some(plan),
             is_ready: true,
         }
@@ -119,6 +129,17 @@ impl Outage<'_> {
         ))
     }
 
+    fn await_hardware(&self, unpaired: &[&MemberStatus]) -> NextStep {
+        let (revival, supply) = (self.revival(), self.supply(unpaired));
+        let awaited = supply.trim_end_matches(", and ");
+        NextStep {
+            action_in_recovery: Some(format!(
+                "{revival} Otherwise there is nothing to do until you {awaited}."
+            )),
+            ..NextStep::manual(format!("{revival} Otherwise {supply}run `holdfast recover`."))
+        }
+    }
+
     fn step_for_dead(&self) -> NextStep {
         let health = self.health;
         let is_planned = |other: &&MemberStatus| self.dead.iter().all(|dead| dead.id != other.id);
@@ -127,6 +148,9 @@ impl Outage<'_> {
             return NextStep::manual(format!(
                 "First start {planned}, or end the maintenance there. Then run `holdfast recover`."
             ));
+        }
+        if let Some(step) = self.admission() {
+            return step;
         }
         if let Some(action) = self.rest_of_take_over() {
             return NextStep::manual(action);
@@ -213,19 +237,23 @@ impl Outage<'_> {
         };
         let (revival, supply) = (self.revival(), self.supply(&unpaired));
         let step = if gives_up { RecoveryStep::GiveUp } else { step };
-        let needs_no_hardware = !gives_up && !is_short && self.is_of_single_disks();
+        let has_room = !health.members_up().any(|member| health.is_full(member));
+        let needs_no_hardware = !gives_up && !is_short && has_room && self.is_of_single_disks();
         let action = if gives_up {
             self.last_resort(&supply)
         } else if self.dead.iter().all(|dead| health.is_swapped(dead)) {
-            "Run `holdfast recover`.".to_owned()
+            if self.dead.iter().all(|dead| health.is_replaced_unasked(dead)) {
+                "The rebuild starts by itself within a minute. Otherwise run `holdfast recover`.".to_owned()
+            } else {
+                "Run `holdfast recover`.".to_owned()
+            }
         } else if is_short && is_space_low {
-            let names = Vec::from_iter(self.dead.iter().map(|dead| health.argument(dead))).join(" ");
             format!(
-                "{revival} Otherwise {supply}run `holdfast recover`. Space is low: \
-                 `holdfast cluster remove {names}` frees deleted data."
+                "{revival} Otherwise {supply}run `holdfast recover`. Space is low, and deletions free none until then: \
+                 the command also works without new hardware."
             )
         } else if is_short {
-            return NextStep::manual(format!("{revival} Otherwise {supply}run `holdfast recover`."));
+            return self.await_hardware(&unpaired);
         } else if needs_no_hardware && !unpaired.is_empty() {
             format!("{revival} Otherwise run `holdfast recover`, which rebuilds on the other disks.")
         } else {
@@ -233,6 +261,7 @@ impl Outage<'_> {
         };
         NextStep {
             action,
+            action_in_recovery: None,
             plan: Some(health.plan(step, summary, &self.dead, Some(change))),
             is_ready: unpaired.is_empty() || needs_no_hardware,
         }
@@ -263,12 +292,11 @@ impl Outage<'_> {
         }
         // Only an empty disk at its path shows that the old one is out, and is not just unmounted.
         if health.is_one_machine() && !unswapped.is_empty() {
-            let supply = self.supply(&unswapped);
-            return NextStep::manual(if is_half && !gives_up {
-                format!("{} Otherwise {supply}run `holdfast recover`.", self.revival())
+            return if is_half && !gives_up {
+                self.await_hardware(&unswapped)
             } else {
-                self.last_resort(&supply)
-            });
+                NextStep::manual(self.last_resort(&self.supply(&unswapped)))
+            };
         }
         let change = ChangeRequest {
             remove: if is_half { Vec::new() } else { ids(&self.dead) },
@@ -323,6 +351,7 @@ impl Outage<'_> {
         let is_waiting = |idle: &&IdleDiskHealth| idle.disk.cause == IdleCause::Hung && !idle.has_launcher;
         let has_device = self.dead.iter().any(|dead| self.health.has_metadata_device(dead));
         match (self.is_of_single_disks(), self.dead.len()) {
+            _ if (self.dead.iter()).all(|dead| self.health.returning_as(dead).is_some()) => MOUNT_IT,
             (false, _) if has_device => "Check the machine and its metadata device, and start Holdfast if you can.",
             (false, _) if idle.is_empty() => "Start Holdfast there if you can.",
             _ if idle.len() == self.dead.len() && idle.iter().all(is_waiting) => {
@@ -393,15 +422,25 @@ impl ClusterHealth<'_> {
             let action = "Make a backup, and run `holdfast recover --give-up`. Erase nothing.";
             return Some(NextStep::proposed(action, plan));
         }
-        let spares = Some(Vec::from_iter(self.usable_spares())).filter(|spares| !spares.is_empty())?;
         let is_too_wide = |code: Code| self.layout.serving().count() < code.width().into();
         let is_short = self.too_few_nodes().is_some() || self.layout.needed_codes().into_iter().any(is_too_wide);
-        (is_short && !self.layout.is_changing()).then(|| {
+        let is_full = |member: &MemberStatus| self.is_full(member) && !self.is_only_metadata_full(member);
+        let (spares, purpose) = if is_short {
+            (Vec::from_iter(self.usable_spares()), "Rebuild the missing copies on")
+        } else {
+            (
+                Vec::from_iter(self.spares_with_room()),
+                "Move data from the full disks to",
+            )
+        };
+        let is_needed =
+            is_short || (self.members_up()).any(|member| self.layout.is_serving(member.id) && is_full(member));
+        (is_needed && !spares.is_empty() && !self.layout.is_changing()).then(|| {
             let change = ChangeRequest {
                 add: ids(&spares),
                 ..ChangeRequest::default()
             };
-            let summary = format!("Rebuild the missing copies on {}.", self.names_of(&spares));
+            let summary = format!("{purpose} {}.", self.names_of(&spares));
             let plan = self.plan(RecoveryStep::Add, summary, &spares, Some(change));
             NextStep::proposed("Run `holdfast recover`, which gives the spares their share.", plan)
         })
@@ -434,7 +473,7 @@ impl ClusterHealth<'_> {
         Some(self.plan(RecoveryStep::EndRefill, summary, &involved, None))
     }
 
-    fn plan(
+    pub(super) fn plan(
         &self,
         step: RecoveryStep,
         summary: String,
@@ -452,12 +491,13 @@ impl ClusterHealth<'_> {
             summary,
             risks: self.risks_of(step),
             change,
+            admitted: Vec::new(),
         }
     }
 
     /// The fixed risks of a step. The REST route appends the warnings of the layout change's preview.
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
-        let is_removal = !matches!(step, RecoveryStep::Add | RecoveryStep::EndRefill);
+        let is_removal = !matches!(step, RecoveryStep::Add | RecoveryStep::Admit | RecoveryStep::EndRefill);
         let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {
             format!(
                 "Other disks have damage, of which the missing ones may hold the last good copy: {names}. `holdfast \
@@ -466,6 +506,10 @@ impl ClusterHealth<'_> {
         });
         let risks: &[&str] = match step {
             RecoveryStep::Add => &[],
+            RecoveryStep::Admit => &[
+                "It has proved the cluster secret, and gets all keys of the cluster. Go on only if you have given that \
+                 machine a new disk.",
+            ],
             RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if damaged.is_some() => {
                 &["Keep the old disks: `holdfast salvage OLD_DISK` saves from them what `holdfast repair` finds lost."]
             }
@@ -488,7 +532,7 @@ impl ClusterHealth<'_> {
             ],
         };
         let backup = step.gives_up().then(|| {
-            let last = backup_text(self.backups, self.now_ms);
+            let last = self.backup_text();
             format!("{last} First save what is left: `holdfast backup create ARCHIVE --key-file FILE`.")
         });
         let fixed = risks.iter().map(|risk| (*risk).to_owned());
@@ -508,11 +552,6 @@ impl ClusterHealth<'_> {
             .members
             .iter()
             .filter(move |member| !member.up && stays(member))
-    }
-
-    fn usable_spares(&self) -> impl Iterator<Item = &MemberStatus> {
-        self.members_up()
-            .filter(|member| !member.maintenance && self.layout.role(member.id) == Some(MemberRole::Spare))
     }
 
     pub(super) fn has_majority(&self) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_client::types::drive::Drive;
 use holdfast_core::types::scrub::{DamageSummary, RegisterDamage};
+use holdfast_node::runtime::ReturningNode;
 use holdfast_objects::encryption::key_report::MasterKeyReport;
 use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::conditions::RaisedCondition;
@@ -37,6 +38,12 @@ pub(crate) struct MemberReport {
     /// It runs with `--allow-shared-disk`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_share_drive: bool,
+    /// It runs with `--capacity`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_set_capacity: bool,
+    /// The first few nodes that have asked it for the place of a member. Release 0.4.0 sends none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) returning: Vec<ReturnReport>,
     /// The member refills because its disk was rolled back to an older state, not lost (rule T7).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rolled_back: bool,
@@ -116,9 +123,30 @@ impl MemberReport {
         match longest.filter(|one| !one.detail.is_empty()) {
             Some(one) => one.cut_detail(one.detail.len() / 2),
             None if self.not_caught_up.len() > 1 => self.not_caught_up.truncate(1),
+            None if self.returning.len() > 1 => self.returning.truncate(1),
             None => return self.hints.pop().is_some() || self.path.take().is_some(),
         }
         true
+    }
+}
+
+/// A [`ReturningNode`] as it travels in a report.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReturnReport {
+    pub(crate) former: u64,
+    pub(crate) id: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_approved: bool,
+}
+
+impl From<ReturningNode> for ReturnReport {
+    fn from(node: ReturningNode) -> Self {
+        Self {
+            former: node.former.0,
+            id: node.id.0,
+            is_approved: node.is_approved,
+        }
     }
 }
 

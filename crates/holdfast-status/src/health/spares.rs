@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use holdfast_client::shell_quote::quote;
 use holdfast_core::layout::{MemberRole, N_ALL};
+use holdfast_core::types::member::state::MemberState;
+use holdfast_node::founding::same_address;
 use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
@@ -52,6 +54,27 @@ impl ClusterHealth<'_> {
         self.swaps().iter().any(|(old, _)| old.id == dead.id)
     }
 
+    /// Whether this dead disk's launcher will have the new one at its path take its place, without an operator (rule L2).
+    pub(super) fn is_replaced_unasked(&self, dead: &MemberStatus) -> bool {
+        let has_run_on =
+            |other: &MemberStatus| self.host(other.id) == self.host(dead.id) && self.layout.is_serving(other.id);
+        self.has_disks()
+            && self.layout.settings().replace_after_ms > 0
+            && matches!(dead.state, MemberState::Down | MemberState::Stopped)
+            && !dead.maintenance
+            && self.members_up().any(has_run_on)
+            && self.damage_beyond_budget().is_none()
+    }
+
+    pub(super) fn usable_spares(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.members_up()
+            .filter(|member| !member.maintenance && self.layout.role(member.id) == Some(MemberRole::Spare))
+    }
+
+    pub(super) fn spares_with_room(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.usable_spares().filter(|spare| !self.is_full(spare))
+    }
+
     /// Whether the core refuses to remove these members without `--give-up`. The default stands for the hidden buckets.
     pub(super) fn must_give_up<'m>(&self, dead: impl Iterator<Item = &'m MemberStatus>) -> bool {
         let mut gone = self.layout.with_role(MemberRole::Gone);
@@ -77,12 +100,21 @@ impl ClusterHealth<'_> {
             .filter(|member| self.has_disks() && self.layout.role(member.id) == Some(MemberRole::Spare))
     }
 
-    /// Each dead member that serves in the layout, with the spare that has joined at its path. No spare is named twice.
+    /// Each dead member that serves in the layout, with the spare that has joined at its path or, if members are nodes,
+    /// at its address. No spare is named twice.
     pub(super) fn swaps(&self) -> Vec<(&MemberStatus, &MemberStatus)> {
-        let mut spares = Vec::from_iter(self.spare_disks());
+        let is_spare = |member: &&MemberStatus| self.layout.role(member.id) == Some(MemberRole::Spare);
+        let mut spares = Vec::from_iter(self.members_up().filter(is_spare));
+        let succeeds = |spare: &MemberStatus, dead: &MemberStatus| {
+            if self.has_disks() {
+                self.has_path_of(spare, dead)
+            } else {
+                same_address(&spare.address, &dead.address)
+            }
+        };
         let dead = (self.view.members.iter()).filter(|member| !member.up && self.layout.is_serving(member.id));
         let mut swaps = Vec::from_iter(dead.filter_map(|dead| {
-            let index = spares.iter().position(|spare| self.has_path_of(spare, dead))?;
+            let index = spares.iter().position(|spare| succeeds(spare, dead))?;
             Some((dead, spares.remove(index)))
         }));
         swaps.sort_by_key(|&(dead, _)| (dead.name.len(), &dead.name));

@@ -1,5 +1,6 @@
 //! Tests of the health summary in each state of a cluster.
 
+mod advice;
 mod budget;
 mod disks;
 mod drives;
@@ -30,7 +31,7 @@ use super::{ClusterHealth, FindingKind, HealthSummary, MemberReport, MoveReport,
 const NOW_S: u64 = 1_800_000_000;
 const NOW_MS: u64 = NOW_S * 1_000;
 const DAY_S: u64 = 86_400;
-const WELL: &str = "All 3 nodes up. No write waits for a node, and no damage is known.";
+const WELL: &str = "All 3 nodes up. No damage is known.";
 
 fn facts() -> NodeFacts {
     NodeFacts {
@@ -236,11 +237,7 @@ fn a_change_lasts_until_all_have_reported_its_end() {
 #[test]
 fn all_is_well() {
     Story::of(3).says(Good, Ok, WELL);
-    Story::of(1).says(
-        Good,
-        Ok,
-        "The one node is up. No write waits for a node, and no damage is known.",
-    );
+    Story::of(1).says(Good, Ok, "The one node is up. No damage is known.");
 }
 
 /// In a cluster of three no node stands in, so no hints reveal the missing copy. The summary must still
@@ -250,7 +247,7 @@ fn a_node_that_is_down_costs_a_copy() {
     Story::of(3).down(3, 14).says(
         Warning,
         Degraded,
-        "node-3 is down for 14 s. New objects have 2 copies instead of 3 until it is back.",
+        "node-3 has been down for 14 s. New objects have 2 copies instead of 3 until it is back.",
     );
 }
 
@@ -306,7 +303,7 @@ fn waiting_writes_are_counted_where_they_wait() {
     story.says(
         Warning,
         Degraded,
-        "node-2 is down for 4 min. Some objects have 2 copies instead of 3 until it is back. 1,812 writes wait for \
+        "node-2 has been down for 4 min. Some objects have 2 copies instead of 3 until it is back. 1,812 writes wait for \
          node-2 on node-4 and node-5.",
     );
     story.reports.remove(&NodeId(5));
@@ -325,7 +322,11 @@ fn too_few_copies_for_a_read_are_an_alarm() {
         Degraded,
         "% of the objects may be unreadable: a read needs 2 copies, and they have as few as 1.",
     );
-    story.mentions(Alarm, Degraded, "node-2 is down for 60 s, node-3 is down for 2 min.");
+    story.mentions(
+        Alarm,
+        Degraded,
+        "node-2 has been down for 60 s, node-3 has been down for 2 min.",
+    );
     story.mentions(Alarm, Degraded, "Only 2 of 4 nodes can be reached");
 }
 
@@ -336,8 +337,8 @@ fn each_bucket_is_judged_by_its_own_settings() {
     story.says(
         Good,
         Ok,
-        "Bucket five: Requests fail unless all 3 nodes are up. 3 of 5 copies: there are too few nodes for five. \
-         All 3 nodes up.",
+        "Bucket five: Requests fail unless all 3 nodes are up. There are too few nodes for five: objects have 3 \
+         copies instead of 5. All 3 nodes up.",
     );
     story.down(3, 5).mentions(
         Alarm,
@@ -363,7 +364,7 @@ fn hidden_buckets_are_named_by_what_they_hold() {
     let both = story().bucket("strict", 2, false);
     both.mentions(Alarm, Degraded, "Bucket strict, tags and ACLs: Some writes fail");
     let small = Story::of(2).bucket("_events", 3, true).bucket("photos", 3, true);
-    small.mentions(Good, Ok, "too few nodes for photos, queued events.");
+    small.mentions(Good, Ok, "too few nodes for photos, queued events:");
 }
 
 /// A node that was just killed must not be reported as down since its last start.
@@ -374,6 +375,9 @@ fn a_member_lost_just_now_has_no_downtime_yet() {
     story.mentions(Warning, Degraded, "node-2 was lost just now.");
     story.member(2).state = MemberState::Stopped;
     story.mentions(Warning, Degraded, "node-2 was stopped 60 min ago.");
+    Story::of(5)
+        .down(2, 0)
+        .mentions(Warning, Degraded, "node-2 was lost just now.");
 }
 
 #[test]
@@ -433,7 +437,11 @@ fn versions_unsafe_settings_and_repairs_fail_no_script() {
 fn a_loss_on_any_node_comes_first() {
     let mut story = Story::of(5).down(2, 60);
     story.report(4).unhealed = 3;
-    story.mentions(Alarm, DataLoss, "the last repair on node-4 lists them. node-2 is down");
+    story.mentions(
+        Alarm,
+        DataLoss,
+        "the last repair on node-4 lists them. node-2 has been down",
+    );
     story.report(3).copies_lost = 2;
     assert!(
         story
@@ -595,14 +603,8 @@ fn the_advice_on_failing_requests_fits_their_cause() {
 
 #[test]
 fn a_bucket_with_more_copies_than_nodes_shows_and_fails_no_script() {
-    Story::of(1).bucket("photos", 3, true).says(
-        Warning,
-        Ok,
-        "1 of 3 copies: one lost disk loses everything. The one node is up. No write waits for a node, and no \
-         damage is known.",
-    );
-    assert_eq!(Story::of(1).bucket("scratch", 1, true).judge().level(), Good);
+    assert!(Story::of(1).bucket("scratch", 1, true).judge().findings.is_empty());
     Story::of(2)
         .bucket("photos", 3, true)
-        .mentions(Good, Ok, "2 of 3 copies: there are too few nodes for photos.");
+        .mentions(Good, Ok, "for photos: objects have 2 copies instead of 3.");
 }

@@ -12,7 +12,6 @@ use holdfast_client::types::recovery::{ClusterGuidance, Diagnosis};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
-use holdfast_node::clock::unix_ms;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::server::{ClusterView, MemberStatus};
@@ -21,7 +20,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::health::{HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
+use crate::health::{HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth};
 use crate::json::{NodeNames, time};
 use crate::layout_change::{protection_text, role_name};
 use crate::stats::NodeStats;
@@ -123,15 +122,15 @@ fn cluster_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -
             held_by: view.forgetting.held.map(|(node, _)| names.node(node)),
             held_because: view.forgetting.held.map(|(_, why)| why_name(why).into()),
         },
-        backup: backend.server.node().map(|_| known_backups(backend)),
+        backup: backend.server.node().map(|_| known_backups(backend, health)),
     }
 }
 
-fn known_backups(backend: &Backend) -> KnownBackups {
+fn known_backups(backend: &Backend, health: &HealthSummary) -> KnownBackups {
     let history = BackupHistory::cached(backend);
     let [last, last_whole] = backup_reports(&history);
     KnownBackups {
-        message: backup_text(&history, unix_ms()),
+        message: health.backup_text.clone(),
         last,
         last_whole,
     }

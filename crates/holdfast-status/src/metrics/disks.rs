@@ -7,7 +7,7 @@ pub(super) fn write(page: &mut MetricsPage, health: &HealthSummary) {
     let idle = health.idle_disks.iter().filter(|idle| !idle.is_planned);
     page.with_labels(
         "holdfast_disk_idle",
-        "1 for each data directory that no member serves, unless its member is in maintenance.",
+        "1 for each data directory that no member serves, unless maintenance explains that.",
         ["host", "path", "cause", "error"],
         idle.map(|idle| {
             let disk = &idle.disk;

@@ -62,6 +62,8 @@ pub(super) enum WatchMessage {
     LoadSaved,
     /// Tells the receiver to end its refill without the data that it cannot fetch. Only an operator causes this.
     GiveUpRefill,
+    /// Tells the receiver to admit this returning node. Only an operator causes this.
+    ApproveReturn(NodeId),
     /// Precedes `LoadSaved` if the write has failed.
     LoadUnsaved(UnsavedLoad),
 }
@@ -113,6 +115,7 @@ impl WatchMessage {
             Self::Load(part) => json!({ "load": part }),
             Self::SaveWanted => json!({ "save_wanted": true }),
             Self::GiveUpRefill => json!({ "give_up_refill": true }),
+            Self::ApproveReturn(node) => json!({ "approve_return": node.0 }),
             Self::LoadSaved => json!({ "load_saved": true }),
             Self::LoadUnsaved(load) => json!({ "load_unsaved": load }),
         };
@@ -156,6 +159,9 @@ impl WatchMessage {
         }
         if let Some(report) = take("failed") {
             return serde_json::from_value(report).ok().map(Self::Failed);
+        }
+        if let Some(node) = take("approve_return") {
+            return node.as_u64().map(NodeId).map(Self::ApproveReturn);
         }
         let flags = [
             ("idle_wanted", Self::IdleWanted),
@@ -288,6 +294,7 @@ mod tests {
             WatchMessage::SaveWanted,
             WatchMessage::LoadSaved,
             WatchMessage::GiveUpRefill,
+            WatchMessage::ApproveReturn(super::NodeId(u64::MAX)),
             WatchMessage::Report(Box::default()),
             WatchMessage::Stats(json!({"a": 1})),
             WatchMessage::Requests(vec![json!(1)]),

@@ -7,10 +7,12 @@
 //! One `task` per process does this, with the datagrams of `messages`. `reports` collects the members'
 //! reports, to which `disks`, `master_key` and `move_meter` contribute, and
 //! `event_history` keeps recent events. Without clients the task only records recent events. `top` and
-//! `overview` ask the members for their load. No other part of the node depends on this module.
+//! `overview` ask the members for their load, and `maintenance` ends forgotten marks. No other part of the node
+//! depends on this module.
 
 mod disks;
 mod event_history;
+mod maintenance;
 mod master_key;
 mod messages;
 mod move_meter;
@@ -85,7 +87,7 @@ struct PeerReports {
 /// The watch service of this process.
 pub struct ClusterWatch {
     state: Arc<WatchState>,
-    tasks: [AbortHandle; 3],
+    tasks: [AbortHandle; 4],
 }
 
 /// State shared by the task and the connected clients.
@@ -137,6 +139,7 @@ impl ClusterWatch {
         let tasks = [
             task,
             usage,
+            tokio::spawn(maintenance::run(Arc::clone(&state))).abort_handle(),
             tokio::spawn(master_key::run(Arc::clone(&state))).abort_handle(),
         ];
         Self { state, tasks }

@@ -11,7 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::features::backup::history::BackupHistory;
-use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, Operator};
+use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, NodeRuntime, Operator};
 
 use super::WatchState;
 use super::disks::hash_of;
@@ -20,8 +20,8 @@ use super::move_meter::MoveMeter;
 use super::piece_meter::PieceMeter;
 use crate::disk_reading::READ_WITHIN;
 use crate::health::{
-    ClusterHealth, DamageReport, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses,
-    raise_refused_deletions, raise_stalled_disk,
+    ClusterHealth, DamageReport, HealthSummary, MemberReport, VERSION, clear_recorded_backups, raise_garbage_backlog,
+    raise_losses, raise_refused_deletions, raise_stalled_disk,
 };
 use crate::layout_change::named_buckets;
 use crate::stats::most_owed;
@@ -44,6 +44,8 @@ const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
 const NOT_CAUGHT_UP_MAX: usize = 8;
 /// Limits the drives of one volume that a report lists, for the same reason.
 const DRIVE_IDS_MAX: usize = 6;
+/// Limits the returning nodes that a report lists, for the same reason.
+const RETURNING_MAX: usize = 4;
 
 /// Identifies the running kernel, which the containers of a machine share. Empty outside Linux.
 static BOOT_ID: LazyLock<Vec<u8>> =
@@ -205,6 +207,22 @@ impl WatchState {
         }
     }
 
+    /// Tells all members to admit these returning nodes (rule L7). If a datagram is lost, the status proposes this again.
+    pub fn approve_returns(&self, _: Operator, nodes: &[NodeId]) {
+        for node in nodes {
+            for _ in 0..2 {
+                self.send_datagram(None, &WatchMessage::ApproveReturn(*node).encode());
+            }
+            self.approve_return_here(*node);
+        }
+    }
+
+    pub(super) fn approve_return_here(&self, node: NodeId) {
+        if let Some(running) = self.backend.server.node().and_then(NodeControl::running) {
+            running.approve_return(node);
+        }
+    }
+
     pub(super) fn send_size(self: &Arc<Self>, to: NodeId) {
         self.reports().members.size_wanted_at = Some(Instant::now());
         self.send_report(Some(to));
@@ -275,6 +293,11 @@ impl WatchState {
             .map(|running| running.refill_status())
             .unwrap_or_default();
         let waits = node.running().map(|running| running.refill_waits()).unwrap_or_default();
+        clear_recorded_backups(&self.backend);
+        let mut returning = node.running().map(NodeRuntime::returning_nodes).unwrap_or_default();
+        returning.retain(|one| view.members.iter().any(|member| member.id == one.former && !member.up));
+        // Those that still need the operator's word come first, because the list is cut.
+        returning.sort_by_key(|one| one.is_approved);
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
@@ -282,6 +305,8 @@ impl WatchState {
             drive: self.disks.own_drive.clone(),
             drive_ids: drive_ids(&self.disks.own_devices),
             may_share_drive: self.disks.may_share_drive,
+            has_set_capacity: self.disks.has_set_capacity,
+            returning: returning.into_iter().take(RETURNING_MAX).map(Into::into).collect(),
             is_rolled_back: refill.is_rolled_back,
             is_refill_stuck: refill.is_stuck,
             refill_awaits: waits.awaited.map(|id| id.0),

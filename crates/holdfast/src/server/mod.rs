@@ -504,6 +504,7 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
             own_drive: drive::drive_of(&config.data),
             own_devices: drive::devices_of(&config.data),
             may_share_drive: config.allow_shared_disk,
+            has_set_capacity: config.capacity_bytes.is_some(),
             idle: worker.map(|worker| worker.idle.clone()),
         },
         worker: worker.map(|worker| worker.frontends.clone()),

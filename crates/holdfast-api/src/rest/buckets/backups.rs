@@ -13,6 +13,7 @@ use holdfast_objects::features::backup::history::{BackupHistory, ReportedBackup}
 use holdfast_objects::features::backup::restore_access::{self, AccessOptions};
 use holdfast_objects::features::backup::restore_bucket::{self, BucketRestore, RestoreOutcome};
 use holdfast_objects::features::backup::{BucketDefinition, export};
+use holdfast_status::health::raise_unrecorded_backup;
 use holdfast_status::json::view::backup_reports;
 use http::header::CACHE_CONTROL;
 use http::{HeaderName, HeaderValue};
@@ -121,7 +122,9 @@ pub(crate) async fn report(State(app): App, caller: By, body: Body) -> ApiResult
         versions: report.versions,
         bytes: report.bytes,
     };
-    let history = BackupHistory::report(&app.backend, operator, backup, report.age_s_max).await?;
+    let history = BackupHistory::report(&app.backend, operator, backup.clone(), report.age_s_max)
+        .await
+        .inspect_err(|_| raise_unrecorded_backup(&app.backend.conditions, &backup))?;
     Ok(backup_status(&history))
 }
 

@@ -62,7 +62,8 @@ pub(crate) async fn preview_maintenance(
 
 /// Put a member in maintenance
 ///
-/// All members learn that it is down on purpose. This lasts until somebody ends it. Needs an operator.
+/// All members learn that it is down on purpose. The mark ends once the member has run for an hour, or when its disk
+/// fails. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/cluster/members/{member}/maintenance", operation_id = "begin_maintenance", tag = "cluster",
     params(MemberPath),

@@ -30,7 +30,11 @@ pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson
     caller.require_operator()?;
     app.backend.require_node("recovery")?;
     let (_, health) = app.watch.state().current_health().await;
-    let diagnosis = diagnosis_json(&health);
+    let mut diagnosis = diagnosis_json(&health);
+    let awaited = (health.diagnosis.as_ref()).and_then(|found| found.action_in_recovery.clone());
+    if let Some((shown, action)) = diagnosis.as_mut().zip(awaited) {
+        shown.action = action;
+    }
     let proposal = match health.diagnosis.and_then(|diagnosis| diagnosis.plan) {
         Some(chosen) => Some(previewed(&app, chosen).await?),
         None => None,
@@ -101,6 +105,10 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
     if let Some(change) = &chosen.change {
         return apply_request(&app, &caller, change).await;
     }
-    app.watch.state().give_up_refills(operator);
+    if chosen.admitted.is_empty() {
+        app.watch.state().give_up_refills(operator);
+    } else {
+        app.watch.state().approve_returns(operator, &chosen.admitted);
+    }
     Ok(change_applied(node.layout().stamp()))
 }

@@ -34,6 +34,8 @@ impl DiskRow<'_> {
 
     fn state(&self) -> String {
         match self.idle {
+            // A disk is retired because it has failed repeatedly.
+            Some(idle) if idle.cause == "retired" => "failed".to_owned(),
             Some(idle) => idle.cause.replace('_', " "),
             None => self.member.map(member_state).unwrap_or_default(),
         }

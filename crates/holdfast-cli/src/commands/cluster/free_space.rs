@@ -22,7 +22,8 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
     }
     if let Some(down) = cluster.down.first() {
         let what = format!("no space can be freed while {} is down", down.name);
-        return Err(Failure::new(what, "start what is down, and run the command again").exit(Exit::Unavailable));
+        let advice = "start what is down, or run `holdfast recover` if it is lost; then run the command again";
+        return Err(Failure::new(what, advice).exit(Exit::Unavailable));
     }
     let endpoints = MemberEndpoints::find(args, &cluster).await?;
     let mut out = Printer::for_changes(json);

@@ -47,7 +47,9 @@ pub async fn run(args: MaintenanceArgs, json: bool) -> Result<(), Failure> {
     let sentence = if args.off {
         format!("{subject} no longer in maintenance.")
     } else {
-        format!("{subject} in maintenance. The mark outlasts restarts, until you repeat this command with --off.")
+        format!(
+            "{subject} in maintenance. The mark lasts while it is down, and ends after an hour of running, or with --off."
+        )
     };
     if !json && answer.warning != confirmed {
         print_warnings(answer.warning.as_slice());

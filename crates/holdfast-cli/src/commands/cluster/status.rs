@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
-use holdfast_client::types::cluster::{ClusterJson, HealthVerdict, MemberJson};
+use holdfast_client::types::cluster::{ClusterJson, FindingJson, HealthVerdict, MemberJson};
 use holdfast_client::types::recovery::ClusterGuidance;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
@@ -15,13 +15,22 @@ use crate::commands::cluster::disk_table::disk_table;
 
 /// Prints the health that the node reports. Computing it here could contradict the console and the alerts.
 pub(super) async fn run(rest: &RestArgs, details: bool, json: bool) -> Result<(), Failure> {
-    let cluster = rest.client()?.cluster().await?;
+    print(&rest.client()?.cluster().await?, details, None, json)
+}
+
+/// Prints the status, and fails if that calls for an exit code. `action` replaces the text of the line `Do`.
+pub(super) fn print(
+    cluster: &RestAnswer<ClusterJson>,
+    details: bool,
+    action: Option<&str>,
+    json: bool,
+) -> Result<(), Failure> {
     let is_gateway = cluster.role == "gateway";
     let absent = cluster.members.iter().filter(|member| !is_gateway && !member.up);
     let (planned, down): (Vec<&MemberJson>, Vec<&MemberJson>) = absent.partition(|member| member.maintenance);
     let down: Vec<_> = down.into_iter().map(|member| &member.name).collect();
     let mut out = Printer::new(json);
-    out.lines(status_text(&cluster, details), || {
+    out.lines(status_text(cluster, details, action), || {
         if is_gateway {
             return cluster.json().clone();
         }
@@ -72,19 +81,18 @@ fn guidance_of(cluster: &RestAnswer<ClusterJson>) -> Option<ClusterGuidance> {
     )
 }
 
-pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool) -> String {
+pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool, action: Option<&str>) -> String {
     let guidance = guidance_of(cluster);
     let details = details || guidance.is_none();
     let (guidance, mut lines) = (guidance.unwrap_or_default(), Vec::new());
     if let Some(found) = &guidance.diagnosis {
         lines.push(format!("Problem: {}", found.problem));
         lines.push(format!("Risk:    {}", found.risk));
-        lines.push(format!("Do:      {}", found.action));
+        lines.push(format!("Do:      {}", action.unwrap_or(&found.action)));
         if details {
             lines.push(String::new());
-        } else if !found.others.is_empty() {
+        } else {
             lines.extend(found.others.iter().map(|other| format!("Also:    {}", other.message)));
-            lines.push("Add --details for advice on each.".to_owned());
         }
     }
     if details || guidance.diagnosis.is_none() {
@@ -98,6 +106,14 @@ pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool) -> S
         lines.extend(cluster.backup.as_ref().map(|backup| backup.message.clone()));
     }
     lines.extend(guidance.tips.iter().map(|tip| format!("Tip: {tip}")));
+    let is_shown = |finding: &FindingJson| lines.iter().any(|line| line.contains(&finding.message));
+    let has_others = guidance
+        .diagnosis
+        .as_ref()
+        .is_some_and(|found| !found.others.is_empty());
+    if !details && (has_others || !cluster.findings.iter().all(is_shown)) {
+        lines.push("Add --details for more.".to_owned());
+    }
     let text = Vec::from_iter(lines.iter().map(|line| escape_control(line))).join("\n");
     if details && cluster.members_are_disks {
         return format!("{text}\n\n{}", disk_table(cluster, &guidance.drives));
@@ -126,8 +142,9 @@ mod tests {
 
     #[test]
     fn an_older_node_gives_a_headline_and_a_list() {
-        let shown =
-            |answer: &serde_json::Value| status_text(&RestAnswer::from_json(answer.clone()).expect("readable"), false);
+        let shown = |answer: &serde_json::Value| {
+            status_text(&RestAnswer::from_json(answer.clone()).expect("readable"), false, None)
+        };
         let finding = |message| json!({ "message": message, "what_to_do": "start b" });
         let mut answer = json!({ "sentence": "One. Two.", "findings": [finding("One."), finding("Two.")] });
         assert_eq!(shown(&answer), "One. Two.\n  do: start b");
@@ -141,9 +158,19 @@ mod tests {
         let answer = json!({ "headline": "Head.", "findings": [{ "message": "One." }], "diagnosis": diagnosis });
         let cluster = RestAnswer::from_json(answer).expect("readable");
         assert_eq!(
-            status_text(&cluster, false),
-            "Problem: A\\x0aB.\nRisk:    C.\nDo:      D."
+            status_text(&cluster, false, None),
+            "Problem: A\\x0aB.\nRisk:    C.\nDo:      D.\nAdd --details for more."
         );
-        assert!(status_text(&cluster, true).contains("D.\n\nHead.\n- One."));
+        assert!(status_text(&cluster, true, None).contains("D.\n\nHead.\n- One."));
+    }
+
+    #[test]
+    fn a_green_status_names_the_flag_only_if_it_hides_a_finding() {
+        for (tip, is_hidden) in [("One. Do that.", false), ("Two.", true)] {
+            let answer =
+                json!({ "headline": "Head.", "findings": [{ "message": "One." }], "diagnosis": null, "tips": [tip] });
+            let text = status_text(&RestAnswer::from_json(answer).expect("readable"), false, None);
+            assert_eq!(text.contains("--details"), is_hidden, "{text}");
+        }
     }
 }

@@ -65,19 +65,18 @@ impl Story {
 
 #[test]
 fn disks_and_hosts_are_counted() {
-    let well = "All 36 disks on 3 hosts are up. No write waits for a disk, and no damage is known.";
+    let well = "All 36 disks on 3 hosts are up. No damage is known.";
     Story::of_disks(36).says(Good, Ok, well);
 }
 
 #[test]
 fn a_failed_disk_is_named_instead_of_its_member() {
     let story = Story::of_disks(12).failed(3);
-    let text =
-        "The disk at /mnt/d3 on host a (a-d3) has failed: Input/output error. It has been out of service for 2 min.";
+    let text = "The disk at /mnt/d3 on host a (a-d3) has failed: Input/output error. That began 2 min ago.";
     story.mentions(Warning, Degraded, text);
     assert_eq!(story.kinds(), ["disk_failed", "copies_missing"]);
     let summary = story.judge();
-    assert_eq!(summary.headline, "A disk is out of service. 1 of 12 disks is down.");
+    assert_eq!(summary.headline, "1 of 12 disks has failed.");
     assert!(summary.is_found(FindingKind::NodeDown));
     for part in [
         "mount an empty disk at /mnt/d3: the cluster takes it within a minute",
@@ -118,8 +117,8 @@ fn many_failed_disks_of_a_host_are_one_finding() {
 fn a_host_that_is_down_is_one_finding() {
     let without = |last| (13..=last).fold(Story::of_disks(36), |story, number| story.down(number, 30));
     let mut story = without(24);
-    let text = "Host b with its 12 disks is down for 30 s. New objects have 2 copies instead of 3 until the disks are \
-                back.";
+    let text = "Host b with its 12 disks has been down for 30 s. New objects have 2 copies instead of 3 until the \
+                disks are back.";
     story.says(Warning, Degraded, text);
     assert_eq!(story.judge().headline, "1 of 3 hosts is down.");
     (13..=24).for_each(|number| story.member(number).maintenance = true);
@@ -136,10 +135,31 @@ fn a_host_that_is_down_is_one_finding() {
 
 #[test]
 fn a_disk_in_maintenance_alerts_nobody() {
-    let mut story = Story::of_disks(12).failed(3);
+    let mut story = Story::of_disks(12).down(3, 120).idle(3, IdleCause::NotMounted);
     story.member(3).maintenance = true;
     assert_eq!(story.kinds(), ["maintenance", "copies_missing"]);
     assert!(!story.judge().is_found(FindingKind::NodeDown));
+}
+
+/// A forgotten mark made a disk that died with I/O errors pass for maintenance, with exit code 0.
+#[test]
+fn a_fault_of_a_disk_is_never_maintenance() {
+    for cause in [IdleCause::Failed, IdleCause::Hung, IdleCause::Retired] {
+        let mut story = Story::of_disks(12).down(3, 120).idle(3, cause);
+        (1..=12).for_each(|number| story.member(number).maintenance = true);
+        assert_eq!(story.kinds(), ["disk_failed", "copies_missing"]);
+        story.mentions(Warning, Degraded, "Input/output error");
+        assert!(story.diagnosis().problem.contains("Input/output error"));
+        assert!(!story.judge().idle_disks[0].is_planned);
+    }
+}
+
+#[test]
+fn broken_disks_have_one_word() {
+    let story = Story::of_disks(12).failed(2).down(3, 120).idle(3, IdleCause::Retired);
+    assert!(story.judge().headline.ends_with("2 of 12 disks have failed."));
+    assert!(story.diagnosis().problem.starts_with("2 disks have failed: "));
+    assert!(!story.judge().sentence.contains("retired"));
 }
 
 #[test]
@@ -213,5 +233,5 @@ pub(super) fn swapped(bays: &[usize]) -> Story {
 fn a_dead_disk_and_its_successor_count_once() {
     let summary = swapped(&[2, 4]).judge();
     assert!(summary.headline.ends_with("2 of 5 disks are down."));
-    assert!(!summary.sentence.contains("is down for"));
+    assert!(!summary.sentence.contains("down for"));
 }

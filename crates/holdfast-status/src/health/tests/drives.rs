@@ -122,7 +122,7 @@ fn a_removed_disk_is_only_kept_for_salvage() {
         removed
             .judge()
             .sentence
-            .contains("was removed from the cluster. It has")
+            .contains("was removed from the cluster. That began")
     );
     for story in [leaving, failed, removed] {
         let advice = &story.judge().idle_disks[0].advice;

@@ -9,7 +9,7 @@ use super::{Story, facts};
 use crate::health::HealthLevel::{Alarm, Good, Warning};
 use crate::health::PieceReport;
 
-const WELL: &str = "All 6 nodes up. No write waits for a node, and no damage is known.";
+const WELL: &str = "All 6 nodes up. No damage is known.";
 
 fn coded(k: u8, m: u8) -> Story {
     let mut story = Story::of(6).bucket("photos", 3, true);

@@ -20,13 +20,13 @@ impl Story {
     }
 
     #[track_caller]
-    fn proposes(&self, step: Option<RecoveryStep>, advice: &str) {
+    pub(super) fn proposes(&self, step: Option<RecoveryStep>, advice: &str) {
         let found = self.diagnosis();
         assert_eq!(found.plan.map(|plan| plan.step), step, "{}", found.action);
         assert!(found.action.contains(advice), "{}", found.action);
     }
 
-    fn with_photos(self) -> Self {
+    pub(super) fn with_photos(self) -> Self {
         let mut story = self.bucket("photos", 3, true);
         story.buckets[0].1.id = BucketId(7);
         story
@@ -121,7 +121,8 @@ fn a_removal_that_leaves_slots_empty_is_offered_only_when_space_is_low() {
     let mut story = machine(6, 4, true).failed(2);
     story.proposes(None, "mount an empty disk there");
     story.report(1).disk_bytes = Some((95 << 30, 100 << 30));
-    story.proposes(Some(Remove), "`holdfast cluster remove a-d2`");
+    story.proposes(Some(Remove), "also works without new hardware");
+    assert!(story.diagnosis().plan.unwrap().change.unwrap().ignore_space);
     assert!(!story.diagnosis().is_ready);
 }
 
@@ -139,7 +140,7 @@ fn one_of_three_hosts_is_replaced_and_not_removed() {
 fn only_a_loss_beyond_the_budget_gives_up_and_a_backup_comes_first() {
     swapped(&[2])
         .with_photos()
-        .proposes(Some(Replace), "Run `holdfast recover`.");
+        .proposes(Some(Replace), "The rebuild starts by itself");
     let advice = "make a backup, and run `holdfast recover --give-up`";
     swapped(&[2, 4]).with_photos().proposes(Some(GiveUp), advice);
     let mut story = Story::of(3).with_photos().down(2, 60).down(3, 60);

@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Members compare their records after a rebuild. That may take long in a large cluster, so the wait is limited.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
+/// An admitted node asks again within three seconds, and then starts.
+const JOIN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Recover from lost disks or hosts: propose the safest step, say what it risks, and ask
 #[derive(Args, Debug)]
@@ -66,11 +68,12 @@ pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
         let before = read_status(&rest).await?;
         let Some(proposal) = &recovery.proposal else {
             // If something is broken, the status that follows says what to do or to wait for.
-            if json || recovery.diagnosis.is_none() {
+            let action = recovery.diagnosis.as_ref().map(|found| found.action.clone());
+            if json || action.is_none() {
                 out.line("The cluster has no step to propose.", || recovery.into_json())?;
             }
             out.finish()?;
-            return without_proposal(&args, &before, json).await;
+            return without_proposal(&args, &before, action, json).await;
         };
         out.lines(proposal_text(&recovery, proposal), || recovery.json().clone())?;
         out.flush()?;
@@ -79,6 +82,8 @@ pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
         }
         require_consent(proposal, &args)?;
         match rest.recover(&proposal.id, args.give_up).await {
+            // The admitted node's replacement of its former self is a further step, with a question of its own.
+            Ok(_) if proposal.step == "admit" => await_admitted(&rest, &proposal.id, json).await?,
             Ok(applied) => break (before, applied, proposal.step == "end_refill"),
             // The next proposal might give up more than this one, and with --yes nobody would read it.
             Err(error) if is_retried(&error) && !(args.give_up && args.yes) => {
@@ -119,7 +124,7 @@ async fn final_state(rest: &RestClient) -> Result<String, Failure> {
     let began_at = Instant::now();
     loop {
         let cluster = rest.cluster().await?;
-        let (diagnosis, status) = (&cluster.json()["diagnosis"], status::status_text(&cluster, false));
+        let (diagnosis, status) = (&cluster.json()["diagnosis"], status::status_text(&cluster, false, None));
         if diagnosis.is_null() {
             return Ok(format!(
                 "The recovery is complete. `holdfast repair` checks every object.\n{status}"
@@ -140,12 +145,41 @@ async fn final_state(rest: &RestClient) -> Result<String, Failure> {
 }
 
 /// The cluster may have begun to heal by itself since the operator read the status.
-async fn without_proposal(args: &RecoverArgs, layout: &LayoutStatus, json: bool) -> Result<(), Failure> {
+async fn without_proposal(
+    args: &RecoverArgs,
+    layout: &LayoutStatus,
+    mut action: Option<String>,
+    json: bool,
+) -> Result<(), Failure> {
     let is_healing = !ENDS.contains(&layout.progress.phase) && layout.progress.stuck.is_none();
     if is_healing && !args.dry_run && !args.no_wait {
         wait::until(&ENDS, &args.rest, layout, layout.epoch, json).await?;
+        action = None;
     }
-    status::run(&args.rest, false, json).await
+    status::print(&args.rest.client()?.cluster().await?, false, action.as_deref(), json)
+}
+
+/// Waits for the step that follows an admission. A removal is none: it would show that the node has not joined.
+async fn await_admitted(rest: &RestClient, admission: &str, json: bool) -> Result<(), Failure> {
+    wait::note_unless_json("Waiting for the node to join.", json);
+    let began_at = Instant::now();
+    while began_at.elapsed() < JOIN_WITHIN {
+        sleep(POLL_INTERVAL).await;
+        let is_next = |next: &RecoveryProposal| next.id != admission && next.step != "remove";
+        match rest.recovery().await {
+            Ok(recovery) if recovery.diagnosis.is_none() || recovery.proposal.as_ref().is_some_and(is_next) => {
+                return Ok(());
+            }
+            Err(error) if !error.has_code("layout_outdated") => return Err(error.into()),
+            _ => {}
+        }
+    }
+    let failure = Failure::new(
+        "the admitted node has not taken its place within a minute",
+        "read its log, and do what `holdfast cluster status` says",
+    );
+    let state = Changes::Partial("the node may have joined as a spare".to_owned());
+    Err(failure.changes(state).exit(Exit::Partly))
 }
 
 fn proposal_text(recovery: &Recovery, proposal: &RecoveryProposal) -> String {

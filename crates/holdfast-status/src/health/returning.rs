@@ -1,0 +1,66 @@
+//! Nodes that run with an empty disk at the address of a dead member, and the step that admits them (decision 93).
+
+use holdfast_core::types::ids::NodeId;
+use holdfast_objects::server::MemberStatus;
+
+use super::ClusterHealth;
+use super::finding::MOUNT_IT;
+use super::outage::Outage;
+use super::recovery::{NextStep, RecoveryStep};
+use super::report::ReturnReport;
+
+impl ClusterHealth<'_> {
+    /// The node that waits for the place of this dead member. If two claim it, one is a stranger or has ended, so
+    /// neither counts.
+    pub(super) fn returning_as(&self, dead: &MemberStatus) -> Option<ReturnReport> {
+        let claims = self.reporting().flat_map(|(_, report)| &report.returning);
+        let claims = Vec::from_iter(claims.filter(|claim| !dead.up && claim.former == dead.id.0));
+        let id = claims.first()?.id;
+        (claims.iter().all(|claim| claim.id == id) && !self.is_swapped(dead)).then(|| ReturnReport {
+            former: dead.id.0,
+            id,
+            is_approved: claims.iter().all(|claim| claim.is_approved) || self.layout.role(NodeId(id)).is_some(),
+        })
+    }
+
+    pub(super) fn returning_text(&self, returning: &[&MemberStatus]) -> String {
+        match returning {
+            [one] => format!("{} runs with an empty disk.", one.name),
+            _ => format!("{} run with empty disks.", self.names_of(returning)),
+        }
+    }
+}
+
+impl Outage<'_> {
+    /// `None` if no node waits, or if no majority could admit it.
+    pub(super) fn admission(&self) -> Option<NextStep> {
+        let health = self.health;
+        let mut waiting =
+            Vec::from_iter((self.dead.iter()).filter_map(|dead| Some((*dead, health.returning_as(dead)?))));
+        if waiting.is_empty() || !health.has_majority() {
+            return None;
+        }
+        waiting.retain(|(_, claim)| !claim.is_approved);
+        if waiting.is_empty() {
+            return Some(NextStep::manual(
+                "Wait until each admitted node has joined, then run `holdfast recover`.".to_owned(),
+            ));
+        }
+        let (former, admitted): (Vec<_>, Vec<_>) =
+            (waiting.iter()).map(|(dead, claim)| (*dead, NodeId(claim.id))).unzip();
+        let addresses = Vec::from_iter(former.iter().map(|dead| dead.address.as_str())).join(", ");
+        let summary = format!(
+            "Admit what runs at {addresses}, to take the place of {}.",
+            health.names_of(&former)
+        );
+        let mut plan = health.plan(RecoveryStep::Admit, summary, &former, None);
+        // The operator's word must not pass to another node that claims the same address later.
+        let content = serde_json::json!([plan.id, Vec::from_iter(admitted.iter().map(|id| id.0))]);
+        plan.id = blake3::hash(content.to_string().as_bytes()).to_hex().to_string();
+        plan.admitted = admitted;
+        Some(NextStep::proposed(
+            format!("{MOUNT_IT} Otherwise run `holdfast recover`."),
+            plan,
+        ))
+    }
+}
