@@ -278,6 +278,13 @@ groups:
         annotations:
           summary: "an import makes no progress, and clients may be unable to read its bucket"
           do: "`holdfast import status` has the bucket and the cause"
+      - alert: HoldfastImportOutdated
+        expr: max by (job) (holdfast_health_finding{kind="import_outdated"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "MinIO has used its volume after the import, and what it wrote since is not served"
+          do: "stop MinIO; the server's log has the next steps"
       - alert: HoldfastBackupOld
         expr: max by (job) (holdfast_health_finding{kind="backup_old"}) == 1
         for: 15m

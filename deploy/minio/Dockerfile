@@ -21,10 +21,11 @@ RUN ln -s usr/bin /bin; \
     printf '%s\n' root:x:0: nobody:x:65534: > /etc/group; \
     echo 'hosts: files dns' > /etc/nsswitch.conf
 SHELL ["/bin/sh", "-c"]
-# Secrets of these names in /run/secrets need no variable. The files need not exist.
+# Secrets of these names in /run/secrets, and variables in /config.env, need no further setting. The files need not exist.
 ENV MINIO_ROOT_USER_FILE=access_key \
     MINIO_ROOT_PASSWORD_FILE=secret_key \
-    MINIO_KMS_SECRET_KEY_FILE=kms_master_key
+    MINIO_KMS_SECRET_KEY_FILE=kms_master_key \
+    MINIO_CONFIG_ENV_FILE=config.env
 # Client commands look for a local node only if this is set. The server's command line goes before it.
 ENV HOLDFAST_DATA=/data
 # As in MinIO's image, there is no health check, and one port: proxies and CI services choose a port by this list.

@@ -56,6 +56,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastAuditDropped": ({"holdfast_audit_dropped_total": "0+1"}, 20),
     "HoldfastReplicationBehind": (found("replication_behind"), 20),
     "HoldfastImportStalled": (found("import_stalled"), 20),
+    "HoldfastImportOutdated": (found("import_outdated"), 20),
     "HoldfastBackupOld": (found("backup_old"), 20),
     "HoldfastExpiryFailing": ({"holdfast_lifecycle_failures_total": "0+1"}, 400),
     "HoldfastVersionsDiffer": (found("versions_differ"), 1500),

@@ -894,6 +894,13 @@ def _(op: str, name: str) -> None:
     ok(op, given, reuse="true")
 
 
+@probe("create_key", "description")
+def _(op: str, name: str) -> None:
+    # Only MinIO's admin API shows it, which `tests/drop_in/test_takeover.py` checks.
+    ok(op, description="d" * 1_000)
+    assert call(op, description="d" * 1_001).status_code == 400
+
+
 @probe("create_key", "minio_dialect")
 def _(op: str, name: str) -> None:
     # In MinIO's dialect, this resource also covers the bucket.

@@ -249,6 +249,21 @@ def test_users_that_stay_behind_need_a_word(work, imports, holdfast):
 
 
 @soak
+def test_users_whose_policies_a_plugin_overruled_stay_behind(work, imports, holdfast):
+    """The stored settings were not read, so a user whom the plugin refused got all that its policies allowed."""
+    plain_files(work / "data", {"a": (b"one", None)})
+    identity, config = (work / "data/.minio.sys/config" / name for name in ("iam/users/ann/identity.json", "config.json"))
+    identity.parent.mkdir(parents=True)
+    identity.write_text(json.dumps({"credentials": {"secretKey": SECRET, "status": "on"}}))
+    config.write_bytes(b"\x01sealed")
+    assert "config.json is encrypted" in holdfast("import", "./data", "--dry-run").stdout
+    config.write_text(json.dumps({"policy_plugin": {"_": [{"key": "url", "value": "http://plugin"}]}}))
+    assert "--leave-out config:policy_plugin" in holdfast("import", "./data", "--yes", check=False).stderr
+    holdfast("import", "./data", "--yes", "--leave-out", "config:policy_plugin")
+    assert "ann" not in [key["access_key_id"] for key in imports.rest("GET", "/v1/keys")["keys"]]
+
+
+@soak
 def test_an_unfinished_import_leaves_no_open_address_and_can_allow_deletions(work, imports, holdfast):
     """The advice for held deletions once named a flag that the command lacked."""
     changed = {f"changed/{number}": (b"test", {"meta": {"etag": hashlib.md5(b"text").hexdigest()}}) for number in range(21)}

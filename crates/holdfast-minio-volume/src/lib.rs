@@ -14,6 +14,9 @@ mod files;
 mod flaw;
 mod msgpack;
 
+// Layer: the settings of MinIO that Holdfast cannot honour.
+mod unsupported;
+
 // Layer: one object.
 mod body;
 mod fs_json;
@@ -23,6 +26,7 @@ mod xl_meta;
 // Layer: the volume as a whole.
 mod running;
 mod settings;
+mod stored_config;
 mod survey;
 mod users;
 mod volume;
@@ -35,6 +39,9 @@ mod store;
 mod tests;
 
 pub use flaw::{FlawKind, VolumeFlaw};
+pub use running::{WriteWatch, last_write};
 pub use store::VolumeStore;
+pub use stored_config::{StoredConfig, UnsupportedSetting};
 pub use survey::{BucketSurvey, FlawList};
+pub use unsupported::{is_on, target_suffix, unclear_switches, unsupported_variables};
 pub use volume::{MinioVolume, VolumeError};

@@ -92,6 +92,7 @@ fn service_account(stored: Value) -> Option<Value> {
         "status": key["status"],
         "groups": key["groups"],
         "name": key["name"],
+        "description": key["description"],
         "expiration": key["expiration"],
         "claims": claims,
         "sessionPolicy": own_policy,

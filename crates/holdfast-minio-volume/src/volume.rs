@@ -12,9 +12,9 @@ use crate::body::BodyReader;
 use crate::cache::ListCache;
 use crate::files::{self, METADATA_BYTES_MAX, VolumeFiles};
 use crate::flaw::{FlawKind, VolumeFlaw};
+use crate::fs_json;
 use crate::version::StoredVersion;
 use crate::xl_meta::{self, XL_META};
-use crate::{fs_json, running};
 
 pub(crate) const SYSTEM: &str = ".minio.sys";
 /// The directory of the key `a/` is `a__XLDIR__`.
@@ -42,7 +42,7 @@ pub struct VolumeError {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Format {
+pub(crate) enum Format {
     /// A directory for each key, with an `xl.meta`.
     Xl,
     /// A plain file for each key.
@@ -63,8 +63,8 @@ pub(crate) type DirectoryEntry = (Box<str>, EntryKind);
 
 pub struct MinioVolume {
     pub(crate) files: VolumeFiles,
-    directory: PathBuf,
-    format: Format,
+    pub(crate) directory: PathBuf,
+    pub(crate) format: Format,
     id: u64,
     directories: ListCache<DirectoryEntry>,
     keys: ListCache<StoredVersion>,
@@ -104,21 +104,8 @@ impl MinioVolume {
         format!("volume-{:08x}", self.id >> 32)
     }
 
-    /// Refuses a volume that a MinIO is seen to use.
-    pub fn require_stopped(&self) -> Result<(), VolumeError> {
-        running::minio_process(&self.directory).map_or(Ok(()), |process| {
-            Err(VolumeError {
-                what: format!(
-                    "MinIO is still running on {}, as process {process}",
-                    self.directory.display()
-                ),
-                advice: "stop it, or import from it with `holdfast remote set old URL` and `holdfast import old`",
-            })
-        })
-    }
-
-    /// The names of the buckets, in order.
-    pub fn buckets(&self) -> Result<Vec<String>, VolumeError> {
+    /// The names of the buckets, in order, and those of the other directories, which MinIO ignores.
+    pub fn buckets(&self) -> Result<(Vec<String>, Vec<String>), VolumeError> {
         let mut names = Vec::new();
         let mut visit = |name: &[u8], kind| {
             // A symbolic link is listed, so that the survey reports it.
@@ -133,7 +120,7 @@ impl MinioVolume {
             advice: "run the command as a user who may read the directory",
         })?;
         names.sort();
-        Ok(names)
+        Ok(names.into_iter().partition(|name| is_bucket_name(name)))
     }
 
     /// The versions of a key, the newest first. It is empty only if the key does not exist.
@@ -245,6 +232,15 @@ impl Format {
             _ => add(name, EntryKind::Key),
         }
     }
+}
+
+/// MinIO serves more names than it lets clients create (`CheckValidBucketName` in minio-go).
+fn is_bucket_name(name: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric();
+    (3..=63).contains(&name.len())
+        && name.starts_with(is_plain)
+        && name.ends_with(is_plain)
+        && name.chars().all(|c| is_plain(c) || ".-_:".contains(c))
 }
 
 fn format_of(document: &Value) -> Result<Format, String> {

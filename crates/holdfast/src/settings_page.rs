@@ -83,7 +83,10 @@ fn write_tables(page: &mut String, command: &Command, columns: Columns) {
 
 fn row(arg: &Arg, columns: Columns) -> String {
     let value = arg.get_value_names().filter(|_| arg.get_action().takes_values());
-    let value = value.map(|names| format!(" {}", names.join(" "))).unwrap_or_default();
+    let separator = if arg.is_require_equals_set() { '=' } else { ' ' };
+    let value = value
+        .map(|names| format!("{separator}{}", names.join(" ")))
+        .unwrap_or_default();
     let mut cells = vec![format!("`--{}{value}`", arg.get_long().expect("a flag"))];
     if columns != Columns::Flag {
         let variable = arg.get_env().map(|name| format!("`{}`", name.to_string_lossy()));

@@ -63,6 +63,7 @@ pub fn finding_kinds() -> Object {
         "audit_dropped",
         "replication_behind",
         "import_stalled",
+        "import_outdated",
         "restore_unfinished",
         "backup_old",
         "disk_low",

@@ -30,6 +30,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.master_key_findings());
         findings.extend(self.garbage_backlog());
         findings.extend(self.refused_deletions());
+        findings.extend(self.outdated_import());
         findings.extend(self.stalled_imports());
         findings.extend(self.lagging_replications());
         findings

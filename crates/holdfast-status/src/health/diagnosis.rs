@@ -200,6 +200,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::AuditFailing | Kind::AuditDropped => "The log may miss requests.",
         Kind::ReplicationBehind => "Losing this cluster would lose the writes that were not sent.",
         Kind::ImportStalled => "Objects that are not copied yet depend on the source.",
+        Kind::ImportOutdated => "What MinIO has stored since is only in its own files.",
         Kind::RestoreUnfinished => "Objects that are not restored yet are only in the archive.",
         Kind::BackupOld => "Losing this cluster would lose all writes since the last backup.",
         Kind::DiskLow | Kind::GarbageBacklog => "Writes fail once the disks are full.",

@@ -3,7 +3,7 @@
 use holdfast_client::types::cluster::HealthVerdict;
 use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
 use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
-use holdfast_objects::features::imports::IMPORT_STALLED;
+use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
 use holdfast_objects::features::replication::REPLICATION_BEHIND;
 use holdfast_objects::server::conditions::CLOCK_JUMPED;
 
@@ -78,6 +78,7 @@ pub enum FindingKind {
     AuditDropped,
     ReplicationBehind,
     ImportStalled,
+    ImportOutdated,
     RestoreUnfinished,
     BackupOld,
     DiskLow,
@@ -129,6 +130,7 @@ impl FindingKind {
         Self::AuditDropped,
         Self::ReplicationBehind,
         Self::ImportStalled,
+        Self::ImportOutdated,
         Self::RestoreUnfinished,
         Self::BackupOld,
         Self::DiskLow,
@@ -193,6 +195,7 @@ impl FindingKind {
             Self::AuditDropped => AUDIT_DROPPED,
             Self::ReplicationBehind => REPLICATION_BEHIND,
             Self::ImportStalled => IMPORT_STALLED,
+            Self::ImportOutdated => IMPORT_OUTDATED,
             Self::ChunkShort => "chunk_short",
             Self::ChecksumsDiffer => "checksums_differ",
             Self::DeletionRefused => "deletion_refused",
@@ -238,6 +241,7 @@ impl FindingKind {
             Self::AuditDropped => "A log has gaps.",
             Self::ReplicationBehind => "A replication is behind.",
             Self::ImportStalled => "An import is stalled.",
+            Self::ImportOutdated => "An import is outdated.",
             Self::RestoreUnfinished => "A restore is unfinished.",
             Self::BackupOld => "A backup is overdue.",
             Self::DiskLow => "Disk space is low.",
@@ -360,6 +364,9 @@ impl FindingKind {
             Self::AuditDropped => "records of a log were dropped lately",
             Self::ReplicationBehind => "a bucket is not fully replicated",
             Self::ImportStalled => "an import makes no progress",
+            Self::ImportOutdated => {
+                "MinIO has [used its volume after the import](../reference/minio.md#if-minio-runs-again)"
+            }
             Self::RestoreUnfinished => "a restore has not ended",
             Self::BackupOld => "the last complete backup is too old",
             Self::DiskLow => "less than 10 % of a disk is free",
@@ -457,6 +464,9 @@ impl FindingKind {
             }
             Self::ImportStalled => {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
+            }
+            Self::ImportOutdated => {
+                "stop MinIO; `holdfast import DIR --dry-run` counts what is missing, and the server's log has the next steps"
             }
             Self::ChecksumsDiffer => {
                 "remove no disk; the log of that machine names the chunks. Check its memory and disk, and write the \

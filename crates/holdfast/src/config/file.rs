@@ -38,7 +38,10 @@ fn parse(text: &str) -> Result<NodeSettings, FileError> {
         let key = written.split('=').next().unwrap_or_default().trim();
         // The message goes on with a list of all keys, which would hide the wrong one.
         let problem = error.message().split(", expected one of").next().unwrap_or_default();
-        let problem = problem.replace("unknown field", "unknown key");
+        let mut problem = problem.replace("unknown field", "unknown key");
+        if written.contains(['“', '”', '‘', '’', '\u{A0}']) {
+            problem.push_str("; replace the curly quotes or no-break spaces in that line by plain ones");
+        }
         let is_named = key.is_empty() || problem.contains(&format!("`{key}`"));
         FileError {
             line,
@@ -68,6 +71,12 @@ mod tests {
         let listed = parse("data = ['/a', '/b']").expect("valid");
         assert_eq!(listed.data, Some(vec!["/a".into(), "/b".into()]));
         assert_eq!(parse("").expect("valid"), NodeSettings::default());
+    }
+
+    #[test]
+    fn a_no_break_space_is_named() {
+        let error = parse("region =\u{A0}'eu'").expect_err("invalid");
+        assert!(error.to_string().contains("no-break spaces"), "{error}");
     }
 
     #[test]

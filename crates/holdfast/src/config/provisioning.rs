@@ -30,6 +30,8 @@ pub struct Provisioning {
     pub cors_allows_credentials: bool,
     /// The machine's name is not for clients, also outside a container.
     pub has_private_host_name: bool,
+    /// The volume that is being imported, or has been.
+    pub receipt: Option<ImportReceipt>,
     /// Lines for standard error and standard output, which tell scripts that the server is ready.
     pub ready_stderr: String,
     pub ready_stdout: String,
@@ -68,13 +70,19 @@ pub struct DirectoryImport {
     pub served_buckets: Option<BTreeSet<String>>,
     /// The file that records them, one name a line.
     pub served_record: PathBuf,
-    /// The file that records the success, and its text.
-    pub receipt: (PathBuf, String),
+    pub receipt: ImportReceipt,
     /// What the operator can do if the import fails.
     pub advice: String,
 }
 
-impl DirectoryImport {
-    /// The second line of the receipt, if damaged files have stayed behind.
+/// The file that records the end of an import, and the state of the volume that was imported.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct ImportReceipt {
+    pub volume: PathBuf,
+    pub file: PathBuf,
+}
+
+impl ImportReceipt {
+    /// The second line of the file, if damaged files have stayed behind.
     pub const INCOMPLETE: &str = "incomplete";
 }

@@ -50,9 +50,6 @@ async fn run_gateway(
 ) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     info!(version = env!("CARGO_PKG_VERSION"), name = config.name, via = %seeds, "Holdfast gateway starts");
-    if config.tls.is_none() && !config.s3_bind.ip().is_loopback() {
-        warn!("INSECURE: clients are served without TLS on a public address: set --tls-cert and --tls-key");
-    }
     let source = match (&args.token, &args.token_file) {
         (Some(token), _) => TokenSource::Text(token),
         (None, Some(path)) => TokenSource::File(path),

@@ -20,7 +20,26 @@ const FLAGS_WITH_VALUE: [&str; 8] = [
     "ftp",
     "sftp",
 ];
-const SWITCHES: [&str; 5] = ["quiet", "anonymous", "json", "compat", "no-compat"];
+/// MinIO's hidden flags that only tune it, each with a value. `--interface` is missing, because it limits who can connect.
+const IGNORED_FLAGS: [&str; 16] = [
+    "conn-read-deadline",
+    "conn-user-timeout",
+    "conn-write-deadline",
+    "crossdomain-xml",
+    "dns-cache-ttl",
+    "idle-timeout",
+    "listeners",
+    "log-dir",
+    "log-prefix",
+    "log-size",
+    "max-idle-conns-per-host",
+    "memlimit",
+    "read-header-timeout",
+    "recv-buf-size",
+    "send-buf-size",
+    "shutdown-timeout",
+];
+const SWITCHES: [&str; 6] = ["quiet", "anonymous", "json", "compat", "no-compat", "log-compress"];
 
 // They are hidden, because they would double Holdfast's own flags in the help.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
@@ -43,8 +62,11 @@ pub struct MinioArgs {
     #[arg(long, hide = true, action = clap::ArgAction::Count)]
     pub quiet: u8,
     /// These have no effect
-    #[arg(long, aliases = ["compat", "no-compat"], hide = true, action = clap::ArgAction::Count)]
+    #[arg(long, aliases = ["compat", "no-compat", "log-compress"], hide = true, action = clap::ArgAction::Count)]
     pub anonymous: u8,
+    /// The names of MinIO's flags that have no effect, and are warned of
+    #[arg(long = "ignored-minio-flag", hide = true)]
+    pub ignored_flags: Vec<String>,
     #[arg(long, env = "HOLDFAST_IMPORT_MINIO", hide = true)]
     pub import_minio: Option<String>,
     #[arg(long, env = "HOLDFAST_IMPORT_LEAVE_OUT", hide = true)]
@@ -106,7 +128,7 @@ fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     let first = 1 + usize::from(has_name_in_front);
     let mut at = first;
     while let Some(flag) = words.get(at).and_then(minio_flag) {
-        at += 1 + usize::from(FLAGS_WITH_VALUE.contains(&flag));
+        at += 1 + usize::from(FLAGS_WITH_VALUE.contains(&flag) || IGNORED_FLAGS.contains(&flag));
     }
     let command = words.get(at).map(|word| word.to_string_lossy().into_owned());
     match command.as_deref() {
@@ -119,11 +141,24 @@ fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     }
     let mut rewritten = vec![OsString::from("holdfast"), OsString::from("server")];
     rewritten.extend(is_minio.then(|| OsString::from("--as-minio")));
-    for word in words[first..at].iter().chain(&words[at + 1..]) {
-        rewritten.push(match minio_flag(word) {
-            // Go takes one dash in front of a long flag, too.
-            Some(flag) if !flag.starts_with(['S', 'C']) => format!("--{flag}").into(),
-            _ => word.clone(),
+    let mut rest = words[first..at].iter().chain(&words[at + 1..]);
+    while let Some(word) = rest.next() {
+        let Some(flag) = minio_flag(word).filter(|flag| !flag.starts_with(['S', 'C'])) else {
+            rewritten.push(word.clone());
+            continue;
+        };
+        let (name, value) = flag
+            .split_once('=')
+            .map_or((flag, None), |(name, value)| (name, Some(value)));
+        // Go takes one dash in front of a long flag, too, and a value after a switch.
+        rewritten.push(match value.filter(|_| SWITCHES.contains(&name)) {
+            Some("0" | "f" | "F" | "false" | "False" | "FALSE") => continue,
+            Some("1" | "t" | "T" | "true" | "True" | "TRUE") => format!("--{name}").into(),
+            // A flag that lacks its value stays as it is, so that clap refuses it.
+            None if IGNORED_FLAGS.contains(&name) && (value.is_some() || rest.next().is_some()) => {
+                format!("--ignored-minio-flag={name}").into()
+            }
+            _ => format!("--{flag}").into(),
         });
     }
     Ok(rewritten)
@@ -133,7 +168,7 @@ fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
 fn minio_flag(word: &OsString) -> Option<&str> {
     let flag = word.to_str()?.strip_prefix('-')?.trim_start_matches('-');
     let name = flag.split('=').next()?;
-    (FLAGS_WITH_VALUE.contains(&name) || SWITCHES.contains(&name)).then_some(flag)
+    (FLAGS_WITH_VALUE.contains(&name) || SWITCHES.contains(&name) || IGNORED_FLAGS.contains(&name)).then_some(flag)
 }
 
 #[cfg(test)]
@@ -153,6 +188,11 @@ mod tests {
             ("minio --quiet -S server server d", "--as-minio --quiet -S server d"),
             ("minio server -address=:1 d -json", "--as-minio --address=:1 d --json"),
             ("holdfast --certs-dir=c -C x server d", "--certs-dir=c -C x d"),
+            ("minio server --anonymous=true -json=0 d", "--as-minio --anonymous d"),
+            (
+                "minio server --idle-timeout 30s d -memlimit=1G",
+                "--as-minio --ignored-minio-flag=idle-timeout d --ignored-minio-flag=memlimit",
+            ),
             ("minio --quiet", "--help"),
         ] {
             assert_eq!(rewritten(line), Ok(format!("holdfast server {expected}")));

@@ -1,21 +1,18 @@
 //! Decides what becomes of a volume that MinIO has written: the server stops, imports it, or has imported it before.
-//!
-//! **Weak:** only the time of a directory shows that MinIO has run again, so a copy of the volume causes that warning too.
 
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_minio_volume::{MinioVolume, VolumeError};
+use holdfast_minio_volume::{MinioVolume, StoredConfig, VolumeError, target_suffix};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 
-use crate::config::DirectoryImport;
 use crate::config::volume::NESTED_DIRECTORY;
+use crate::config::{DirectoryImport, ImportReceipt};
 use crate::minio::command_line::MinioArgs;
-use crate::minio::variables::is_on;
-use crate::minio::volumes::{MINIO_DIRECTORY, VolumeContent, VolumeSet};
+use crate::minio::variables::{MinioVariables, is_on};
+use crate::minio::volumes::{VolumeContent, VolumeSet};
 
 /// It lies in `identity/`, because older releases refuse a data directory with other names in it.
 const RECEIPT_FILE: &str = "identity/imported";
@@ -30,16 +27,27 @@ const AFTER_FAILURE: &str = "MinIO's files are unchanged. Remove the cause that 
      --leave-out into HOLDFAST_IMPORT_LEAVE_OUT, with commas between them, and their other flags into \
      HOLDFAST_IMPORT_FLAGS. Then start again, and the import continues";
 
+/// `None` unless the volumes are of the kind that is imported.
+pub fn receipt(volumes: &VolumeSet) -> Option<ImportReceipt> {
+    let [volume] = &volumes.paths[..] else { return None };
+    (volumes.contents[0].has_minio && volumes.is_nested()).then(|| ImportReceipt {
+        volume: std::path::absolute(volume).unwrap_or_else(|_| volume.clone()),
+        file: volume.join(NESTED_DIRECTORY).join(RECEIPT_FILE),
+    })
+}
+
+/// Before an import, it also adds those of MinIO's stored settings to the variables that the cluster keeps.
 pub fn plan(
     args: &MinioArgs,
     volumes: &VolumeSet,
+    variables: &mut MinioVariables,
     warnings: &mut Vec<String>,
 ) -> Result<Option<DirectoryImport>, Failure> {
     let Some(index) = volumes.contents.iter().position(|content| content.has_minio) else {
         return Ok(None);
     };
     let (volume, shown) = (&volumes.paths[index], volumes.paths[index].display());
-    if volumes.paths.len() > 1 || !volumes.is_nested() {
+    let Some(receipt) = receipt(volumes) else {
         // No import can be under way here, so MinIO's files are strangers beside a founded node (rule R7).
         let is_founded = |content: &VolumeContent| content.is_direct || content.is_nested;
         if volumes.contents.iter().filter(|one| one.has_minio).all(is_founded) {
@@ -50,32 +58,27 @@ pub fn plan(
             format!("{shown} holds MinIO's data, which is imported only from a single volume that holds nothing else"),
             "start Holdfast on other directories, and copy the data from a running MinIO with `holdfast import`",
         ));
-    }
-    let [receipt, served_record] = [RECEIPT_FILE, SERVED_FILE].map(|name| volume.join(NESTED_DIRECTORY).join(name));
-    let last_start = last_start_of_minio(volume);
-    if let Some(at_import) = read_record(&receipt)? {
-        let mut lines = at_import.split_whitespace();
-        if lines.next() != Some(last_start.as_str()) {
-            warnings.push(format!(
-                "MinIO seems to have used {shown} again after the import, and what it wrote since is not served. To take \
-                 MinIO's present data instead of Holdfast's, move {NESTED_DIRECTORY} out of the volume, and start with \
-                 HOLDFAST_IMPORT_MINIO=yes. To end this warning, write {last_start} into {}",
-                receipt.display()
-            ));
-        }
-        if lines.next() == Some(DirectoryImport::INCOMPLETE) {
+    };
+    let refusal = |error: VolumeError| Failure::usage(error.what, error.advice);
+    let opened = MinioVolume::open(volume).map_err(refusal);
+    let mut leave_out = leave_out_words(args.import_leave_out.as_deref().unwrap_or_default());
+    // The import itself reports settings that cannot be read.
+    let stored = opened.as_ref().ok().and_then(|it| it.stored_config().ok());
+    let stored = stored.unwrap_or_default();
+    if let Some(text) = read_record(&receipt.file)? {
+        if text.split_whitespace().nth(1) == Some(ImportReceipt::INCOMPLETE) {
             warnings.push(format!(
                 "the import of {shown} has left objects behind, because their files are damaged. The log of that start \
                  names them: store them anew. To end this warning, remove the line `{}` from {}",
-                DirectoryImport::INCOMPLETE,
-                receipt.display()
+                ImportReceipt::INCOMPLETE,
+                receipt.file.display()
             ));
         }
+        warn_of_settings(&stored, &mut leave_out, warnings);
         return Ok(None);
     }
-    let refusal = |error: VolumeError| Failure::usage(error.what, error.advice);
-    let opened = MinioVolume::open(volume).map_err(refusal);
     // Once clients have been served, neither a missing variable nor the state of MinIO's files stops the server.
+    let served_record = volume.join(NESTED_DIRECTORY).join(SERVED_FILE);
     let served = read_record(&served_record)?;
     if served.is_none() && !args.import_minio.as_deref().is_some_and(is_on) {
         let obstacle = opened
@@ -91,31 +94,93 @@ pub fn plan(
         ));
     }
     let remote = opened.as_ref().ok().map(MinioVolume::remote_name);
-    let leave_out = leave_out_words(args.import_leave_out.as_deref().unwrap_or_default());
     let [ignores_room, allows_deletions] = flags(args.import_flags.as_deref().unwrap_or_default())?;
     if served.is_none() {
         let opened = opened?;
+        // Only the import waits for a hidden MinIO to show, because no port is open yet for a liveness probe.
         opened.require_stopped().map_err(refusal)?;
+        require_words(&stored, &leave_out)?;
+        adopt_settings(&stored, variables, warnings);
         // This check only spares a founding, and cannot subtract what is left out. The command has the exact one.
         if !volumes.has_node() && leave_out.is_empty() && !ignores_room {
-            check_room(volume, &opened.buckets().map_err(refusal)?)?;
+            check_room(volume, &opened.buckets().map_err(refusal)?.0)?;
         }
+    } else {
+        warn_of_settings(&stored, &mut leave_out, warnings);
     }
     warnings.push(format!(
         "the import stores a second copy in {shown}/{NESTED_DIRECTORY}, and waits if the disk gets full. MinIO would then \
          lack room, too: enlarge the volume, or remove {NESTED_DIRECTORY}, which loses what clients have written here"
     ));
     Ok(Some(DirectoryImport {
-        directory: std::path::absolute(volume).unwrap_or_else(|_| volume.clone()),
+        directory: receipt.volume.clone(),
         remote,
         leave_out,
         ignores_room,
         allows_deletions,
         served_buckets: served.map(|names| names.lines().map(str::to_owned).collect()),
         served_record,
-        receipt: (receipt, last_start),
+        receipt,
         advice: AFTER_FAILURE.to_owned(),
     }))
+}
+
+/// Refuses the stored settings that would stop the start as variables, unless a word accepts their loss.
+fn require_words(stored: &StoredConfig, leave_out: &[String]) -> Result<(), Failure> {
+    let mut lost = stored.unsupported();
+    lost.retain(|setting| !leave_out.contains(&setting.word));
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let (mut words, settings): (Vec<_>, Vec<_>) = lost.into_iter().map(|it| (it.word, it.what)).unzip();
+    words.dedup();
+    Err(Failure::usage(
+        format!("the import would lose {}", settings.join(". It would also lose ")),
+        format!(
+            "to go on all the same, add {} to HOLDFAST_IMPORT_LEAVE_OUT",
+            words.join(",")
+        ),
+    ))
+}
+
+/// Accepts the loss of those settings with a warning, because a cluster that has served clients must start.
+fn warn_of_settings(stored: &StoredConfig, leave_out: &mut Vec<String>, warnings: &mut Vec<String>) {
+    for setting in stored.unsupported() {
+        if !leave_out.contains(&setting.word) {
+            warnings.push(format!(
+                "{} does not hold here, so review who has access with `holdfast key list`. To end this warning, add {} \
+                 to HOLDFAST_IMPORT_LEAVE_OUT",
+                setting.name, setting.word
+            ));
+            leave_out.push(setting.word);
+        }
+    }
+}
+
+/// Takes the stored origins and webhooks as variables. As in MinIO, a variable goes before a stored setting.
+fn adopt_settings(stored: &StoredConfig, variables: &mut MinioVariables, warnings: &mut Vec<String>) {
+    let mut names = vec!["MINIO_API_CORS_ALLOW_ORIGIN".to_owned()];
+    for (name, value) in &stored.variables {
+        let suffix = target_suffix(name, "MINIO_NOTIFY_WEBHOOK_ENABLE");
+        if let Some(suffix) = suffix.filter(|_| is_on(value) && !variables.0.contains_key(name)) {
+            let keys = ["ENABLE", "ENDPOINT", "AUTH_TOKEN", "CLIENT_CERT"];
+            names.extend(keys.map(|key| format!("MINIO_NOTIFY_WEBHOOK_{key}{suffix}")));
+        }
+    }
+    for name in names {
+        if let Some(value) = stored.variables.get(&name).filter(|value| *value != "*") {
+            variables.0.entry(name).or_insert_with(|| value.clone());
+        }
+    }
+    // The cluster does not keep a region, so it would change once MinIO's files are deleted.
+    let regions = ["MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME"];
+    if let Some(region) = regions.iter().find_map(|name| stored.variables.get(*name))
+        && !regions.iter().any(|name| variables.0.contains_key(*name))
+    {
+        warnings.push(format!(
+            "MinIO's stored region does not come along: set MINIO_SITE_REGION={region}"
+        ));
+    }
 }
 
 /// An unreadable record must not count as absent, because a new import would bring back deleted buckets.
@@ -139,12 +204,6 @@ fn flags(list: &str) -> Result<[bool; 2], Failure> {
         )),
         None => Ok(FLAGS.map(|flag| given.contains(&flag))),
     }
-}
-
-/// Each start of MinIO replaces its directory for temporary files.
-fn last_start_of_minio(volume: &Path) -> String {
-    let status = volume.join(MINIO_DIRECTORY).metadata();
-    status.map_or(0, |status| status.mtime()).to_string()
 }
 
 /// A key may hold a comma, so a list of several lines has one word in each.
@@ -192,6 +251,7 @@ fn check_room(volume: &Path, buckets: &[String]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::minio::volumes::MINIO_DIRECTORY;
 
     #[test]
     fn words_are_separated_by_commas_or_else_by_lines() {
@@ -207,14 +267,20 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_volume_needs_no_variable_and_warns_if_minio_has_run_again() {
+    fn an_imported_volume_needs_no_variable_and_warns_if_objects_stayed_behind() {
         let volume = std::env::temp_dir().join(format!("holdfast-imported-{}", std::process::id()));
         for directory in [MINIO_DIRECTORY, ".holdfast/identity"] {
             std::fs::create_dir_all(volume.join(directory)).expect("makes");
         }
         let planned = || {
             let (volumes, mut warnings) = (VolumeSet::read(std::slice::from_ref(&volume))?, Vec::new());
-            plan(&MinioArgs::default(), &volumes, &mut warnings).map(|import| (import, warnings.len()))
+            plan(
+                &MinioArgs::default(),
+                &volumes,
+                &mut MinioVariables::of(""),
+                &mut warnings,
+            )
+            .map(|import| (import, warnings.len()))
         };
         assert!(planned().is_err_and(|failure| failure.advice.contains("HOLDFAST_IMPORT_MINIO=yes")));
         std::fs::write(volume.join(NESTED_DIRECTORY).join(SERVED_FILE), "logs\nphotos").expect("writes");
@@ -226,11 +292,7 @@ mod tests {
             Some(2)
         );
         let receipt = volume.join(NESTED_DIRECTORY).join(RECEIPT_FILE);
-        for (at_import, warning_count) in [
-            (last_start_of_minio(&volume), 0),
-            ("1".to_owned(), 1),
-            (format!("{}\nincomplete\n", last_start_of_minio(&volume)), 1),
-        ] {
+        for (at_import, warning_count) in [("volume-1@1", 0), ("1\nincomplete\n", 1)] {
             std::fs::write(&receipt, at_import).expect("writes");
             assert_eq!(planned(), Ok((None, warning_count)));
         }

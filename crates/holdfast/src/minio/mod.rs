@@ -14,7 +14,6 @@ mod volumes;
 mod addresses;
 mod import;
 mod provisioning;
-mod unsupported;
 
 // Layer: the whole translation, in the mode and outside it.
 mod mode;

@@ -15,7 +15,7 @@ use crate::minio::command_line::MinioArgs;
 use crate::minio::outside_mode::complete_settings;
 use crate::minio::variables::{self, MinioVariables, ROOT_RULES};
 use crate::minio::volumes::VolumeSet;
-use crate::minio::{addresses, import, provisioning, unsupported};
+use crate::minio::{addresses, import, provisioning};
 use crate::server::master_key;
 
 /// What these ask for holds anyway, or they are meant for a script or a unit file.
@@ -28,27 +28,49 @@ const ACCEPTED: [&str; 6] = [
     "MINIO_UPDATE",
 ];
 
+/// MinIO logs no requests, so its set-ups do not rotate the log, and a health check each second would fill the disk.
+const LOG_FILTER: &str = "info,access=off,deleted=off";
+
 /// Reads all sources of `holdfast server`, in MinIO mode or outside it. It keeps the caller's `warnings`.
 pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<String>) -> Result<Sources, Failure> {
     if !args.selects_mode()? {
         return config::gather(own, warnings, complete_settings);
     }
     check_flags(&own, args)?;
+    warnings.extend((args.ignored_flags.iter()).map(|flag| format!("the flag --{flag} has no effect in Holdfast")));
     let mut variables = MinioVariables::read(&mut warnings)?;
-    unsupported::check(&variables)?;
+    let untrimmed = variables.trim();
+    let of_founding = variables.check(&untrimmed)?;
     let has_file = own.config.is_some();
     let (settings, _) = config::merge_sources(own, &mut warnings, |_, _| None)?;
     let mut settings = settings.read_secret_files(&mut warnings)?;
     let volumes = VolumeSet::read(&volume_patterns(args, &mut variables, &settings, &mut warnings)?)?;
     volumes.check(&mut warnings)?;
+    for failure in of_founding {
+        if !volumes.has_node() {
+            return Err(failure);
+        }
+        warnings.push(format!("{}, so it counts as off: {}", failure.what, failure.advice));
+    }
     check_no_other_cluster(&settings, &volumes)?;
+    // Release 0.4.0 kept the white space, and the clients of a cluster that it has founded sign with that password.
+    for (name, value) in untrimmed
+        .into_iter()
+        .filter(|(_, value)| volumes.has_root_secret(value))
+    {
+        warnings.push(format!(
+            "{name} keeps its white space, because the cluster was founded with it"
+        ));
+        variables.0.insert(name, value);
+    }
     let root = root_key(&mut variables, &settings, &volumes, &mut warnings)?;
 
-    let mut wanted = provisioning::translate(&mut variables, &mut settings)?;
+    let import = import::plan(args, &volumes, &mut variables, &mut warnings)?;
+    let mut wanted = provisioning::translate(&mut variables, &mut settings, &mut warnings)?;
     let seeded = provisioning::seeded_policies(&volumes, &mut settings, &mut warnings);
     wanted.public_buckets.extend(seeded);
     wanted.follows_root_secret = root.is_some();
-    wanted.import = import::plan(args, &volumes, &mut warnings)?;
+    (wanted.import, wanted.receipt) = (import, import::receipt(&volumes));
     let has_minio = volumes.contents.iter().any(|content| content.has_minio);
     wanted.bucket_directories = Some(if has_minio {
         BucketDirectories::Kept
@@ -234,7 +256,7 @@ fn with_defaults(
         allow_shared_disk: Some(volumes.share_one_disk(is_ci_job)),
         shutdown_delay_s: Some(0),
         log_format: Some(if json { LogFormat::Json } else { LogFormat::Plain }),
-        log: (args.quiet > 0).then(|| "warn".to_owned()),
+        log: Some(if args.quiet > 0 { "warn" } else { LOG_FILTER }.to_owned()),
         ..NodeSettings::default()
     })
 }

@@ -49,10 +49,10 @@ fn apply(
         return Some(root);
     }
     let ip = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let mut completed = settings.clone();
+    let mut translated = Vec::new();
     for (name, value) in variables {
         match translate(&name, &value, ip, warnings) {
-            Some(setting) => completed = completed.or(setting),
+            Some(setting) => translated.push((name, setting)),
             None if name == "MINIO_VOLUMES" => warnings.push(format!(
                 "{}, whose data lie where --data says. To keep them on that volume, start with `server {value}`",
                 no_effect(&name)
@@ -60,14 +60,35 @@ fn apply(
             None => warnings.push(no_effect(&name)),
         }
     }
-    match resolve(completed.clone().without_bootstrap()) {
-        Ok(_) => *settings = completed,
-        Err(failure) => warnings.push(format!(
-            "of MinIO's variables only the root user is used: {}",
-            failure.what
-        )),
+    let completed = (translated.iter()).fold(settings.clone(), |all, (_, setting)| all.or(setting.clone()));
+    if resolve(completed.clone().without_bootstrap()).is_ok() {
+        *settings = completed;
+    } else {
+        add_those_that_fit(translated, settings, warnings);
     }
     Some(root)
+}
+
+fn add_those_that_fit(
+    translated: Vec<(String, NodeSettings)>,
+    settings: &mut NodeSettings,
+    warnings: &mut Vec<String>,
+) {
+    for (name, setting) in translated {
+        // Release 0.4.0 ignored the addresses beside a variable that did not fit, so they would move a node's ports.
+        if setting.s3_bind.or(setting.rest_bind).is_some() {
+            warnings.push(format!(
+                "{}, while one of MinIO's variables does not fit",
+                no_effect(&name)
+            ));
+            continue;
+        }
+        let completed = settings.clone().or(setting);
+        match resolve(completed.clone().without_bootstrap()) {
+            Ok(_) => *settings = completed,
+            Err(failure) => warnings.push(format!("{}: {}", no_effect(&name), failure.what)),
+        }
+    }
 }
 
 fn translate(name: &str, value: &str, ip: IpAddr, warnings: &mut Vec<String>) -> Option<NodeSettings> {
@@ -136,6 +157,14 @@ mod tests {
                 "{line}"
             );
         }
+    }
+
+    /// A domain with a port made the server drop all other variables, so the first buckets were missing.
+    #[test]
+    fn a_variable_that_does_not_fit_leaves_the_others_in_force_and_moves_no_port() {
+        let line = "ACCESS_KEY=old SECRET_KEY=0123456789abcdef DOMAIN=a.org:9000 DEFAULT_BUCKETS=app ADDRESS=:7000";
+        let expected = toml::from_str("first_buckets = ['app']").expect("settings");
+        assert_eq!(applied(line, ""), (Some("old".to_owned()), expected, 2));
     }
 
     #[test]

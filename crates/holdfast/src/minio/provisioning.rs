@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
+use holdfast_minio_volume::target_suffix;
 use holdfast_objects::encryption::MasterKey;
 use holdfast_objects::features::events::webhooks::Webhook;
 use holdfast_s3::limits::POLICY_BYTES_MAX;
+use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::sts::is_name;
 use holdfast_terminal::failure::Failure;
@@ -13,7 +15,6 @@ use holdfast_text::text_file;
 use serde_json::json;
 
 use crate::config::{NodeSettings, Provisioning, PublicBucket, WebhookTarget};
-use crate::minio::unsupported::target_suffix;
 use crate::minio::variables::{MinioVariables, is_on, items};
 use crate::minio::volumes::{MINIO_BUCKETS, MINIO_DIRECTORY, VolumeSet};
 
@@ -34,13 +35,25 @@ const UPLOAD: [&[&str]; 2] = [
 ];
 
 /// It also adds the first buckets to the settings.
-pub fn translate(variables: &mut MinioVariables, settings: &mut NodeSettings) -> Result<Provisioning, Failure> {
+pub fn translate(
+    variables: &mut MinioVariables,
+    settings: &mut NodeSettings,
+    warnings: &mut Vec<String>,
+) -> Result<Provisioning, Failure> {
     let mut public_buckets = Vec::new();
     // Bitnami's image reads this variable, as BUCKET[:POLICY].
     for item in items(&variables.take("MINIO_DEFAULT_BUCKETS").unwrap_or_default()) {
         let (name, access) = item.split_once(':').unwrap_or((item, ""));
+        // MinIO's own image ignores the variable, so a set-up may have carried a wrong item for years.
+        if let Err(error) = check_bucket_name(name) {
+            warnings.push(format!(
+                "`{name}` in MINIO_DEFAULT_BUCKETS is not created: {}",
+                error.message
+            ));
+            continue;
+        }
         settings.first_buckets.get_or_insert_default().push(name.to_owned());
-        public_buckets.extend(public_bucket(name, access)?);
+        public_buckets.extend(public_bucket(name, access, warnings));
     }
     Ok(Provisioning {
         encryption_key: encryption_key(variables)?,
@@ -50,17 +63,18 @@ pub fn translate(variables: &mut MinioVariables, settings: &mut NodeSettings) ->
     })
 }
 
-fn public_bucket(name: &str, access: &str) -> Result<Option<PublicBucket>, Failure> {
+fn public_bucket(name: &str, access: &str, warnings: &mut Vec<String>) -> Option<PublicBucket> {
     let grants = match access {
-        "" | "none" | "private" => return Ok(None),
+        "" | "none" | "private" => return None,
         "download" => vec![DOWNLOAD],
         "upload" => vec![UPLOAD],
         "public" => vec![DOWNLOAD, UPLOAD],
         _ => {
-            return Err(Failure::usage(
-                format!("`{access}` in MINIO_DEFAULT_BUCKETS is no policy"),
-                format!("write {name}:download, {name}:upload, {name}:public, or {name} alone"),
+            warnings.push(format!(
+                "`{access}` in MINIO_DEFAULT_BUCKETS is no policy, so {name} is private: write {name}:download, \
+                 {name}:upload or {name}:public"
             ));
+            return None;
         }
     };
     let statement = |index: usize, resource: String| {
@@ -73,11 +87,11 @@ fn public_bucket(name: &str, access: &str) -> Result<Option<PublicBucket>, Failu
         statement(0, format!("arn:aws:s3:::{name}")),
         statement(1, format!("arn:aws:s3:::{name}/*")),
     ];
-    Ok(Some(PublicBucket {
+    Some(PublicBucket {
         name: name.to_owned(),
         policy: json!({ "Version": "2012-10-17", "Statement": statements }).to_string(),
         takes_unsigned_writes: access != "download",
-    }))
+    })
 }
 
 /// The policies that an entry point has left for MinIO's first start. It also adds their buckets to the first ones.
@@ -170,12 +184,18 @@ mod tests {
     use super::*;
 
     fn translated(line: &str) -> Result<Provisioning, String> {
-        translate(&mut MinioVariables::of(line), &mut NodeSettings::default()).map_err(|failure| failure.what)
+        translate(
+            &mut MinioVariables::of(line),
+            &mut NodeSettings::default(),
+            &mut Vec::new(),
+        )
+        .map_err(|failure| failure.what)
     }
 
     #[test]
     fn only_upload_and_public_let_strangers_write() {
-        let public = translated("DEFAULT_BUCKETS=aaa,bbb:none;ccc:download, ddd:upload eee:public").expect("valid");
+        let public = translated("DEFAULT_BUCKETS=aaa,bbb:none;ccc:download, ddd:upload eee:public fff:open G_g:public")
+            .expect("valid");
         let rights = public.public_buckets.iter().map(|bucket| {
             let allows = |action: &str| bucket.policy.contains(&format!("\"s3:{action}\""));
             assert_eq!(allows("PutObject"), bucket.takes_unsigned_writes);
@@ -204,7 +224,6 @@ mod tests {
     #[test]
     fn refusals_name_the_variable() {
         for (line, cause) in [
-            ("DEFAULT_BUCKETS=aaa:open", "MINIO_DEFAULT_BUCKETS"),
             ("KMS_SECRET_KEY=key:AAAA", "MINIO_KMS_SECRET_KEY"),
             ("NOTIFY_WEBHOOK_ENABLE_a=on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_a"),
             ("NOTIFY_WEBHOOK_ENABLE=on|NOTIFY_WEBHOOK_ENDPOINT=a", "its URL"),

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::types::bucket::is_valid_key_id;
+pub use holdfast_minio_volume::is_on;
+use holdfast_minio_volume::{unclear_switches, unsupported_variables};
 use holdfast_node::cluster::RootKey;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::secret_file;
@@ -20,6 +22,8 @@ const PASSWORD_BYTES_MAX: usize = 1024;
 const ENV_FILE_BYTES_MAX: u64 = 1 << 20;
 /// Where Docker mounts secrets. MinIO looks there for a file that is given by its name alone.
 const SECRETS_DIRECTORY: &str = "/run/secrets";
+/// MinIO's image names this file of variables, which need not exist.
+const IMAGE_ENV_FILE: &str = "config.env";
 
 pub const ROOT_RULES: &str = "MINIO_ROOT_USER needs 3 to 128 letters, digits, `-`, `_`, `.`, `@` and `+`, and \
      MINIO_ROOT_PASSWORD 8 to 1,024 characters on one line";
@@ -34,7 +38,11 @@ impl MinioVariables {
         let Some(name) = variables.take("MINIO_CONFIG_ENV_FILE") else {
             return Ok(variables);
         };
-        let Some(path) = find_file(&name) else {
+        let (name, path) = (name.trim(), find_file(name.trim()));
+        if name == IMAGE_ENV_FILE && !path.as_deref().is_some_and(Path::is_file) {
+            return Ok(variables);
+        }
+        let Some(path) = path else {
             warnings.push(format!(
                 "MINIO_CONFIG_ENV_FILE has no effect, because {name} does not exist"
             ));
@@ -68,6 +76,35 @@ impl MinioVariables {
         }
         self.0.retain(|_, value| !value.is_empty());
         Ok(())
+    }
+
+    /// Removes the white space around each value, as MinIO does. Returns the values that had some, as they were.
+    pub fn trim(&mut self) -> BTreeMap<String, String> {
+        let mut untrimmed = BTreeMap::new();
+        for (name, value) in self.0.iter_mut().filter(|(_, value)| value.trim() != value.as_str()) {
+            let trimmed = value.trim().to_owned();
+            untrimmed.insert(name.clone(), std::mem::replace(value, trimmed));
+        }
+        self.0.retain(|_, value| !value.is_empty());
+        untrimmed
+    }
+
+    /// Refuses the variables that Holdfast cannot honour. It returns those refusals that must stop only a founding, because
+    /// release 0.4.0 took these switches for off, and a cluster with data must still start.
+    pub fn check(&self, untrimmed: &BTreeMap<String, String>) -> Result<Vec<Failure>, Failure> {
+        let unclear = unclear_switches(&self.0).into_iter();
+        let mut of_founding = Vec::from_iter(
+            unclear.map(|name| Failure::usage(format!("{name} is neither on nor off"), "set it to `on` or to `off`")),
+        );
+        for (name, advice) in unsupported_variables(&self.0) {
+            let what = format!("Holdfast cannot do what {name} asks for");
+            let advice = format!("remove it, and {advice}");
+            if !(untrimmed.contains_key(name) && self.0.get(name).is_some_and(|value| is_on(value))) {
+                return Err(Failure::usage(format!("{what}, so it does not start"), advice));
+            }
+            of_founding.push(Failure::usage(what, advice));
+        }
+        Ok(of_founding)
     }
 
     pub fn take(&mut self, name: &str) -> Option<String> {
@@ -104,10 +141,6 @@ fn find_file(name: &str) -> Option<PathBuf> {
 
 pub fn no_effect(name: &str) -> String {
     format!("the variable {name} has no effect in Holdfast")
-}
-
-pub fn is_on(value: &str) -> bool {
-    ["on", "true", "t", "yes", "1", "enable", "enabled"].contains(&value.to_ascii_lowercase().as_str())
 }
 
 /// The items of a list, with the separators of both MinIO and Bitnami.
@@ -174,6 +207,24 @@ mod tests {
         assert_eq!(variables.overrule(file), Ok(()));
         assert_eq!(variables.0, MinioVariables::of("ROOT_USER=a=b").0);
         assert_eq!(variables.overrule("# root\nsecret"), Err(2));
+    }
+
+    #[test]
+    fn values_are_trimmed_and_a_switch_that_once_counted_as_off_stops_only_a_founding() {
+        for (line, expected) in [
+            (
+                "NOTIFY_WEBHOOK_ENABLE_A=on |API_ROOT_ACCESS=on\n|ETCD_ENDPOINTS= ",
+                Some(0),
+            ),
+            ("NOTIFY_WEBHOOK_ENABLE_A=onn", Some(1)),
+            ("NOTIFY_KAFKA_ENABLE=on ", Some(1)),
+            ("NOTIFY_KAFKA_ENABLE=on", None),
+            ("API_ROOT_ACCESS=off ", None),
+        ] {
+            let mut variables = MinioVariables::of(line);
+            let untrimmed = variables.trim();
+            assert_eq!(variables.check(&untrimmed).ok().map(|it| it.len()), expected, "{line}");
+        }
     }
 
     #[test]

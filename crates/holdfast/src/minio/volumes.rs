@@ -32,6 +32,8 @@ pub struct VolumeContent {
     pub member: Option<StoredMember>,
     /// The directories that stand for buckets.
     pub bucket_names: Vec<String>,
+    /// A plain file that it holds. MinIO serves only directories, so no client misses this file.
+    pub stray_file: Option<String>,
     /// What else it holds, as the end of a sentence about the volume.
     pub foreign: Option<String>,
     /// What to do about that, unless it is other data.
@@ -80,7 +82,9 @@ impl VolumeContent {
             if belongs_to_volume(&name) || name == MINIO_DIRECTORY || (name == "lock" && kind.is_file()) {
                 continue;
             }
-            if !kind.is_dir() || !holds_no_data(&entry.path()) {
+            if kind.is_file() {
+                self.stray_file = Some(name);
+            } else if !kind.is_dir() || !holds_no_data(&entry.path()) {
                 self.foreign = Some(format!("holds files that are not Holdfast's: {name}"));
             } else if check_bucket_name(&name).is_err() {
                 self.foreign = Some(format!("holds a directory whose name no bucket can have: {name}"));
@@ -150,6 +154,19 @@ impl VolumeSet {
         self.contents.iter().filter_map(|content| content.member.as_ref())
     }
 
+    /// Whether the cluster on these volumes was founded with this secret of the root key.
+    pub fn has_root_secret(&self, secret: &str) -> bool {
+        let answered = self
+            .paths
+            .iter()
+            .zip(&self.contents)
+            .filter(|(_, it)| it.member.is_some());
+        let identities =
+            answered.filter_map(|(path, _)| NodeIdentity::load(&locate(&path.join(NESTED_DIRECTORY))).ok()?);
+        let mut clusters = identities.filter_map(|identity| ClusterSpec::decode(&identity.layout).ok());
+        clusters.any(|cluster| cluster.root.secret == secret)
+    }
+
     /// The host of the members on more than half of the volumes. Fewer may have come from another machine (rule K1).
     pub fn majority_host(&self) -> Option<&str> {
         let hosts = Vec::from_iter(self.members().filter_map(|member| member.host.as_deref()));
@@ -188,6 +205,11 @@ impl VolumeSet {
                 return Err(Failure::usage(
                     format!("{path} holds two nodes of Holdfast, one of them in {NESTED_DIRECTORY}"),
                     format!("start the one that you mean with --data {path} or --data {path}/{NESTED_DIRECTORY}"),
+                ));
+            }
+            if let Some(name) = &content.stray_file {
+                warnings.push(format!(
+                    "{path} holds files that are not Holdfast's: {name}. That is not served"
                 ));
             }
             let Some(foreign) = &content.foreign else { continue };
@@ -234,6 +256,7 @@ mod tests {
             ("photos/.gitkeep photos/2026/", Ok("photos")),
             (".minio.sys/buckets/photos/policy.json photos/", Ok("photos")),
             (".minio.sys/buckets/ photos/cat/xl.meta", Err("not Holdfast's: photos")),
+            ("README.md photos/", Ok("photos")),
             ("photos/cat.jpg", Err("not Holdfast's: photos")),
             ("disk1/.holdfast/lock", Err("not Holdfast's: disk1")),
             ("Photos/", Err("no bucket can have: Photos")),

@@ -46,6 +46,10 @@ pub async fn bootstrap(
             check_intended(config)?;
             let root = secrets::root_key(config)?;
             let founding = found_alone(&data, description, encode_cluster(config, root)).map_err(founding_failure)?;
+            if config.provisioning.import.is_some() {
+                tracing::info!(cluster = %founding.identity.cluster, "this node founded a cluster for the import");
+                return Ok(founding.identity);
+            }
             warn!(
                 cluster = %founding.identity.cluster, data = %std::path::absolute(&data).unwrap_or(data).display(),
                 "the data directory was empty, so this node founded a new, empty cluster of one node. If you expected data \

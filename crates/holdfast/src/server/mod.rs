@@ -56,6 +56,7 @@ use client_limits::ClientLimits;
 use data_dir::DataDir;
 use provisioning::Provisioner;
 use provisioning::import::StartupImport;
+use provisioning::receipt::ReceiptWatch;
 use service::RunningFrontends;
 use signals::{SignalRequest, Signals};
 use worker::{NodeProgress, Worker};
@@ -419,6 +420,7 @@ async fn serve(
     let keeping_files = secrets::keep_files_current(config, data_dir, node)?;
     let (mut frontends, _renewing) = bind_frontends(setup, node).await?;
     let import = StartupImport::prepare(config, node, &mut frontends).await?;
+    let receipt = ReceiptWatch::start(config, frontends.backend()).await;
     let code = node.layout().default_code().map(|code| code.to_string());
     if let Some(worker) = worker {
         worker.open(frontends.own_metrics(), code.clone()).await;
@@ -439,6 +441,7 @@ async fn serve(
         {
             return failure;
         }
+        receipt.poll().await;
         std::future::pending().await
     };
     let reason = tokio::select! {

@@ -16,7 +16,7 @@ use crate::allocator;
 use crate::config::{LogFormat, ServerConfig};
 use crate::server::client_limits::{self, ClientLimits};
 use crate::server::signals::{SignalRequest, Signals};
-use crate::server::{logging, machine, signals, supervisor};
+use crate::server::{logging, machine, signals, supervisor, warnings};
 
 /// How long running requests may take to finish after the ports have closed. Most supervisors kill
 /// a process after 30 s, and the shutdown delay and the last sync need some of them.
@@ -41,11 +41,8 @@ pub fn log_warnings(config: &ServerConfig) {
     for warning in &config.warnings {
         warn!("{warning}");
     }
-    if config.tls.is_none() && config.secrets_without_tls.is_none() && !config.rest_bind.ip().is_loopback() {
-        warn!(
-            "INSECURE: the admin token and sign-ins are accepted over plain HTTP. Use TLS, refuse them with \
-             --secrets-without-tls=false, or trust this network with --secrets-without-tls"
-        );
+    if let Some(warning) = warnings::plain_http(config) {
+        warn!("{warning}");
     }
     if config.trusted_proxies.trusts_everybody() {
         warn!(

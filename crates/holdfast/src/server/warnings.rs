@@ -29,12 +29,24 @@ pub fn log(config: &ServerConfig) {
     if let Some(warning) = client_limits::memory_warning(config) {
         warn!("{warning}");
     }
-    for (port, address) in public_without_tls(config) {
-        warn!(
-            "INSECURE: {port} is served without TLS on {address}. Anyone on that network can read every object and replay \
-             requests. Set --tls-cert and --tls-key, or --tls-auto, or bind the port to loopback"
-        );
-    }
+}
+
+/// The one warning about all ports that others can reach without TLS.
+pub fn plain_http(config: &ServerConfig) -> Option<String> {
+    let ports = public_without_tls(config);
+    let ports = Vec::from_iter(ports.iter().map(|(port, address)| format!("{port} on {address}")));
+    let secrets = if config.secrets_without_tls.is_none() && !config.rest_bind.ip().is_loopback() {
+        ". The admin token and sign-ins are accepted over plain HTTP, too: --secrets-without-tls=false refuses them"
+    } else {
+        ""
+    };
+    (!ports.is_empty()).then(|| {
+        format!(
+            "INSECURE: clients are served without TLS: {}. Anyone on that network can read every object and replay \
+             requests. Turn on TLS, as with --tls-cert and --tls-key, or bind the ports to loopback{secrets}",
+            ports.join(" and ")
+        )
+    })
 }
 
 /// Warns of the file systems of one member. A launcher must not call this, because it touches no disk.

@@ -136,7 +136,7 @@ fn what_cannot_be_honoured_stops_the_start_before_anything_is_written() {
             format!("{ROOT} MINIO_NOTIFY_KAFKA_ENABLE=on"),
             "MINIO_NOTIFY_KAFKA_ENABLE",
         ),
-        (format!("{ROOT} MINIO_DEFAULT_BUCKETS=Media"), "not a valid bucket name"),
+        (format!("{ROOT} MINIO_NOTIFY_WEBHOOK_ENABLE=onn"), "neither on nor off"),
     ] {
         node.says(&format!("{variables} {SERVER} data"), 2, &[cause]);
     }

@@ -14,7 +14,7 @@ use holdfast_objects::access::identity::{KeyDetails, UserKind};
 use holdfast_objects::access::keys::new_secret;
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::admin::identity::{AdminError, AdminResult, Identities, Kind};
+use holdfast_objects::admin::identity::{AdminError, AdminResult, Identities, KeyChange, Kind};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::admin::chosen_keys::check_key_of;
@@ -53,6 +53,8 @@ pub(crate) struct NewKeyQuery {
     /// `policy` is in MinIO's dialect. The key gets its translation, and `mc admin` shows the text. Default: `false`
     #[serde(default)]
     minio_dialect: bool,
+    /// What `mc admin` shows beside the name: at most 1,000 characters. Default: none
+    description: Option<String>,
 }
 
 /// List access keys
@@ -387,6 +389,11 @@ fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<Acce
         ..KeyDetails::default()
     };
     details.store_in(&mut key);
+    let described = KeyChange {
+        description: query.description.clone(),
+        ..KeyChange::default()
+    };
+    described.apply(&mut key)?;
     Ok(key)
 }
 

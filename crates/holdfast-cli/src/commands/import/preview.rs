@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::commands::import::plan::{BucketAction, BucketImport, Omission};
 
 const NEVER_IMPORTED: &str = "Never imported: objects under a customer's key (SSE-C), open uploads, the ACLs of objects, \
-                              LDAP identities, and the right to upload without a signature.";
+                              and LDAP identities.";
 const LOCKS: &str = "Locks come along. Nobody can delete a version under a compliance lock, or its bucket, before the \
                      lock ends, so rehearse on a cluster that you can throw away.";
 const LIFECYCLE: &str = "Lifecycle rules delete nothing until `holdfast import finish`, which says what will expire.";
@@ -41,7 +41,8 @@ pub const MINIO_DIFFERENCES: [&str; 6] = [
     ACLS_REFUSED,
     "REDUCED_REDUNDANCY is stored as STANDARD.",
     "User metadata outside ASCII is returned in RFC 2047's form, =?UTF-8?B?...?=, as by AWS. Clients must decode it.",
-    "MinIO aborts abandoned uploads after a day. Here that needs `holdfast bucket set BUCKET --abort-uploads 1d`.",
+    "MinIO aborts abandoned uploads after a day. Here they stay for a week, unless you run `holdfast bucket set BUCKET \
+     --abort-uploads 1d`.",
     ROOT_NOT_IMPORTED,
 ];
 

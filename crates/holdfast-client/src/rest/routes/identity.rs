@@ -121,6 +121,24 @@ impl RestClient {
             .await
     }
 
+    /// Like [`RestClient::create_key_once`], with the description that `mc admin` shows. Release 0.4.0 ignores that.
+    /// `is_minio_dialect` tells the dialect of the key's policy.
+    pub async fn import_minio_key(
+        &self,
+        new: &NewKey,
+        is_minio_dialect: bool,
+        description: &str,
+    ) -> Result<RestAnswer<KeyCreated>, Error> {
+        let dialect = if is_minio_dialect { "true" } else { "false" };
+        let query = &[
+            ("once", "true"),
+            ("minio_dialect", dialect),
+            ("description", description),
+        ];
+        self.ask(Call::new(Method::POST, &["keys"]).query(query).json(new))
+            .await
+    }
+
     /// Like [`RestClient::roles`], with their named policies.
     pub async fn roles_in_detail(&self) -> Result<RestAnswer<RoleDetailsList>, Error> {
         self.ask(Call::new(Method::GET, &["roles"])).await

@@ -113,11 +113,14 @@ impl AddressBook {
         let Some(known) = members.get_mut(&self.me).filter(|known| known.at != own) else {
             return false;
         };
-        tracing::info!(
-            from = known.at.peer,
-            to = own.peer,
-            "this node has a new address, which it announces to the other members"
-        );
+        // The addresses for clients change with each new container, which is not worth a line.
+        if known.at.peer != own.peer {
+            tracing::info!(
+                from = known.at.peer,
+                to = own.peer,
+                "this node has a new address, which it announces to the other members"
+            );
+        }
         *known = AddressRecord {
             at: own,
             since_ms: now_ms.max(known.since_ms + 1),

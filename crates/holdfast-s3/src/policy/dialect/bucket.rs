@@ -11,9 +11,6 @@ use super::conditions::{Subject, entries, texts};
 use super::identity::ADDRESS_NOTE;
 use super::statement::{SourceStatement, Statement, policy_text};
 
-/// What `mc anonymous` allows beyond reading.
-const WRITING_ACTIONS: [&str; 3] = ["*", "PutObject", "DeleteObject"];
-
 /// The policy that an imported bucket gets.
 #[derive(Debug, Default)]
 pub struct NarrowedBucketPolicy {
@@ -73,9 +70,6 @@ pub fn narrow_bucket_policy(json: &str, is_minio: bool) -> NarrowedBucketPolicy 
 fn effect_note(statement: &Statement) -> &'static str {
     if statement.denies {
         "a Deny for \"*\" binds all keys here; MinIO applies it only to unsigned requests"
-    } else if statement.actions.iter().any(|action| WRITING_ACTIONS.contains(action)) {
-        "unsigned writes are refused until you run `holdfast bucket set BUCKET --unsigned-writes on`, unless \
-         `holdfast cluster defaults` lets them follow the policy"
     } else {
         "an Allow for \"*\" is narrowed to unsigned requests, and covers older versions only if it names their actions"
     }

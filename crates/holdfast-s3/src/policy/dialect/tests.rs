@@ -164,7 +164,7 @@ fn a_public_bucket_gives_keys_nothing() {
         Permission::Unstated
     );
     assert_eq!(AccessPolicy::parse(&policy, bucket).unwrap().warnings(), [""; 0]);
-    assert_eq!((narrowed.notes.len(), narrowed.inexpressible_deny), (3, false));
+    assert_eq!((narrowed.notes.len(), narrowed.inexpressible_deny), (2, false));
 
     let unknown = json!({ "StringEquals": { "aws:groups": ["guests"] } });
     statements.push(with(

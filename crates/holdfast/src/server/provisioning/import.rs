@@ -33,8 +33,9 @@ use tokio::sync::Notify;
 use tracing::{error, info, warn};
 
 use crate::advice::AdvisedError;
-use crate::config::{DirectoryImport, ServerConfig};
+use crate::config::{DirectoryImport, ImportReceipt, ServerConfig};
 use crate::server::provisioning::Provisioner;
+use crate::server::provisioning::receipt::volume_state;
 use crate::server::reexec::own_program;
 use crate::server::secrets;
 
@@ -148,6 +149,8 @@ impl StartupImport {
             ended.extend(served.difference(&running).cloned());
         }
         let cannot_run = |error: io::Error| Failure::io("`holdfast import` cannot be run", &error);
+        // The state is taken first, so that no write falls between the child's last check and the receipt.
+        let text = volume_state(&self.wanted.directory);
         let mut child = self.spawn(&ended).map_err(cannot_run)?;
         let (output, notes) = (child.stdout.take(), child.stderr.take());
         let ((), report) = tokio::try_join!(relay_output(output), self.follow_notes(notes, client, is_safe))?;
@@ -159,11 +162,11 @@ impl StartupImport {
         if !has_finished {
             return Err(self.failure(&report.last_error.unwrap_or_else(|| format!("it ended with {status}"))));
         }
-        let (receipt, text) = &self.wanted.receipt;
+        let receipt = &self.wanted.receipt.file;
         if status.success() {
-            write_secret(receipt, text)?;
+            write_secret(receipt, &text)?;
         } else {
-            write_secret(receipt, &format!("{text}\n{}", DirectoryImport::INCOMPLETE))?;
+            write_secret(receipt, &format!("{text}\n{}", ImportReceipt::INCOMPLETE))?;
         }
         let directory = self.wanted.directory.display();
         if !status.success() {

@@ -1,7 +1,8 @@
 //! Sets up what the settings ask of the cluster, before clients are served.
 //!
 //! `registry.rs` writes secrets, defaults, webhooks, and the first buckets and key. `bucket_directories.rs` makes buckets
-//! of directories, which `directory_watch.rs` notices. `import.rs` fills the store from a directory.
+//! of directories, which `directory_watch.rs` notices. `import.rs` fills the store from a directory, and
+//! `receipt.rs` notices that the directory has changed since.
 //!
 //! **Invariant:** every start tries every step, because a node may be killed between its founding and any of them. So a
 //! step that is done changes nothing, and does not undo what an operator has changed since.
@@ -9,6 +10,7 @@
 pub mod bucket_directories;
 mod directory_watch;
 pub mod import;
+pub mod receipt;
 mod registry;
 
 use std::convert::Infallible;

@@ -26,6 +26,8 @@ use super::inventory::IdentityInventory;
 
 /// The longest name of a key.
 const NAME_CHARS_MAX: usize = 256;
+/// The longest description of a key.
+const DESCRIPTION_CHARS_MAX: usize = 1_000;
 /// A key keeps MinIO's text only if that and its policies have at most this size together, so that they fit its row.
 const KEPT_TEXTS_BYTES_MAX: usize = 12 << 10;
 const EXPIRED: &str = "it has expired";
@@ -50,6 +52,8 @@ pub(super) struct PlannedKey {
     pub new: NewKey,
     /// The text in MinIO's dialect of which the key's policy is the translation, for `mc admin` to show.
     pub minio_policy: Option<String>,
+    /// What `mc admin` shows beside the name. It may be empty.
+    pub description: String,
     /// The key or its user is disabled.
     pub is_off: bool,
     /// Why the import will not create this key.
@@ -91,6 +95,14 @@ struct Inheritance {
     obstacle: Option<Obstacle>,
 }
 
+/// What people read of a key.
+struct KeyLabels {
+    name: String,
+    /// The name that release 0.4.0 gave it, by which a repeated import recognises the key, too.
+    former_name: String,
+    description: String,
+}
+
 struct Planner<'a> {
     export: &'a IamExport,
     given: &'a Circumstances<'a>,
@@ -123,7 +135,7 @@ impl IdentityPlan {
         let mut parents = BTreeMap::new();
         for (name, user) in &export.users {
             let inheritance = planner.add_user(name, user);
-            planner.add_key(name, &user.secret_key, name, inheritance.clone());
+            planner.add_key(name, &user.secret_key, KeyLabels::of_user(name), inheritance.clone());
             parents.insert(name.as_str(), inheritance);
         }
         for (id, account) in &export.service_accounts {
@@ -252,6 +264,12 @@ impl<'a> Planner<'a> {
             if let Some(why) = flaw {
                 self.note(format!("the user {name} is disabled: {why}"));
             }
+            if let Some(group) = self.disabled_group(&attached).filter(|_| is_enabled) {
+                self.note(format!(
+                    "the user {name} is refused, because its group {group} is disabled. MinIO 2025 refuses it too, but \
+                     MinIO 2023 served it; `holdfast group remove` lets it in"
+                ));
+            }
             let admin = policies.iter().map(|policy| self.catalog.policies[*policy].admin).max();
             if admin == Some(AdminRights::All) {
                 self.note(operator_note(name, new.boundary.is_some(), inheritance.is_user_off));
@@ -349,26 +367,18 @@ impl<'a> Planner<'a> {
             rights.key.boundary = std::mem::replace(&mut rights.key.policy, own.key.policy);
             rights.flaw = rights.flaw.or(own.flaw);
         }
-        let name = match account.name.as_deref() {
-            None | Some("") => format!("of {parent}"),
-            Some(name) => format!("{name}, of {parent}"),
-        };
-        self.add_key(id, &account.secret_key, &name, rights);
+        self.add_key(id, &account.secret_key, KeyLabels::of_account(account), rights);
         Ok(())
     }
 
-    fn add_key(&mut self, id: &str, secret: &str, name: &str, rights: Inheritance) {
+    fn add_key(&mut self, id: &str, secret: &str, labels: KeyLabels, rights: Inheritance) {
         if let Err(why) = check_chosen_key(id, secret, is_valid_key_id) {
             self.note(format!("the key {id} is left out: {why}"));
             self.plan.left_out.push(id.to_owned());
             return;
         }
         let (mut new, mut flaw, cluster) = (rights.key, rights.flaw, self.given.cluster);
-        new.name = name
-            .chars()
-            .filter(|it| !it.is_control())
-            .take(NAME_CHARS_MAX)
-            .collect();
+        new.name = labels.name;
         (new.access_key_id, new.secret_access_key) = (Some(id.to_owned()), Some(secret.to_owned()));
         if rights.needs_boundary && self.boundary.is_some() {
             match boundary_without(new.boundary.as_deref(), self.given.closed_buckets) {
@@ -377,7 +387,7 @@ impl<'a> Planner<'a> {
             }
         }
         let obstacle = match cluster.keys.get(id) {
-            Some(name_here) if *name_here == new.name => Some(Obstacle::Alike),
+            Some(name_here) if [&new.name, &labels.former_name].contains(&name_here) => Some(Obstacle::Alike),
             Some(_) => Some(Obstacle::Foreign),
             None if cluster.deleted.keys.contains(id) => Some(Obstacle::Deleted),
             None if cluster.users.contains_key(id) && new.user.as_deref() != Some(id) => Some(Obstacle::Foreign),
@@ -392,11 +402,40 @@ impl<'a> Planner<'a> {
         self.plan.keys.push(PlannedKey {
             id: id.to_owned(),
             minio_policy: rights.minio_policy.filter(is_small),
+            description: Some(labels.description).filter(is_small).unwrap_or_default(),
             is_off: new.disabled || rights.is_user_off,
             new,
             obstacle,
         });
     }
+}
+
+impl KeyLabels {
+    fn of_user(name: &str) -> Self {
+        let name = printable(name, &[], NAME_CHARS_MAX);
+        Self {
+            former_name: name.clone(),
+            name,
+            description: String::new(),
+        }
+    }
+
+    fn of_account(account: &ServiceAccount) -> Self {
+        let (name, parent) = (account.name.as_deref().unwrap_or_default(), &account.parent);
+        let comma = if name.is_empty() { "" } else { ", " };
+        let description = account.description.as_deref().unwrap_or_default();
+        Self {
+            name: printable(name, &[], NAME_CHARS_MAX),
+            former_name: printable(&format!("{name}{comma}of {parent}"), &[], NAME_CHARS_MAX),
+            description: printable(description, &['\t', '\n', '\r'], DESCRIPTION_CHARS_MAX),
+        }
+    }
+}
+
+/// The start of the text, without control characters other than `kept`.
+fn printable(text: &str, kept: &[char], chars_max: usize) -> String {
+    let chars = text.chars().filter(|it| !it.is_control() || kept.contains(it));
+    chars.take(chars_max).collect()
 }
 
 impl Inheritance {

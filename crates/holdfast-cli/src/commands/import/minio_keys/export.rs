@@ -52,6 +52,7 @@ pub(super) struct ServiceAccount {
     pub claims: Option<BTreeMap<String, Value>>,
     pub session_policy: Option<Value>,
     pub name: Option<String>,
+    pub description: Option<String>,
     pub expiration: Option<String>,
 }
 
@@ -116,9 +117,13 @@ impl IamExport {
 
     pub(super) fn unpack(file: impl Read + Seek) -> Result<Self, String> {
         let mut archive = ZipArchive::new(file).map_err(|error| error.to_string())?;
-        Self::from_files(&mut |name| {
-            text_file::read_from(archive.by_name(&format!("{DIRECTORY}/{name}"))?, FILE_BYTES_MAX)
-        })
+        // An export that was unpacked and zipped again may lie in a folder. Among several exports, none is chosen.
+        let folders = archive.file_names().filter_map(|path| path.strip_suffix("users.json"));
+        let folder = match Vec::from_iter(folders.filter(|it| it.is_empty() || it.ends_with('/')))[..] {
+            [only] => only.to_owned(),
+            _ => format!("{DIRECTORY}/"),
+        };
+        Self::from_files(&mut |name| text_file::read_from(archive.by_name(&format!("{folder}{name}"))?, FILE_BYTES_MAX))
     }
 
     /// Every file that can hold a `Deny` or lead to one must be there, or a key would get more rights than it had.

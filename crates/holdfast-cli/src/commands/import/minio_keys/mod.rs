@@ -4,7 +4,7 @@
 //! **Invariants.** Rights never grow (rule M10). A user, key, group or policy that the cluster has or had is neither
 //! changed nor revived. Each is created whole and after all that it refers to, so a repeat completes an import.
 //!
-//! **Weak**: the export does not show whether MinIO leaves its decisions to an authorization plugin.
+//! **Weak**: an export does not show whether MinIO leaves its decisions to an authorization plugin. Only a volume does.
 
 mod accounts;
 mod catalog;
@@ -150,12 +150,12 @@ impl KeyImport {
             Some(_) => return Ok(false),
             // Until the upgrade has ended, no user can be deleted, and older members do not know the option.
             None if self.awaits_upgrade => rest.create_key(&key.new).await,
-            None if key.minio_policy.is_some() => {
+            None => {
                 let mut new = key.new.clone();
-                new.policy.clone_from(&key.minio_policy);
-                rest.create_minio_key_once(&new).await
+                new.policy = key.minio_policy.clone().or(new.policy);
+                rest.import_minio_key(&new, key.minio_policy.is_some(), &key.description)
+                    .await
             }
-            None => rest.create_key_once(&key.new).await,
         };
         match answer {
             Err(error) if error.has_code("key_exists") => Ok(false),

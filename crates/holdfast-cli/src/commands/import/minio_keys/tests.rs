@@ -235,6 +235,37 @@ fn a_repeat_completes_an_import_and_undoes_no_change() {
     }
 }
 
+/// The name of a service account got its parent appended, and the description was lost.
+#[test]
+fn a_service_account_keeps_its_labels_and_is_recognised_by_its_former_name() {
+    let (mut files, mut cluster) = (export_files(), IdentityInventory::default());
+    files["svcaccts"]["of-ann"]["name"] = json!("ci");
+    files["svcaccts"]["of-ann"]["description"] = json!("builds\u{7}\nnightly");
+    cluster.keys.insert("of-ann".to_owned(), "ci, of ann".to_owned());
+    let plan = plan_of(&files, &cluster, "", &[]);
+    let named = key(&plan, "of-ann");
+    assert_eq!((&*named.new.name, &*named.description), ("ci", "builds\nnightly"));
+    assert_eq!(
+        (named.obstacle, &*key(&plan, "of-eve").new.name),
+        (Some(Obstacle::Alike), "")
+    );
+    assert!(has_note(
+        &plan,
+        "the user bob is refused, because its group former is disabled"
+    ));
+}
+
+#[test]
+fn an_export_is_found_in_a_folder_of_the_archive() {
+    let mut writer = ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, content) in export_files().as_object().unwrap() {
+        let path = format!("export/iam-assets/{name}.json");
+        writer.start_file(path, SimpleFileOptions::default()).unwrap();
+        writer.write_all(content.to_string().as_bytes()).unwrap();
+    }
+    assert_eq!(IamExport::unpack(writer.finish().unwrap()).unwrap().groups.len(), 2);
+}
+
 #[test]
 fn a_key_of_an_earlier_release_gets_no_user() {
     let mut cluster = IdentityInventory::default();

@@ -57,6 +57,22 @@ impl BucketImport {
         self.policy = Some(text);
     }
 
+    /// Says what a policy that lets everybody write will mean in this cluster.
+    pub(super) fn note_unsigned_writes(&mut self, follow_policy: bool) {
+        let (text, bucket) = (self.policy.as_deref().unwrap_or_default(), &self.bucket);
+        if !AccessPolicy::parse(text, PolicyHolder::Bucket(bucket)).is_ok_and(|it| it.allows_writes_to_everybody()) {
+            return;
+        }
+        self.notes.push(if follow_policy {
+            format!(
+                "warning: its policy lets anybody write without a signature, here too. `holdfast bucket set {bucket} \
+                 --unsigned-writes off` ends that"
+            )
+        } else {
+            format!("unsigned writes are refused until you run `holdfast bucket set {bucket} --unsigned-writes on`")
+        });
+    }
+
     /// The policy with the bucket's new name in its resources. `None`: a resource does not name the bucket exactly.
     fn with_name_here(&self, policy: &str) -> Option<String> {
         const ARN: &str = "\"arn:aws:s3:::";

@@ -128,6 +128,8 @@ pub struct ClusterInventory {
     /// Whether a bucket without CORS rules allows some origins.
     has_default_origins: bool,
     pub ignores_acl_headers: bool,
+    /// Whether a policy that lets everybody write also turns on unsigned writes.
+    unsigned_writes_follow_policy: bool,
     /// The default erasure code, if it has too little parity for object lock (rule V8).
     code_unfit_for_locks: Option<String>,
 }
@@ -150,6 +152,7 @@ impl ClusterInventory {
             has_s3_client,
             drops_leading_slashes: defaults.as_ref().is_some_and(|it| it.drop_leading_slashes),
             has_default_origins: defaults.as_ref().is_some_and(|it| !it.cors_origins.is_empty()),
+            unsigned_writes_follow_policy: defaults.as_ref().is_some_and(|it| it.unsigned_writes_follow_policy),
             ignores_acl_headers: defaults.is_some_and(|it| it.ignore_acl_headers),
             code_unfit_for_locks: default_code.filter(|code| code.ends_with("+1")),
         })

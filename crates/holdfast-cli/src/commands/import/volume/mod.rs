@@ -22,7 +22,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::transfer::guess_type;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
 use holdfast_client::types::remotes::RemoteDefinition;
-use holdfast_minio_volume::{BucketSurvey, MinioVolume, VolumeError, VolumeStore};
+use holdfast_minio_volume::{BucketSurvey, MinioVolume, VolumeError, VolumeStore, WriteWatch};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, note};
@@ -59,13 +59,24 @@ pub(super) async fn is_meant(args: &BeginArgs) -> Result<bool, Failure> {
 pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     new_name(args.new_name.as_deref(), &args.buckets)?;
     let volume = MinioVolume::open(Path::new(args.source())).map_err(refused)?;
-    match volume.require_stopped() {
-        Err(error) if args.dry_run => note(format_args!("warning: {}", error.what)),
-        stopped => stopped.map_err(refused)?,
-    }
+    // A dry run has no watch.
+    let watch = match volume.require_stopped() {
+        Err(error) if args.dry_run => {
+            note(format_args!("warning: {}", error.what));
+            None
+        }
+        stopped => Some(stopped.map_err(refused)?).filter(|_| !args.dry_run),
+    };
     let rest = args.connection().client()?;
     if args.listen.is_none() && !args.dry_run {
         requirements::require_one_machine(&rest).await?;
+    }
+    if let Some(watch) = watch.as_ref().filter(|watch| !watch.remaining().is_zero()) {
+        let seconds = watch.remaining().as_secs() + 1;
+        note(format_args!(
+            "MinIO has used the directory a moment ago. Waiting {seconds} s to see that it has stopped"
+        ));
+        watch.await_silence().await.map_err(refused)?;
     }
     let imports = rest.imports().await?.into_typed().imports;
     let keys_here = rest.keys().await?.into_typed().keys;
@@ -76,7 +87,7 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     };
     // A volume without buckets leaves no trace of an earlier run.
     let is_repeated = imports.iter().any(is_of_volume) || surveys.is_empty() || !args.except.is_empty();
-    let (keys, users_omission) = users::read(&args, &volume)?;
+    let access = users::read(&args, &volume)?;
     let (store, remote) = serve(&args, volume, surveys.clone()).await?;
     let s3 = RemoteStore::new(&name, remote.clone())?.s3;
     let reader = StoreReader::new(&name, s3.clone());
@@ -84,16 +95,21 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
         store: StoreReader::new(&name, s3),
         remote: remote.clone(),
         buckets,
-        keys,
-        working_key_id: args.minio_root.clone().unwrap_or_default(),
+        keys: access.keys,
+        working_key_id: args
+            .minio_root
+            .clone()
+            .filter(|_| !access.is_root_off)
+            .unwrap_or_default(),
     };
-    let has_root = keys_here.iter().any(|key| key.access_key_id == source.working_key_id);
+    let has_root = (keys_here.iter()).any(|key| Some(&key.access_key_id) == args.minio_root.as_ref());
 
     let importing = async {
         let mut planned = PlannedImport::new(&args, &rest, source).await?;
         planned.is_volume = true;
         let some_users = (planned.keys.as_ref()).and_then(|keys| users::staying_behind(keys, is_repeated));
-        planned.omissions.extend(users_omission.or(some_users));
+        planned.omissions.extend(access.omissions.into_iter().chain(some_users));
+        planned.notes.extend(access.warning);
         planned.notes.retain(|note| !(has_root && note == ROOT_NOT_IMPORTED));
         if args.listen.is_none() && !args.keep_serving {
             planned.notes.push(requirements::GATEWAYS.to_owned());
@@ -104,15 +120,13 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
 
         let mut out = Printer::for_changes(json);
         planned.preview(&args).print(&mut out)?;
-        if args.dry_run {
-            return out.finish();
-        }
+        let Some(watch) = &watch else { return out.finish() };
         if !args.ignore_room {
             has_room?;
         }
         planned.confirm(&args)?;
         rest.define_remote(&name, &remote).await?;
-        let copied = copy(&args, &rest, &planned, &store, &mut out).await;
+        let copied = copy(&args, &rest, &planned, &store, watch, &mut out).await;
         if (copied.is_ok() || !args.keep_serving)
             && let Err(failure) = release_remote(&rest, &name, &remote).await
         {
@@ -175,7 +189,15 @@ fn survey(
     volume: &MinioVolume,
     json: bool,
 ) -> Result<(Vec<String>, BTreeMap<String, BucketSurvey>), Failure> {
-    let all = volume.buckets().map_err(refused)?;
+    let (mut all, ignored) = volume.buckets().map_err(refused)?;
+    let (named, ignored): (Vec<_>, Vec<_>) = ignored.into_iter().partition(|name| args.buckets.contains(name));
+    all.extend(named);
+    if !ignored.is_empty() {
+        let names = ignored.join(", ");
+        note(format_args!(
+            "these directories stay behind, because MinIO does not serve them either: {names}"
+        ));
+    }
     if let Some(missing) = args.buckets.iter().find(|bucket| !all.contains(bucket)) {
         let what = format!("{} has no bucket {missing}", args.source());
         return Err(Failure::new(what, "see its buckets with --dry-run, and without --bucket").exit(Exit::NotFound));
@@ -241,6 +263,7 @@ async fn copy(
     rest: &RestClient,
     planned: &PlannedImport,
     store: &VolumeStore,
+    watch: &WriteWatch,
     out: &mut Printer,
 ) -> Result<Option<Failure>, Failure> {
     let json = out.is_json();
@@ -281,6 +304,8 @@ async fn copy(
             "run the command again, which compares that bucket with the directory",
         )));
     }
+    // An unfinished import still follows the directory, whereas a finished one would miss MinIO's next write.
+    watch.require_unchanged().map_err(refused).map_err(unfinished)?;
     let damage = findings::judge(&store.flaws(), &args.leave_out).map_err(unfinished)?;
     finish::settle(&finishing, rest, &imports).await.map_err(unfinished)?;
     finish::detach(&finishing, rest, &imports, json)

@@ -1,6 +1,6 @@
-//! Reads the users of a directory, and names those that stay behind.
+//! Reads the users and the stored settings of a directory, and names those that stay behind.
 
-use holdfast_minio_volume::MinioVolume;
+use holdfast_minio_volume::{FlawKind, MinioVolume};
 use holdfast_terminal::failure::Failure;
 
 use crate::commands::import::minio_keys::{IamExport, KeyImport};
@@ -9,19 +9,61 @@ use crate::commands::import::start::BeginArgs;
 
 const ALL_WORD: &str = "users";
 const SOME_WORD: &str = "some-users";
+const CONFIG_WORD: &str = "config";
+const UNCHECKED_CONFIG: &str = "MinIO's stored settings cannot be checked";
+const CHECK_CONFIG: &str = "If they turn off the root user, or turn on LDAP, a policy plugin or an audit log, that does \
+                            not hold here; `mc admin config export` shows them";
+
+/// What a directory says about who may use it.
+#[derive(Default)]
+pub(super) struct VolumeAccess {
+    pub keys: Option<IamExport>,
+    /// MinIO refused its root user, so that user's service accounts must arrive disabled.
+    pub is_root_off: bool,
+    pub omissions: Vec<Omission>,
+    pub warning: Option<String>,
+}
+
+pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<VolumeAccess, Failure> {
+    let (mut access, mut are_users_overridden) = (VolumeAccess::default(), false);
+    match volume.stored_config() {
+        Ok(config) => {
+            for setting in config.unsupported() {
+                are_users_overridden |= setting.overrides_users;
+                access.is_root_off |= setting.disables_root;
+                let (word, what) = (setting.word, setting.what);
+                access.omissions.push(Omission { word, what });
+            }
+        }
+        // MinIO encrypts its users together with its settings, so these need a word of their own.
+        Err(flaw) if flaw.kind == FlawKind::Encrypted => {
+            access.warning = Some(format!("warning: {UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}."));
+        }
+        Err(flaw) => access.omissions.push(Omission {
+            word: CONFIG_WORD.to_owned(),
+            what: format!("{UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}"),
+        }),
+    }
+    if let Some(path) = &args.keys {
+        access.keys = Some(IamExport::read(path)?);
+    } else if !are_users_overridden {
+        match stored_users(args, volume) {
+            Ok(keys) => access.keys = keys,
+            Err(omission) => access.omissions.push(omission),
+        }
+    }
+    Ok(access)
+}
 
 /// The access keys to import, or why MinIO's stay behind.
-pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<(Option<IamExport>, Option<Omission>), Failure> {
-    if let Some(path) = &args.keys {
-        return Ok((Some(IamExport::read(path)?), None));
-    }
+fn stored_users(args: &BeginArgs, volume: &MinioVolume) -> Result<Option<IamExport>, Omission> {
     let read = match volume.users() {
-        Ok(None) => return Ok((None, None)),
+        Ok(None) => return Ok(None),
         Ok(Some(files)) => IamExport::of_texts(&files),
         Err(flaw) => Err(flaw.to_string()),
     };
     let what = match read {
-        Ok(keys) if !args.leaves_out(ALL_WORD) => return Ok((Some(keys), None)),
+        Ok(keys) if !args.leaves_out(ALL_WORD) => return Ok(Some(keys)),
         Ok(_) => "MinIO's users and service accounts".to_owned(),
         Err(why) => format!(
             "MinIO's users and service accounts, because {why}. A running MinIO exports them for --keys, with `mc admin \
@@ -29,7 +71,7 @@ pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<(Option<Iam
         ),
     };
     let word = ALL_WORD.to_owned();
-    Ok((None, Some(Omission { word, what })))
+    Err(Omission { word, what })
 }
 
 /// Names the single keys that cannot be created. `is_repeated`: an earlier run may have created keys.
