@@ -156,6 +156,13 @@ impl BackupSummary {
     }
 }
 
+impl SavedBucket {
+    /// Tells this bucket from another of its name. A restored bucket keeps the time of its creation.
+    pub(crate) fn identity(&self) -> (&str, Option<u64>) {
+        (&self.name, self.definition["created_ms"].as_u64())
+    }
+}
+
 impl VersionList {
     /// `None` for an empty list.
     pub(crate) fn address(&self, file: String) -> Option<ListAddress> {

@@ -43,7 +43,7 @@ const CRATES: &[Crate] = &[
     Crate::new("holdfast-remote", &["s3"], NO_FRONT_END),
     Crate::new("holdfast-minio-volume", &["digest", "s3"], NO_FRONT_END),
     Crate::new("holdfast-client", &["digest", "s3", "remote"], ANY),
-    Crate::new("holdfast-backup", &["s3", "client"], ANY),
+    Crate::new("holdfast-backup", &["types", "s3", "client"], ANY),
     Crate::new("holdfast-terminal", &["text", "s3", "client"], NO_FRONT_END),
     Crate::new(
         "holdfast-cli",

@@ -130,6 +130,7 @@ impl BucketListing<'_> {
                 Ok((page, end)) => {
                     versions.extend(page);
                     self.gaps.extend(end.gaps);
+                    self.earlier.erased.extend(end.erased);
                     self.after = end.next;
                 }
                 Err(error) if error.has_code(NO_SUCH_BUCKET) => self.is_deleted = true,

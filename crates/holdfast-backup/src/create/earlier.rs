@@ -73,6 +73,7 @@ impl<'a> EarlierBodies<'a> {
             ahead: ahead.into(),
             begun: Vec::new(),
             loaded: None,
+            erased: HashSet::new(),
         }
     }
 
@@ -105,6 +106,8 @@ pub(super) struct BucketBodies<'a> {
     begun: Vec<&'a ListAddress>,
     /// The next page usually begins in the list that was read last.
     loaded: Option<(&'a ListAddress, Vec<SavedVersion>)>,
+    /// The stamps of versions whose encryption key has a namesake. They are read again, which makes them gaps.
+    pub(super) erased: HashSet<String>,
 }
 
 impl BucketBodies<'_> {
@@ -121,7 +124,8 @@ impl BucketBodies<'_> {
         // For a key with very many versions, starting at the last list avoids reading all its lists for every page.
         let resumed = (self.loaded.as_ref()).and_then(|(loaded, _)| self.begun.iter().position(|list| list == loaded));
         self.begun.rotate_left(resumed.unwrap_or_default());
-        let bodies = page.iter().enumerate().filter(|(_, version)| !version.is_marker);
+        let has_body = |version: &PortableVersion| !version.is_marker && !self.erased.contains(&version.stamp);
+        let bodies = page.iter().enumerate().filter(|(_, version)| has_body(version));
         let mut wanted: HashMap<_, _> = bodies.map(|(index, version)| (identity(version), index)).collect();
         for &address in &self.begun {
             if wanted.is_empty() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_s3::encoding::time::iso_date;
 
-use crate::format::BackupSummary;
+use crate::format::{BackupSummary, SavedBucket};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -24,8 +24,8 @@ impl KeepPolicy {
         let mut series = BTreeMap::<_, Vec<&BackupSummary>>::new();
         for backup in backups.iter().rev() {
             let chosen = backup.buckets.iter().filter(|_| backup.is_partial);
-            let names = Vec::from_iter(chosen.map(|bucket| &bucket.name));
-            series.entry((backup.is_partial, names)).or_default().push(backup);
+            let buckets = Vec::from_iter(chosen.map(SavedBucket::identity));
+            series.entry((backup.is_partial, buckets)).or_default().push(backup);
         }
         let mut kept = BTreeSet::new();
         for mut newest_first in series.into_values() {
@@ -71,7 +71,6 @@ mod tests {
     use holdfast_s3::encoding::time::parse_iso_date_ms;
 
     use super::*;
-    use crate::format::SavedBucket;
 
     /// A mark after the date says that the backup has a gap (`!`), or is of one bucket (`+`).
     fn backup(id: &str) -> BackupSummary {
@@ -112,6 +111,17 @@ mod tests {
         let ids = "03-01T01! 03-02T01 03-03T01! 03-04T01+";
         assert_eq!(surplus([1, 0, 0, 0], ids), "03-01T01!");
         assert_eq!(surplus([1, 0, 0, 0], "03-01T01! 03-02T01! 03-03T01!"), "");
+    }
+
+    #[test]
+    fn a_backup_of_a_namesake_displaces_none_of_the_deleted_bucket() {
+        let mut backups = ["03-01T01+", "03-02T01+", "03-03T01+"].map(backup);
+        backups[2].buckets[0].definition = serde_json::json!({ "created_ms": 7 });
+        let policy = KeepPolicy {
+            last: 1,
+            ..KeepPolicy::default()
+        };
+        assert_eq!(policy.surplus(&backups), ["03-01T01+"]);
     }
 
     #[test]

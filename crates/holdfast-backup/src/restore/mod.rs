@@ -4,9 +4,11 @@
 //! has come, so the archive is only read, and the same command continues on any machine.
 
 mod bucket;
+mod namesakes;
 mod request;
 mod settings;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_client::types::backups::{FinishRestore, RestoreAccess, RestoredAccess, RestoredBucket, StartRestore};
@@ -34,11 +36,7 @@ pub struct BackupChoice {
 
 impl BackupChoice {
     pub fn among<'a>(&self, catalog: &'a BackupCatalog) -> Result<&'a BackupSummary, Error> {
-        let fitting = catalog.backups.iter().filter(|backup| {
-            self.id.as_ref().is_none_or(|id| *id == backup.id)
-                && self.at_ms.is_none_or(|at_ms| backup.ended_ms <= at_ms)
-                && self.buckets.iter().all(|name| backup.bucket(name).is_some())
-        });
+        let fitting = (self.candidates(catalog)).filter(|it| self.buckets.iter().all(|name| it.bucket(name).is_some()));
         // A backup of chosen buckets stands for everything only if there is no other. Of equals, this takes the last.
         let found = fitting.max_by_key(|backup| !backup.is_partial || !self.buckets.is_empty());
         found.ok_or_else(|| {
@@ -47,6 +45,35 @@ impl BackupChoice {
             message.extend((!self.buckets.is_empty()).then(|| format!(" of {}", self.buckets.join(" and "))));
             message.extend(self.at_ms.map(|at_ms| format!(" that ended by {}", iso_date(at_ms))));
             failure(ErrorKind::NotFound, message, "`holdfast backup list` shows what it has, and with --include-deleted what a versioned bucket still keeps")
+        })
+    }
+
+    /// Warns of the backups that the operator may have meant instead of the chosen one, for some bucket.
+    pub fn passed_over(&self, catalog: &BackupCatalog, chosen: &BackupSummary) -> Vec<String> {
+        let (mut warnings, mut is_newer) = (BTreeMap::new(), false);
+        let (is_for_all, mut namesakes) = (self.buckets.is_empty(), BTreeMap::new());
+        for backup in self.candidates(catalog) {
+            for bucket in (backup.buckets.iter()).filter(|bucket| is_for_all || self.buckets.contains(&bucket.name)) {
+                let (name, restored) = (&bucket.name, chosen.bucket(&bucket.name));
+                let command = format!("`--backup {} --bucket {name} --as NEW`", backup.id);
+                if is_newer || (restored.is_none() && chosen.is_partial) {
+                    let warning = format!("this does not restore the last backup of {name}; {command} does");
+                    warnings.insert(name, warning);
+                } else if !is_for_all && restored.is_some_and(|it| it.identity() != bucket.identity()) {
+                    let warning = format!("an earlier bucket was also named {name}; {command} restores that one");
+                    namesakes.insert(name, warning);
+                }
+            }
+            is_newer |= backup.id == chosen.id;
+        }
+        warnings.into_values().chain(namesakes.into_values()).collect()
+    }
+
+    /// Oldest first.
+    fn candidates<'a>(&self, catalog: &'a BackupCatalog) -> impl Iterator<Item = &'a BackupSummary> {
+        catalog.backups.iter().filter(|backup| {
+            self.id.as_ref().is_none_or(|id| *id == backup.id)
+                && self.at_ms.is_none_or(|at_ms| backup.ended_ms <= at_ms)
         })
     }
 }

@@ -129,6 +129,9 @@ pub enum VersionReceipt {
 /// Ends every stream, so that one that was cut off is noticed.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StreamEnd {
+    /// In a listing: the stamps of the versions whose named key was deleted, although a key of that name exists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erased: Vec<String>,
     /// Where the next page of a listing begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,

@@ -39,7 +39,7 @@ pub struct RestoreArgs {
     /// The last backup that had ended by then: "2 hours ago", yesterday, "2026-03-01 14:30" (UTC)
     #[arg(long, value_name = "TIME", value_parser = moment::lenient_past)]
     at: Option<Moment>,
-    /// This backup, from `holdfast backup list`. Default: the last one
+    /// This backup, from `holdfast backup list`. Default: the last one of all buckets, or the last with each --bucket
     #[arg(long, value_name = "ID", conflicts_with = "at")]
     backup: Option<String>,
     /// Only this bucket, without keys and roles; may be repeated
@@ -86,6 +86,13 @@ impl SelfActing {
     }
 }
 
+impl RestoreArgs {
+    /// The cluster's names of the configurations to activate.
+    fn kinds(&self) -> Vec<String> {
+        self.activate.iter().map(|kind| kind.kind()).collect()
+    }
+}
+
 pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     if args.new_name.is_some() && args.buckets.len() > 1 {
         return Err(Failure::usage(
@@ -112,6 +119,7 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         backup_json(backup)
     })?;
     out.flush()?;
+    print_warnings(&choice.passed_over(&catalog, backup));
     let gaps = gaps_of(backup, &args.buckets);
     gaps.iter().for_each(|gap| note_line("gap", gap));
     if !gaps.is_empty() && args.backup.is_none() && !args.yes && !args.dry_run {
@@ -198,6 +206,8 @@ impl<'a> RestoreCommand<'a> {
     async fn run(&mut self) -> Result<(), Failure> {
         let previews = self.preview().await?;
         let targets = Vec::from_iter(previews.iter().map(|(target, _)| *target));
+        let namesakes = self.restore.namesakes(&previews, &self.args.kinds()).await?;
+        print_warnings(&namesakes);
         if self.args.dry_run {
             self.add_access(&targets).await?;
             for (target, preview) in &previews {
@@ -211,6 +221,12 @@ impl<'a> RestoreCommand<'a> {
             }
             self.print_bucket_warnings();
             return Ok(());
+        }
+        if !namesakes.is_empty() && !self.args.yes {
+            confirm(
+                "the namesakes above would get access to restored objects, or to their events",
+                "delete or correct them first, or restore into another cluster",
+            )?;
         }
         let unfinished = previews.iter().filter(|(_, preview)| !preview.is_finished);
         self.restore
@@ -363,7 +379,7 @@ impl<'a> RestoreCommand<'a> {
                 missing => return Ok(missing),
             };
         }
-        let kinds = Vec::from_iter(self.args.activate.iter().map(|kind| kind.kind()));
+        let kinds = self.args.kinds();
         if !kinds.is_empty() {
             state = self.restore.start(target, &kinds, false).await?;
         }

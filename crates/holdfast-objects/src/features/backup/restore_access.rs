@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::registry::IDENTITY_TOMBSTONE;
-use holdfast_core::types::bucket::{AccessKey, KeyState};
+use holdfast_core::registry::{IDENTITY_TOMBSTONE, bucket_setting_name};
+use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState};
 use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::REMOTE_ADDRESSES;
@@ -34,6 +34,7 @@ use crate::buckets::defaults::change_defaults;
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
 use crate::error::RequestResult;
 use crate::features::events::webhooks;
+use crate::features::imports::state::RESTORE_SETTING;
 use crate::features::quotas::users;
 use crate::features::remotes;
 use crate::server::Operator;
@@ -90,7 +91,8 @@ pub async fn restore(
             root_key_id: &identity.root_key_id,
             naming_provider: other_naming_provider(backend, &saved).await?,
         };
-        let found = Box::pin(identities.run(&mut restore.additions)).await?;
+        let mut found = Box::pin(identities.run(&mut restore.additions)).await?;
+        found.strangers.extend(other_tenants(&saved, &here, &found));
         restore.plan_limits(&found);
         restore.additions.write(WRITES_AT_ONCE).await?;
         restore.plan_keys(&identity, &found);
@@ -188,6 +190,31 @@ async fn other_naming_provider(backend: &Backend, saved: &SavedAccess) -> Reques
     Ok(None)
 }
 
+/// The tenants that have keys or buckets here, but none of the backup's keys. A tenant without a row has only its keys
+/// to tell it from a namesake. A bucket that a restore has made does not count, because it may precede those keys.
+fn other_tenants(saved: &SavedAccess, here: &RegistryContents, found: &Counterparts) -> BTreeSet<String> {
+    let is_restored =
+        |bucket: &Bucket| (here.values).contains_key(&bucket_setting_name(bucket.settings.id, RESTORE_SETTING));
+    let buckets = here.buckets.iter().filter(|bucket| !is_restored(bucket));
+    let mut tenants = BTreeSet::from_iter(buckets.filter_map(|bucket| bucket.access.ownership.user.as_deref()));
+    tenants.extend(here.keys.iter().filter_map(|key| key.user.as_deref()));
+    for key in &here.keys {
+        // The backup has only the id of a key that was deleted before it.
+        let is_saved = |old: &Option<SavedKey>| {
+            (old.as_ref()).is_none_or(|old| old.is_same_as(key) && old.user.as_deref() == key.user.as_deref())
+        };
+        if let Some(user) = key
+            .user
+            .as_deref()
+            .filter(|_| saved.keys.get(&key.id).is_some_and(is_saved))
+        {
+            tenants.remove(user);
+        }
+    }
+    let others = tenants.into_iter().filter(|name| !found.users.contains_key(*name));
+    others.map(str::to_owned).collect()
+}
+
 fn stranger(user: &str) -> String {
     format!("the backup's user {user} is not restored, or that name belongs to another user here")
 }
@@ -283,12 +310,22 @@ impl<'a> AccessRestore<'a> {
         }
         let mut role = saved.restored(policies, &found.users);
         for who in &saved.trusts {
-            if let Some(user) = who.strip_prefix("user:").filter(|user| found.strangers.contains(*user)) {
-                role.trusted.remove(who);
-                (self.additions).leave_out(&format!("trust of the role {name} in {who}"), &stranger(user));
-            }
+            let why = match who.split_once(':') {
+                Some(("user", user)) if found.strangers.contains(user) => stranger(user),
+                Some(("key", id)) if self.has_other_key(id) => "another key has that id here".to_owned(),
+                _ => continue,
+            };
+            role.trusted.remove(who);
+            (self.additions).leave_out(&format!("trust of the role {name} in {who}"), &why);
         }
         role
+    }
+
+    /// Whether a key of this cluster has this id, and is not the backup's.
+    fn has_other_key(&self, id: &str) -> bool {
+        let saved = self.saved.keys.get(id).and_then(Option::as_ref);
+        let mut live = self.here.keys.iter().filter(|key| key.state != KeyState::Deleted);
+        live.any(|key| key.id == id && !saved.is_some_and(|saved| saved.is_same_as(key)))
     }
 
     fn plan_keys(&mut self, identity: &ClusterIdentity, found: &Counterparts) {

@@ -30,7 +30,7 @@ pub(super) struct Counterparts {
     pub(super) policies: Stamps,
     groups: Stamps,
     pub(super) users: Stamps,
-    /// The users that have a row here or in the backup, but no counterpart. Their keys, quotas and trusts are left out.
+    /// The users that exist here or have a row in the backup, but no counterpart. Their keys, quotas and trusts are left out.
     pub(super) strangers: BTreeSet<String>,
     /// Whether this cluster has exactly the backup's policies now.
     pub(super) has_same_policies: bool,

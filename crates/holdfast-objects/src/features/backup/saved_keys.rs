@@ -44,6 +44,11 @@ pub(super) struct SavedKey {
 }
 
 impl SavedKey {
+    /// Whether a key of the same id is this one. Its secret may have been replaced, or it was made again with that secret.
+    pub(super) fn is_same_as(&self, key: &AccessKey) -> bool {
+        self.created_ms == key.created_ms || self.secret == key.secret
+    }
+
     /// `None` for a deleted key.
     pub(super) fn of(key: AccessKey, values: &SettingValues, rights: &Fingerprints) -> Option<Self> {
         let KeyDetails {

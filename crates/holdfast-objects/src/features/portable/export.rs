@@ -11,7 +11,7 @@ use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::portable::{PortableVersion, StreamEnd, VersionFrame};
 
-use super::describe::{describe, exported_siblings, gap_in_words};
+use super::describe::{describe, erased_stamps, exported_siblings, gap_in_words};
 pub(crate) use super::export_bodies::bodies;
 pub use super::export_bodies::read_wanted;
 use super::receive_checks::check_address;
@@ -56,12 +56,19 @@ pub struct ExportedPage {
     /// The `after` of the next page.
     pub next: Option<String>,
     pub gaps: Vec<PageGap>,
+    /// See [`StreamEnd::erased`].
+    pub erased: Vec<String>,
 }
 
 impl ExportedPage {
     /// The page as the stream of a listing.
     pub fn into_frames(self) -> impl Iterator<Item = VersionFrame> + Send {
-        let Self { versions, next, gaps } = self;
+        let Self {
+            versions,
+            next,
+            gaps,
+            erased,
+        } = self;
         let gaps = gaps.into_iter().map(PageGap::into_words).collect();
         let versions = versions
             .into_iter()
@@ -69,6 +76,7 @@ impl ExportedPage {
         versions.chain([VersionFrame::End(StreamEnd {
             next,
             gaps,
+            erased,
             ..StreamEnd::default()
         })])
     }
@@ -123,8 +131,10 @@ pub(crate) async fn page_of_key(
         let (got, gap) = RecordRef::new(backend, bucket, key)
             .read_whole(WantedBodies::None)
             .await?;
+        let records = vec![(key.to_owned(), got.record)];
         return Ok(ExportedPage {
-            versions: describe_all(backend, bucket, vec![(key.to_owned(), got.record)]).await?,
+            erased: erased_stamps(backend, &records).await,
+            versions: describe_all(backend, bucket, records).await?,
             next: None,
             gaps: Vec::from_iter(PageGap::of_silent(backend, &gap.silent)),
         });
@@ -151,6 +161,7 @@ async fn exported(
 ) -> BackendResult<ExportedPage> {
     let records = Vec::from_iter(page.records().map(|(key, record)| (key.to_owned(), record)));
     Ok(ExportedPage {
+        erased: erased_stamps(backend, &records).await,
         versions: describe_all(backend, bucket, records).await?,
         next: page.next.as_ref().map(position_text),
         gaps: Vec::from_iter(PageGap::of_silent(backend, silent)),

@@ -14,6 +14,7 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::portable::{VersionAddress, VersionFrame};
 
+use super::describe::erased_stamps;
 use super::export::{self, ExportedPage, PageGap, describe_with, parse_position, position_text};
 use super::export_bodies::stream_bodies;
 use crate::access::OpenBucket;
@@ -73,6 +74,7 @@ async fn salvaged_page(
     }
     let records = Vec::from_iter(page.records().map(|(key, record)| (key.to_owned(), record)));
     Ok(ExportedPage {
+        erased: erased_stamps(backend, &records).await,
         versions: describe_with(backend, bucket, records, &SideIndex::Salvaged).await?,
         next: page.next.as_ref().map(position_text),
         gaps: vec![gap],

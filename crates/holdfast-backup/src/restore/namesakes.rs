@@ -1,0 +1,162 @@
+//! Finds who would get a restored bucket's objects only because it has a name that the bucket's settings use (rule I4).
+//!
+//! Owners, policies and ACLs name users and keys, and rules name webhooks and remotes. The cluster's present settings
+//! are read in the form that a backup stores, so archives of all releases can be compared with them.
+//!
+//! **Weak**: a tenant that only its keys imply has no other identity. It counts as a namesake once it has none of the
+//! backup's keys left, unless it still owns the original bucket.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::Error;
+use holdfast_client::types::backups::{BackupSettings, RestoredBucket};
+use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
+use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_s3::model::acl::Acl;
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_types::amended_header::AmendedHeader;
+use serde_json::Value;
+
+use super::{BackupRestore, RestoreTarget};
+use crate::error::split_damage;
+use crate::format::{SavedBucket, VersionList};
+use crate::nodes::ANSWER_TIMEOUT;
+
+impl BackupRestore<'_> {
+    /// One warning for each namesake. `previews` are the answers of dry runs of [`Self::start`], and `activate` has the
+    /// kinds of configurations that are to be turned on.
+    pub async fn namesakes(
+        &self,
+        previews: &[(RestoreTarget<'_>, RestoredBucket)],
+        activate: &[String],
+    ) -> Result<Vec<String>, Error> {
+        let here = self
+            .nodes
+            .ask(ANSWER_TIMEOUT, async |node| node.backup_settings().await);
+        let (here, saved) = (here.await?.into_typed(), &self.backup.access);
+        let (strangers, mut warnings) = (strangers(saved, &here.access), Vec::new());
+        for (target, preview) in previews {
+            let (name, definition) = (target.name, &target.saved.definition);
+            if !preview.is_continued && !strangers.is_empty() {
+                let mut named = &named_clients(definition) - &clients_of_original(target.saved, &here);
+                named.extend(self.clients_of_objects(target.saved).await?);
+                warnings.extend(named.intersection(&strangers).map(|who| {
+                    format!("{name} gives rights to {who}, and the user or key of that name here is not the backup's")
+                }));
+            }
+            for kind in activate.iter().filter(|kind| preview.inactive.contains(kind)) {
+                for (table, noun, one) in destinations(definition, kind) {
+                    let url = &here.access[table][&one]["url"];
+                    if !url.is_null() && *url != saved[table][&one]["url"] {
+                        warnings.push(format!(
+                            "{name} sends to the {noun} {one}, which has another address here than in the backup"
+                        ));
+                    }
+                }
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// The owners and grantees in the ACLs of a bucket's versions. A damaged list is left to the restore, which names it.
+    async fn clients_of_objects(&self, bucket: &SavedBucket) -> Result<BTreeSet<String>, Error> {
+        let (ownership, mut named) = (bucket.definition["object_ownership"].as_str(), BTreeSet::new());
+        if matches!(ownership, None | Some("bucket_owner_enforced")) {
+            return Ok(named);
+        }
+        for address in &bucket.lists {
+            let list = split_damage(self.archive.read::<VersionList>(&address.file).await)?;
+            let versions = list.iter().flat_map(|list| &list.versions);
+            for (header, acl) in versions.flat_map(|saved| &saved.version.headers) {
+                if header == AmendedHeader::Acl.name() {
+                    named.extend(Acl::stored_owner(acl).map(str::to_owned));
+                    named.extend(Acl::stored(Some(acl)).named_ids().into_iter().map(str::to_owned));
+                }
+            }
+        }
+        Ok(named)
+    }
+}
+
+/// The names of the users and keys here that cannot be shown to be those of the backup. A user is recognised by the
+/// time of its creation or by one of its keys, and a key by the time of its creation or by its secret.
+fn strangers(saved: &Value, here: &Value) -> BTreeSet<String> {
+    let (mut all, mut known) = (BTreeSet::new(), BTreeSet::new());
+    for (name, user) in live_entries(&here["identities"]["users"]) {
+        all.insert(name);
+        if user["labels"]["created_ms"] == saved["identities"]["users"][name]["labels"]["created_ms"] {
+            known.insert(name);
+        }
+    }
+    for (id, key) in live_entries(&here["keys"]) {
+        let (old, user) = (&saved["keys"][id], key["user"].as_str());
+        all.extend(user.into_iter().chain([id]));
+        if ["created_ms", "secret"].iter().any(|field| key[field] == old[field]) {
+            known.extend(user.filter(|_| key["user"] == old["user"]).into_iter().chain([id]));
+        }
+    }
+    all.difference(&known).map(|name| (*name).to_owned()).collect()
+}
+
+/// Null marks a deleted entry.
+fn live_entries(table: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let entries = table.as_object().into_iter().flatten();
+    entries.filter_map(|(name, entry)| (!entry.is_null()).then_some((name.as_str(), entry)))
+}
+
+/// The owner of a bucket, and the users and keys that its policy and its ACL name.
+fn named_clients(definition: &Value) -> BTreeSet<String> {
+    let holder = PolicyHolder::Bucket(definition["name"].as_str().unwrap_or_default());
+    let policy = (definition["policy"].as_str()).and_then(|text| AccessPolicy::stored(text, holder).ok());
+    let acl = Acl::stored(definition["acl"].as_str());
+    let others = acl.named_ids().into_iter().chain(definition["user"].as_str());
+    let of_policy = policy.iter().flat_map(AccessPolicy::named_users);
+    of_policy.chain(others.map(str::to_owned)).collect()
+}
+
+/// The clients that the very bucket of the backup names here. A copy of it gives them nothing new.
+fn clients_of_original(saved: &SavedBucket, here: &BackupSettings) -> BTreeSet<String> {
+    let buckets = here.buckets.iter();
+    let original =
+        buckets.filter(|bucket| (&*bucket.name, bucket.definition["created_ms"].as_u64()) == saved.identity());
+    original.flat_map(|bucket| named_clients(&bucket.definition)).collect()
+}
+
+/// Where a configuration of this kind sends data: the table of the backup's settings, the noun for people, and the name.
+fn destinations(definition: &Value, kind: &str) -> BTreeSet<(&'static str, &'static str, String)> {
+    let known = [NOTIFICATION, REPLICATION].into_iter().find(|known| known.name == kind);
+    let document = known.zip(definition["configurations"][kind].as_str());
+    let Some(parsed) = document.and_then(|(kind, document)| kind.parse(document).ok()) else {
+        return BTreeSet::new();
+    };
+    let events = parsed.downcast_ref::<NotificationRules>().into_iter();
+    let webhooks = (events.flat_map(|rules| &rules.0)).map(|rule| ("webhooks", "webhook", rule.webhook.clone()));
+    let remote = (parsed.downcast_ref::<ReplicationRules>()).map(|rules| ("remotes", "remote", rules.remote.clone()));
+    webhooks.chain(remote).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_client_is_recognised_by_its_creation_or_its_secret() {
+        let key = |user: &str, created_ms: u64, secret: &str| json!({ "user": user, "created_ms": created_ms, "secret": secret });
+        let ada = |created_ms: u64| json!({ "users": { "ada": { "labels": { "created_ms": created_ms } } } });
+        let saved = json!({ "keys": { "k": key("bob", 1, "s"), "gone": null }, "identities": ada(5) });
+        for (here, expected) in [
+            (saved.clone(), ""),
+            (json!({ "identities": ada(6) }), "ada"),
+            (json!({ "identities": { "users": { "ada": null } } }), ""),
+            (json!({ "keys": { "k": key("bob", 1, "replaced") } }), ""),
+            (json!({ "keys": { "k": key("bob", 2, "s") } }), ""),
+            (json!({ "keys": { "k": key("bob", 2, "other") } }), "bob k"),
+            (json!({ "keys": { "k": key("ada", 1, "s") } }), "ada"),
+            (json!({ "keys": { "gone": key("bob", 1, "s") } }), "bob gone"),
+        ] {
+            assert_eq!(Vec::from_iter(strangers(&saved, &here)).join(" "), expected, "{here}");
+        }
+    }
+}
