@@ -15,6 +15,7 @@ pub mod export;
 mod grammar;
 mod identities;
 mod live;
+mod overlaps;
 mod preview;
 mod progress;
 mod requests;
@@ -95,7 +96,7 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
             ));
         }
     }
-    for warning in checks::warnings(&all, &live) {
+    for warning in [checks::warnings(&all, &live), overlaps::warnings(&all)].concat() {
         note(format_args!("warning: {warning}"));
     }
     let mut out = Printer::for_changes(json);

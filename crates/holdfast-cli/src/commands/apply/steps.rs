@@ -1,13 +1,11 @@
 //! Orders the requests that carry out a difference. This is pure.
 //!
 //! **Invariants.** Rights are taken away before any are given, so no step allows what neither the old nor the new state
-//! allows. Each step writes only fields that the file names, so that a second run completes an interrupted one.
+//! allows. Where two entries each change in one request that may both give and take, no order ensures that, and
+//! `overlaps.rs` warns. Each step writes only fields that the file names, so that a second run completes an interrupted one.
 //!
-//! **Weak**: a key that is new or gets another user has its rights before the bucket policies of the same file restrict
-//! them, unless the file also gives it a policy. A named policy that both allows and denies is attached and detached
-//! whole, so its `Allow` may act a moment before the `Deny` of another such policy, or a moment after it. A new
-//! named policy reaches the groups of a provider before the same file turns its `groups_name_policies` off. An interim
-//! state has the denials of both sides, so it may exceed a limit that each side keeps; the run then stops.
+//! **Weak**: a new bucket is empty, but has no policy for a moment. An interim state has the denials of both sides, so it
+//! may exceed a limit that each side keeps; the run then stops.
 
 use std::collections::BTreeSet;
 
@@ -74,13 +72,10 @@ pub struct EntrySteps<'a> {
 
 /// The entries of one phase do not depend on each other. Changes of the layout are no steps.
 pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
-    let is_restricted = |bucket: &EntryDifference| {
-        let (old, new) = bucket.bucket();
-        old.policy != new.policy || changes_grants(&old, &new) || old.block_public_access != new.block_public_access
-    };
-    let is_changed_bucket =
-        |entry: &&EntryDifference| entry.section == Section::Buckets && entry.action == EntryAction::Change;
-    let waits = all.iter().filter(is_changed_bucket).any(is_restricted);
+    let waits =
+        (all.iter()).any(|entry| changes_bucket_access(entry) || changes_mixed_reference(entry) || changes_role(entry));
+    let needed = NeededNames::of(all);
+    let key = |key: &EntryDifference| key_steps(key, waits, &needed);
     let phase = |sections: &[Section], steps: &dyn Fn(&EntryDifference) -> Vec<ChangeStep>| {
         let entries = all
             .iter()
@@ -109,17 +104,24 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     ];
     let changes_rights = |entry: &&EntryDifference| entry.has_work() && rights.contains(&entry.section);
     let policy_waits = waits || all.iter().filter(changes_rights).count() > 1;
+    // A provider's groups get a named policy as soon as it exists, so a new one must allow nothing at first.
+    let names_policies = |entry: &EntryDifference| entry.has_work() && entry.old["groups_name_policies"] == true;
+    let new_policy_waits = waits || all.iter().any(names_policies);
+    let policy = |policy: &EntryDifference| match policy.action {
+        EntryAction::Create => policy_steps(policy, new_policy_waits),
+        _ => policy_steps(policy, policy_waits),
+    };
     let holders = [Section::Groups, Section::Users];
     vec![
         phase(&[Section::Roles], &delete),
         phase(&[Section::Cluster], &defaults),
         phase(&[Section::EncryptionKeys, Section::Webhooks, Section::Remotes], &set),
-        phase(&[Section::Policies], &|policy| policy_steps(policy, policy_waits).0),
+        phase(&[Section::Policies], &|entry| policy(entry).0),
         phase(&[Section::Groups], &creation_steps),
         phase(&holders, &|holder| grants_steps(holder, 0)),
         // A key of a user that does not exist yet would imply a tenant.
         phase(&[Section::Users], &creation_steps),
-        phase(&[Section::Keys], &|key| key_steps(key, waits).0),
+        phase(&[Section::Keys], &|entry| key(entry).0),
         phase(&[Section::Users], &|user| user_steps(user).0),
         phase(&[Section::Buckets], &bucket_steps),
         phase(&[Section::Buckets], &logging_steps),
@@ -127,20 +129,90 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
         phase(&[Section::Users], &|user| user_steps(user).1),
         phase(&holders, &|holder| grants_steps(holder, 1)),
         phase(&holders, &|holder| grants_steps(holder, 2)),
-        phase(&[Section::Keys], &|key| key_steps(key, waits).1),
+        phase(&holders, &|holder| grants_steps(holder, 3)),
+        phase(&[Section::Keys], &|entry| key(entry).1),
         phase(&[Section::Oidc], &set),
         phase(&[Section::Roles], &set),
         phase(&[Section::Buckets, Section::Keys], &delete),
         phase(&[Section::Oidc, Section::Webhooks, Section::Remotes], &delete),
-        phase(&[Section::Policies], &|policy| policy_steps(policy, policy_waits).1),
+        phase(&[Section::Policies], &|entry| policy(entry).1),
         phase(&[Section::Users], &delete),
         phase(&[Section::Groups], &delete),
         phase(&[Section::Policies], &delete),
     ]
 }
 
+/// Whether the policy, the grants or the public access block of an existing bucket change.
+pub fn changes_bucket_access(entry: &EntryDifference) -> bool {
+    if (entry.section, entry.action) != (Section::Buckets, EntryAction::Change) {
+        return false;
+    }
+    let (old, new) = entry.bucket();
+    old.policy != new.policy || changes_grants(&old, &new) || old.block_public_access != new.block_public_access
+}
+
+/// Whether an existing bucket may allow less afterwards.
+pub fn restricts_bucket(entry: &EntryDifference) -> bool {
+    changes_bucket_access(entry) && {
+        let (old, new) = entry.bucket();
+        changes_grants(&old, &new) || narrower_than_both(&old.policy, &new.policy) != old.policy
+    }
+}
+
+/// Whether an existing user or group gains or loses a policy or a group that both allows and denies.
+pub fn changes_mixed_reference(entry: &EntryDifference) -> bool {
+    matches!(entry.section, Section::Users | Section::Groups)
+        && entry.action == EntryAction::Change
+        && entry.references.iter().any(|one| one.allows && one.denies)
+}
+
+/// Whether an existing role gets other rights, or trusts others.
+pub fn changes_role(entry: &EntryDifference) -> bool {
+    (entry.section, entry.action) == (Section::Roles, EntryAction::Change)
+        && ["trust", "policy", "policies"].iter().any(|field| entry.changes(field))
+}
+
+/// What the steps of buckets and users refer to. The cluster refuses a name that no key or user has.
+pub struct NeededNames<'a> {
+    /// The owners, policies and ACLs that are set, as text. A name that only occurs in it by chance costs a warning.
+    of_buckets: String,
+    changed_users: BTreeSet<&'a str>,
+    /// The users that exist without any new key.
+    existing_users: BTreeSet<&'a str>,
+}
+
+impl<'a> NeededNames<'a> {
+    pub fn of(all: &'a [EntryDifference]) -> Self {
+        let (mut of_buckets, mut changed_users, mut existing_users) = (String::new(), BTreeSet::new(), BTreeSet::new());
+        for entry in all {
+            match entry.section {
+                Section::Buckets => {
+                    let changed = ["owner", "policy", "acl"].into_iter().filter(|it| entry.changes(it));
+                    of_buckets.extend(changed.map(|field| entry.new[field].to_string()));
+                }
+                Section::Users if !entry.new["kind"].is_null() => existing_users.extend([entry.name.as_str()]),
+                Section::Users => changed_users.extend(entry.has_work().then_some(entry.name.as_str())),
+                Section::Keys if !entry.changes("user") => existing_users.extend(entry.old["user"].as_str()),
+                _ => {}
+            }
+        }
+        Self {
+            of_buckets,
+            changed_users,
+            existing_users,
+        }
+    }
+
+    /// Whether a new key must exist before the buckets change, because they name it or the tenant that it implies.
+    pub fn include(&self, key: &EntryDifference) -> bool {
+        let tenant = key.new["user"].as_str().filter(|it| !self.existing_users.contains(it));
+        tenant.is_some_and(|it| self.changed_users.contains(it))
+            || (key.new["id"].as_str().into_iter().chain(tenant)).any(|name| self.of_buckets.contains(name))
+    }
+}
+
 /// The steps before the buckets change, and those afterwards. With `waits`, a key gains nothing before then.
-fn key_steps(key: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
+fn key_steps(key: &EntryDifference, waits: bool, needed: &NeededNames<'_>) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
     let (mut before, mut after) = (Vec::new(), Vec::new());
     let (old, new) = (&key.old["policy"], &key.new["policy"]);
     match key.action {
@@ -150,6 +222,10 @@ fn key_steps(key: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<Change
                 vec![ChangeStep::CreateKey(deny_all())],
                 vec![ChangeStep::Policy(new.clone())],
             );
+        }
+        // The file names no policy, so a second run would not remove an interim one.
+        EntryAction::Create if waits && !needed.include(key) => {
+            return (before, vec![ChangeStep::CreateKey(Value::Null)]);
         }
         EntryAction::Create => return (vec![ChangeStep::CreateKey(new.clone())], after),
         EntryAction::Delete => return (vec![ChangeStep::Enabled(false)], after),
@@ -194,23 +270,28 @@ fn policy_steps(policy: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<
     let last = vec![ChangeStep::NamedPolicy(new.clone(), policy.new["dialect"].clone())];
     let interim = match policy.action {
         EntryAction::Delete => return (Vec::new(), Vec::new()),
-        EntryAction::Create => return (last, Vec::new()),
         _ if !waits => return (last, Vec::new()),
+        EntryAction::Create => interim_named_policy(old, new),
         // The file may not name the text, so a second run could not restore it after an interim one.
         _ if old == new && policy.changes("dialect") => return (Vec::new(), last),
         // The statements of two dialects cannot stand in one text.
         _ if policy.changes("dialect") => return (vec![ChangeStep::NamedPolicy(deny_all(), json!("aws"))], last),
         _ if !may_allow_more(old, new) => return (last, Vec::new()),
         _ if !may_allow_more(new, old) => return (Vec::new(), last),
-        _ => Some(narrower_than_both(old, new))
-            .filter(Value::is_object)
-            .unwrap_or_else(allow_nothing),
+        _ => interim_named_policy(old, new),
     };
     if interim == *new {
         return (last, Vec::new());
     }
     let first = (interim != *old).then(|| ChangeStep::NamedPolicy(interim, policy.new["dialect"].clone()));
     (Vec::from_iter(first), last)
+}
+
+/// A named policy that allows only what both allow.
+fn interim_named_policy(old: &Value, new: &Value) -> Value {
+    Some(narrower_than_both(old, new))
+        .filter(Value::is_object)
+        .unwrap_or_else(allow_nothing)
 }
 
 /// The steps of a new user or group.
@@ -226,9 +307,9 @@ fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
     steps
 }
 
-/// The step of an existing user or group in one of three stages. Stage 0 only takes rights away. Stage 1 adds the
-/// policies and groups that deny something but also allow something. Only then stage 2 adds the other rights and lifts
-/// the old denials, so a `Deny` that moves between a user and its group always holds.
+/// The step of an existing user or group in one of four stages. Stage 0 only takes rights away. Stage 1 adds the
+/// policies and groups that deny something but also allow something, and stage 2 removes such ones. Only then stage 3 adds
+/// the other rights and lifts the old denials, so a `Deny` that moves between a user and its group always holds.
 fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
     let (old, new) = (&holder.old, &holder.new);
     if holder.action != EntryAction::Change || !IDENTITY_FIELDS.iter().any(|field| holder.changes(field)) {
@@ -259,6 +340,13 @@ fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
                 !one.allows || one.denies
             } else {
                 !one.denies
+            }
+        }),
+        narrowed(|one| {
+            if one.is_added {
+                !one.allows || one.denies
+            } else {
+                one.allows || !one.denies
             }
         }),
         grants(new),

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{actions, cluster, difference, marks, refusals, steps};
 use crate::commands::apply::difference::EntryAction::{Delete, NotInFile, Unchanged};
+use crate::commands::apply::overlaps;
 use crate::commands::apply::steps::{ChangeStep, phases};
 
 const TEAM: &str = "
@@ -118,6 +119,68 @@ fn a_policy_narrows_before_it_is_attached_and_widens_after_it_is_detached() {
         ["abc", "other", "Deny"].iter().all(|word| !interim.contains(word)),
         "{interim}"
     );
+}
+
+/// A policy for the bucket `abc` that denies deletions to this principal.
+fn denial(principal: &str) -> String {
+    format!(
+        "buckets.abc.policy.Statement = [{{ Effect = 'Deny', Principal.AWS = '{principal}', Action = 's3:DeleteObject', \
+         Resource = 'arn:aws:s3:::abc/*' }}]\n"
+    )
+}
+
+fn overlap(before: &str, after: &str) -> String {
+    overlaps::warnings(&difference(before, after, false)).join("\n")
+}
+
+/// A new key without a policy once had all rights of its user before the same file restricted them.
+#[test]
+fn a_new_key_follows_the_bucket_policy_unless_that_names_it() {
+    let before = format!("{TEAM}buckets.abc = {{}}");
+    for (principal, key, is_named) in [
+        ("*", "{ id = 'phone' }", false),
+        ("arn:aws:iam:::user/ada", "{ id = 'phone', user = 'ada' }", false),
+        ("arn:aws:iam:::user/eve", "{ id = 'phone', user = 'eve' }", true),
+        ("arn:aws:iam:::user/phone", "{ id = 'phone' }", true),
+    ] {
+        let after = format!("{}keys.phone = {key}", denial(principal));
+        let first = if is_named { "keys.phone" } else { "buckets.abc" };
+        assert_eq!(order(&before, &after, false)[0], first, "{after}");
+        assert_eq!(
+            overlap(&before, &after).starts_with("keys.phone and buckets.abc "),
+            is_named,
+            "{after}"
+        );
+    }
+    let moved = format!("{}keys.laptop = {{ id = 'laptop', user = 'eve' }}", denial("*"));
+    assert!(overlap(&before, &moved).contains("disable the key"));
+}
+
+#[test]
+fn a_new_policy_allows_nothing_until_a_provider_has_stopped_naming_policies() {
+    let before = "oidc.sso = { issuer = 'https://sso.example.org', client_id = 'c', groups_name_policies = true }";
+    let after = "oidc.sso.groups_name_policies = false\npolicies.staff.rights = ['read']";
+    assert_eq!(
+        order(before, after, false),
+        ["policies.staff", "oidc.sso", "policies.staff"]
+    );
+    let found = steps(before, after);
+    assert!(matches!(&found[0], ChangeStep::NamedPolicy(first, _) if first.to_string().contains("DateLessThan")));
+}
+
+#[test]
+fn a_policy_that_allows_and_denies_is_detached_before_a_denial_is_lifted() {
+    let mixed = "policies.mixed.policy.Statement = [
+        { Effect = 'Allow', Action = 's3:*', Resource = '*' }, { Effect = 'Deny', Action = 's3:PutObject', Resource = '*' }]";
+    let before = TEAM.replace("['editors']", "['mixed']") + mixed;
+    let after = "users.ada.policies = false\ngroups.design.policies = false";
+    let all = difference(&before, after, false);
+    let sizes = Vec::from_iter(phases(&all).iter().map(Vec::len).filter(|size| *size > 0));
+    assert_eq!(sizes, [1, 1], "the entries of one phase change concurrently");
+    assert_eq!(order(&before, after, false), ["groups.design", "users.ada"]);
+    assert_eq!(overlap(&before, after), "");
+    let both = before.replace("['keep']", "['mixed']");
+    assert!(overlap(&both, after).starts_with("groups.design and users.ada "));
 }
 
 #[test]

@@ -1,0 +1,55 @@
+//! Warns where no order of the steps keeps every moment within the old or the new rights. This is pure.
+//!
+//! Some entries change in one request that may both give and take rights. If two of them concern the same client,
+//! either order lets what one gives act without what the other takes.
+//!
+//! **Weak**: it does not check whether any client is subject to both entries, so it may warn needlessly.
+
+use super::difference::{EntryAction, EntryDifference};
+use super::state::Section;
+use super::steps::{NeededNames, changes_bucket_access, changes_mixed_reference, changes_role, restricts_bucket};
+
+const SPLIT_POLICY: &str = "keep each Deny in a policy of its own";
+const SPLIT_RUN: &str = "apply what takes rights away in a run of its own first";
+
+pub fn warnings(all: &[EntryDifference]) -> Vec<String> {
+    let (needed, mut warnings) = (NeededNames::of(all), Vec::new());
+    let first = |is_wanted: fn(&EntryDifference) -> bool| all.iter().find(|entry| is_wanted(entry));
+    let (bucket, restricted) = (first(changes_bucket_access), first(restricts_bucket));
+    let provider = first(|entry| {
+        entry.section == Section::Oidc && matches!(entry.action, EntryAction::Change | EntryAction::Delete)
+    });
+    let mixed = Vec::from_iter(all.iter().filter(|entry| changes_mixed_reference(entry)));
+    for entry in all {
+        let is_enabled = entry.old["disabled"] != true && entry.new["disabled"] != true;
+        let (other, advice) = match (entry.section, entry.action) {
+            (Section::Keys, EntryAction::Create)
+                if is_enabled && entry.new["policy"].is_null() && needed.include(entry) =>
+            {
+                (restricted, "give the key `rights`, or create it with disabled = true")
+            }
+            (Section::Keys, EntryAction::Change) if is_enabled && entry.changes("user") => (
+                bucket.or_else(|| mixed.first().copied()),
+                "disable the key for this run",
+            ),
+            // Two users never share a request, but a user does with its groups, and so do two groups.
+            (Section::Groups, _) if changes_mixed_reference(entry) => {
+                let holder = mixed.iter().copied().find(|other| other.title() != entry.title());
+                (bucket.or(holder), SPLIT_POLICY)
+            }
+            _ if changes_mixed_reference(entry) => (bucket, SPLIT_POLICY),
+            _ if changes_role(entry) => (bucket.or(provider).or_else(|| mixed.first().copied()), SPLIT_RUN),
+            (Section::Oidc, EntryAction::Change | EntryAction::Delete) => (bucket, SPLIT_RUN),
+            _ => continue,
+        };
+        warnings.extend(other.map(|other| {
+            format!(
+                "{} and {} cannot change in one step, so a client may briefly have rights that it has neither before \
+                 nor afterwards; to avoid that, {advice}",
+                entry.title(),
+                other.title()
+            )
+        }));
+    }
+    warnings
+}
