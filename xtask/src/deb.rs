@@ -5,7 +5,9 @@
 
 use crate::process::{self, command, option_value};
 use crate::step::{Outcome, StepFailure};
+use crate::tidy::{SourceTree, links_in};
 use crate::{build, notices};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -87,9 +89,10 @@ pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf
         process::output(command("install").args(["-D", "-m", mode, from]).arg(root.join(to)))?;
     }
     notices::write(&root.join("usr/share/doc/holdfast/licences"))?;
-    // The pages link to each other, so the package holds the whole manual.
     let manual = root.join("usr/share/doc/holdfast/manual");
-    process::output(command("cp").args(["-r", "docs"]).arg(manual))?;
+    process::empty_dir(&manual)?;
+    let tree = SourceTree::read(&process::workspace_root())?;
+    process::output(command("cp").arg("--parents").args(manual_files(&tree)).arg(&manual))?;
     let unit = include_str!("../../deploy/holdfast.service").replace("/usr/local/bin/", "/usr/bin/");
     process::write_file(&root.join("usr/lib/systemd/system/holdfast.service"), &unit)?;
     process::write_file(&root.join("DEBIAN/conffiles"), "/etc/holdfast.toml\n")?;
@@ -128,6 +131,25 @@ pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf
     pack("holdfast", &depends.join(", "), "leaderless S3 object store")
 }
 
+/// The pages in `docs`, and every file that a reader can reach from them. They keep the layout of the repository, so that
+/// each relative link works.
+fn manual_files(tree: &SourceTree) -> BTreeSet<&str> {
+    let (mut files, mut targets) = (BTreeSet::new(), vec!["docs".to_owned()]);
+    while let Some(target) = targets.pop() {
+        let folder = format!("{target}/");
+        for path in &tree.paths {
+            if (*path == target || path.starts_with(&folder))
+                && files.insert(path.as_str())
+                && let Some(page) = tree.markdown().find(|page| page.path == *path)
+            {
+                let links = page.text.lines().flat_map(|line| links_in(line, page));
+                targets.extend(links.map(|link| link.path));
+            }
+        }
+    }
+    files
+}
+
 /// Writes a binary as two files: the program, and the debug data that it refers to. A backtrace
 /// finds them beside the program, or below `/usr/lib/debug`.
 pub fn split_debug_data(binary: &Path, program: &Path, debug_data: &Path) -> Outcome {
@@ -140,4 +162,22 @@ pub fn split_debug_data(binary: &Path, program: &Path, debug_data: &Path) -> Out
             .args(["--strip-debug", "--add-gnu-debuglink"])
             .args([debug_data, binary, program]),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The package once had only `docs`, whose pages also link to files beside that folder.
+    #[test]
+    fn the_manual_has_every_file_that_its_links_reach() {
+        let tree = SourceTree::planted(&[
+            ("README.md", "[examples](deploy) [back](docs/a.md#top)"),
+            ("deploy/alerts.yaml", ""),
+            ("deploy.rs", ""),
+            ("docs/a.md", "[home](../README.md#top)"),
+        ]);
+        let files = Vec::from_iter(manual_files(&tree));
+        assert_eq!(files, ["README.md", "deploy/alerts.yaml", "docs/a.md"]);
+    }
 }

@@ -15,6 +15,9 @@ mod sequence;
 mod skipped;
 mod step;
 
+// Layer: the house rules, and how they read the repository.
+mod tidy;
+
 // Layer: what a check needs: tools, builds, packages and clusters.
 mod build;
 mod cluster;
@@ -39,7 +42,6 @@ mod pytest;
 mod rust_tests;
 mod sim;
 mod sim_jobs;
-mod tidy;
 mod upgrade;
 
 // Layer: the commands that run many checks.
