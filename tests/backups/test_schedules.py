@@ -20,6 +20,7 @@ def secret_files(site, mode):
     directory.mkdir()
     shutil.copy(site.work / "backup-key", directory)
     (directory / "admin-token").write_text(site.cluster.environment["HOLDFAST_ADMIN_TOKEN"])
+    shutil.copy(site.cluster.data / "node-0/data/root-key", directory)
     for file in directory.iterdir():
         file.chmod(mode)
     return directory

@@ -42,10 +42,9 @@ EARLIER_PAGES = """\
 dpkg --install /opt/holdfast.deb 2>&1 | grep -v 'files list file'
 echo 'tls_auto = true' >> /etc/holdfast.toml
 systemctl enable --now holdfast
-holdfast env --config /etc/holdfast.toml --data /var/lib/holdfast > operator.env
-holdfast authority --data /var/lib/holdfast | install -D -m 644 /dev/stdin /etc/holdfast/ca.pem
-. ./operator.env
-export AWS_CA_BUNDLE=/etc/holdfast/ca.pem
+holdfast identity node.identity --config /etc/holdfast.toml --data /var/lib/holdfast
+holdfast setup node.identity
+. /etc/holdfast/operator.env
 holdfast mb hf://photos
 echo "Hold fast." | holdfast cp - hf://photos/hello.txt
 """
@@ -97,7 +96,7 @@ def test_the_timer_makes_backups_that_restore_and_a_bad_night_is_a_failed_unit(m
         return unit_property(run, SERVICE, "ActiveState")
 
     shell.run(EARLIER_PAGES)
-    for block in page["The first backup"] + page["Every night"]:
+    for block in page["Every night"]:
         shell.run(block)
     assert "02:30:00" in unit_property(run, TIMER, "TimersCalendar") and unit_property(run, TIMER, "SubState") == "waiting"
     shell.run(SHORT_DAYS)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 import pytest
+import yaml
 from fixtures.cluster import until
 from fixtures.manual import BLOCK_S_MAX, INTRODUCTION, blocks_by_heading
 from fixtures.programs import ROOT, TARGET
@@ -23,6 +24,17 @@ EXAMPLES = "usr/share/doc/holdfast/examples"
 RESTORE_BEGINS = re.compile(r"^backup \S+: ", re.MULTILINE)
 # `cargo xtask setup` unpacks Debian's package for its promtool.
 PROMETHEUS = shutil.which("prometheus") or shutil.which(TARGET / "clients/promtool/usr/bin/prometheus")
+# Stands in for systemctl. It runs the backup's command with the settings and the credentials that the installed unit names.
+SYSTEMCTL = r"""#!/bin/bash -e
+echo "$*" >> systemctl.log
+[ "$1" = start ] || exit 0
+unit=$(sed -z 's/\\\n/ /g; s/\$\$/$/g; s/%%/%/g' /etc/systemd/system/holdfast-backup.service)
+values() { sed -n "s/^$1=//p" <<< "$unit"; }
+mkdir -p credentials
+for one in $(values LoadCredential); do cp "${one#*:}" "credentials/${one%%:*}"; done
+mapfile -t variables < <(grep '^[A-Z]' "$(values EnvironmentFile)")
+env -i PATH="$PATH" CREDENTIALS_DIRECTORY=credentials "${variables[@]}" sh -c "$(values ExecStart)" >&2
+"""
 
 
 @dataclass
@@ -53,24 +65,32 @@ class NotRun:
         self.instead(machines)
 
 
-class FullRehearsal:
+def rehearse_fully(machines):
     """A restore that must reach the temporary cluster, and never the real one."""
+    [block] = blocks_by_heading("operate/archives.md")["Rehearse a full restore"]
+    machines[OPERATOR].run("cp /etc/holdfast-backup/backup-key .")
+    operator = machines[OPERATOR]
+    # These take precedence over the variables of the temporary cluster. The real one would refuse the restore, as it has the bucket.
+    operator.run("HOLDFAST_REST_ENDPOINT=https://a.example.org:9001 HOLDFAST_ADMIN_TOKEN_FILE=/etc/holdfast-backup/backup-key")
+    # Another cluster has the ports, so the start fails.
+    operator.run("holdfast dev --nodes 1 --data tutorial --detach")
+    _, shown = operator.at_terminal([*operator.enter, "timeout", str(BLOCK_S_MAX), "bash", "-c", block])
+    print(shown)
+    assert "port" in shown and not RESTORE_BEGINS.search(shown)
+    operator.run("holdfast dev stop --data tutorial")
+
+    shown = operator.run(block)
+    assert RESTORE_BEGINS.search(shown) and "3 of 3 nodes stopped" in shown
+    assert not (operator.work / operator.environment["trial"]).exists()
+    new_shell(machines)
+
+
+class AlertRoute:
+    """A configuration of Alertmanager. No mail is sent here."""
 
     def follow(self, machines, block):
-        operator = machines[OPERATOR]
-        # These take precedence over the variables of the temporary cluster. The real one would refuse the restore, as it has the bucket.
-        operator.run("HOLDFAST_REST_ENDPOINT=https://a.example.org:9001 HOLDFAST_ADMIN_TOKEN_FILE=/etc/holdfast-backup/admin-token")
-        # Another cluster has the ports, so the start fails.
-        operator.run("holdfast dev --nodes 1 --data tutorial --detach")
-        _, shown = operator.at_terminal([*operator.enter, "timeout", str(BLOCK_S_MAX), "bash", "-c", block])
-        print(shown)
-        assert "port" in shown and not RESTORE_BEGINS.search(shown)
-        operator.run("holdfast dev stop --data tutorial")
-
-        shown = operator.run(block)
-        assert RESTORE_BEGINS.search(shown) and "3 of 3 nodes stopped" in shown
-        assert not (operator.work / operator.environment["trial"]).exists()
-        new_shell(machines)
+        settings = yaml.safe_load(block)
+        assert [receiver["name"] for receiver in settings["receivers"]] == [settings["route"]["receiver"]]
 
 
 class Scrape:
@@ -114,38 +134,34 @@ def add_examples(machines):
 def new_shell(machines):
     """The reader comes back another day, and has only the variables of an operator's shell."""
     machines[OPERATOR].environment = {"PATH": PATH, "HOME": "."}
-    machines[OPERATOR].run(". ./operator.env")
+    machines[OPERATOR].run(". /etc/holdfast/operator.env")
 
 
 def start_nodes(machines):
     """Runs the unit's command as the unit's user, which must be able to read the secret."""
     for name in NODES:
         node = machines[name]
-        node.run("install -d -o holdfast -m 700 /var/lib/holdfast")
+        node.run("install -d -o holdfast -m 700 /var/lib/private/holdfast && ln -s private/holdfast /var/lib/holdfast")
         [variables] = node.unit("holdfast.service", "Environment")
         as_user = ["setpriv", "--reuid=holdfast", "--regid=holdfast", "--clear-groups"]
         node.start("holdfast.log", *as_user, "env", *variables.split(), *node.command_of("holdfast.service"))
+
+
+def gather_identities(machines):
     for name in NODES:
-        machines[name].run("until holdfast health --config /etc/holdfast.toml 2> /dev/null; do sleep 0.5; done")
-    # A node is healthy with a majority, so the first one may not have met the third yet. The page then says to ask again.
-    machines["a"].run(
-        '(eval "$(holdfast env --config /etc/holdfast.toml --data /var/lib/holdfast)"\n'
-        'until said=$(holdfast cluster status) && [[ $said = *"All 3 nodes up."* && $said = *"Can lose 1"* ]]; do sleep 0.5; done)'
-    )
+        copy(f"{name}.identity", source=name, to=[OPERATOR])(machines)
+    stand_in = machines[OPERATOR].root / "usr/local/bin/systemctl"
+    stand_in.write_text(SYSTEMCTL)
+    stand_in.chmod(0o755)
 
 
-def start_backup(machines):
-    """Runs the unit's command with the settings and the credentials that the page has written."""
-    operator, unit = machines[OPERATOR], "holdfast-backup.service"
-    [settings] = operator.unit(unit, "EnvironmentFile")
-    assert (operator.root / settings.lstrip("/")).stat().st_mode & 0o777 == 0o600, "the file may hold the secret of another store"
-    variables = dict(re.findall(r"^(\w+)=(.*)$", (operator.root / settings.lstrip("/")).read_text(), re.MULTILINE))
-    credentials = operator.work / "credentials"
-    credentials.mkdir()
-    for name, path in (credential.split(":/") for credential in operator.unit(unit, "LoadCredential")):
-        shutil.copy(operator.root / path, credentials / name)
-    backup = operator.start("backup.log", *operator.command_of(unit), **variables, CREDENTIALS_DIRECTORY=credentials.name)
-    assert backup.wait() == 0, (operator.root / "backup.log").read_text()
+def check_setup(machines):
+    operator = machines[OPERATOR]
+    calls = (operator.work / "systemctl.log").read_text().splitlines()
+    assert calls == ["daemon-reload", "enable --now holdfast-backup.timer", "start holdfast-backup.service"]
+    assert len(list(operator.root.glob("etc/holdfast-backup/identities/*/*/identity/node.key"))) == len(NODES)
+    operator.run("holdfast secret replace admin-token")
+    new_shell(machines)
 
 
 NO_SYSTEMD = "the machines have no systemd"
@@ -161,33 +177,23 @@ STEPS = {
     "operate/deploy.md": {
         "Found a cluster": [
             Run(["a"], then=copy("cluster-secret", source="a", to=["b", "c"])),
-            Run(NODES),
+            Run(NODES, shows=("The node can start",)),
             NotRun(["systemctl enable --now holdfast"], because=NO_SYSTEMD, instead=start_nodes),
-            Run(["a"], shows=("All 3 nodes up.", "Can lose 1")),
+            Run(NODES),
         ],
     },
     "operate/buckets-and-keys.md": {
-        "An operator's shell": [
-            Run(["a"], then=copy("operator.env", "ca.pem", source="a", to=[OPERATOR])),
-            Run([OPERATOR], shows=("c.example.org",)),
-        ],
-        "A bucket and its key": [Run([OPERATOR], shows=("hello.txt",))],
+        "An operator's shell": [Run(NODES, then=gather_identities), Run([OPERATOR], shows=("new backup key",), then=check_setup)],
+        "A bucket and its key": [Run([OPERATOR])],
     },
     "operate/backup.md": {
-        "The first backup": [Run([OPERATOR], then=new_shell)],
-        "Every night": [
-            Run([OPERATOR]),
-            NotRun(
-                ["systemctl enable --now holdfast-backup.timer", "systemctl start holdfast-backup"],
-                because=NO_SYSTEMD,
-                instead=start_backup,
-            ),
-        ],
-        "Rehearse a restore": [Run([OPERATOR], shows=("Hold fast.",), then=new_shell), FullRehearsal()],
+        "Every night": [Run([OPERATOR])],
+        "Rehearse a restore": [Run([OPERATOR], shows=("Hold fast.",), then=rehearse_fully)],
     },
     "operate/monitor.md": {
-        INTRODUCTION: [Run([OPERATOR], shows=("photos",))],
+        INTRODUCTION: [Run([OPERATOR], shows=("All 3 nodes up.", "Can lose 1", "Last whole backup"))],
         "Prometheus": [Scrape()],
+        "Alerts by mail": [AlertRoute()],
     },
 }
 
@@ -206,6 +212,11 @@ def test_these_are_the_pages_of_the_path_and_each_leads_to_the_next():
     assert pages == list(STEPS)
     for page, following in zip(pages, pages[1:], strict=False):
         assert (ROOT / "docs" / page).read_text().endswith(f"]({following.removeprefix('operate/')}).\n")
+
+
+def test_the_path_needs_few_lines_of_shell():
+    blocks = [block for page in STEPS for block in re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.M | re.S)]
+    assert sum(block.count("\n") for block in blocks) < 30
 
 
 def test_each_block_is_run_or_named():

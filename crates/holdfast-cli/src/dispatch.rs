@@ -40,6 +40,7 @@ use crate::commands::remotes::{self, RemoteCommand};
 use crate::commands::replication::{self, ReplicationCommand};
 use crate::commands::secrets::encryption_key::{self, EncryptionKeyCommand};
 use crate::commands::secrets::{self, SecretCommand};
+use crate::commands::setup::{self, SetupArgs};
 use crate::commands::versions::history::{self, HistoryArgs};
 use crate::commands::versions::lock::{self, LockArgs};
 use crate::commands::versions::rewind::{self, RewindArgs};
@@ -70,6 +71,7 @@ pub enum ClientCommand {
     #[command(subcommand)]
     Backup(BackupCommand),
     Restore(Box<RestoreArgs>),
+    Setup(SetupArgs),
     /// Watch replicated buckets, promote replicas, and fail back
     #[command(subcommand)]
     Replication(ReplicationCommand),
@@ -146,6 +148,7 @@ async fn run_client(command: ClientCommand, json: bool) -> Result<(), Failure> {
         ClientCommand::Import(args) => import::run(*args, json).await,
         ClientCommand::Backup(command) => backup::run(command, json).await,
         ClientCommand::Restore(args) => restore::run(*args, json).await,
+        ClientCommand::Setup(args) => setup::run(args, json).await,
         ClientCommand::Replication(command) => replication::run(command, json).await,
         ClientCommand::Audit(args) => audit::run(*args, json).await,
         ClientCommand::Key(command) => key::run(command, json).await,

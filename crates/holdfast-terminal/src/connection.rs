@@ -10,7 +10,7 @@ use holdfast_client::rest::{Authentication, RestClient};
 use holdfast_client::s3::S3Client;
 
 use crate::failure::Failure;
-use crate::input::{ca_bundle, secret_file};
+use crate::input::{ca_bundle, root_key_file, secret_file};
 use crate::local_node::{LocalNode, has_token_flag};
 use crate::print::note;
 
@@ -119,6 +119,14 @@ pub struct RestEndpointArgs {
     /// Send the token itself instead of signing with it, as nodes of earlier releases need
     #[arg(long, env = "HOLDFAST_SEND_ADMIN_TOKEN", value_parser = clap::builder::FalseyValueParser::new(), help_heading = "Connection")]
     pub send_admin_token: bool,
+    /// File with the root key, as `holdfast setup` writes it. It signs if no admin token is set
+    #[arg(
+        long,
+        env = "HOLDFAST_ROOT_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Connection"
+    )]
+    pub root_key_file: Option<String>,
 }
 
 #[derive(Args, Debug, Clone)]
@@ -236,7 +244,7 @@ impl RestArgs {
     /// For commands that users may run, too. Without an admin token, it signs with the access key of the environment.
     pub fn client_or_key(&self) -> Result<RestClient, Failure> {
         let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
-        let (Err(_), Some(key_id)) = (self.token(), variable("AWS_ACCESS_KEY_ID")) else {
+        let (Err(_), Some(key_id)) = (self.authentication(), variable("AWS_ACCESS_KEY_ID")) else {
             return self.client();
         };
         let secret_path = variable("HOLDFAST_SECRET_KEY_FILE");
@@ -277,8 +285,21 @@ impl RestArgs {
         rest_endpoints(self.to.rest_endpoint.as_deref(), self.to.rest_endpoints.as_deref())
     }
 
+    pub fn root_key_path(&self) -> Option<&Path> {
+        present(self.to.root_key_file.as_deref()).map(Path::new)
+    }
+
+    /// Signs with the root key in this file, even if an admin token is set.
+    pub fn client_with_root_key(&self, path: &Path) -> Result<RestClient, Failure> {
+        let endpoints = with_trust(self.endpoints()?, self.ca_bundle.as_deref())?;
+        Ok(RestClient::new(&endpoints, root_key(path)?)?)
+    }
+
     fn authentication(&self) -> Result<Authentication, Failure> {
-        let token = self.token()?;
+        let token = match (self.token(), self.root_key_path()) {
+            (Err(_), Some(path)) => return root_key(path),
+            (token, _) => token?,
+        };
         Ok(if self.to.send_admin_token {
             Authentication::BearerToken(token)
         } else {
@@ -309,6 +330,11 @@ impl RestArgs {
             )),
         }
     }
+}
+
+fn root_key(path: &Path) -> Result<Authentication, Failure> {
+    let (id, secret) = root_key_file::read(path)?;
+    Ok(Authentication::AccessKey(Credentials::new(id, secret)))
 }
 
 fn note_once(warning: &str) {

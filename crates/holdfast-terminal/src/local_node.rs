@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use reqwest::Url;
 
 use crate::failure::Failure;
+use crate::input::root_key_file;
 
 /// Limits how much of a key or token file is used. Real ones are far shorter.
 const FILE_BYTES_MAX: usize = 4096;
@@ -60,15 +61,12 @@ impl LocalNode {
 
     /// The id and the secret.
     pub fn root_key(&self) -> Result<(String, String), Failure> {
-        let text = self.read("root-key")?;
-        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        match (value("AWS_ACCESS_KEY_ID"), value("AWS_SECRET_ACCESS_KEY")) {
-            (Some(id), Some(secret)) => Ok((id.to_owned(), secret.to_owned())),
-            _ => Err(Failure::new(
+        root_key_file::parse(&self.read("root-key")?).ok_or_else(|| {
+            Failure::new(
                 format!("{} does not hold a key", self.data.join("root-key").display()),
                 "remove the file and restart the node, which writes it again",
-            )),
-        }
+            )
+        })
     }
 
     /// The CA file of a node that runs with `--tls-auto`. We test whether it exists, because we cannot see the

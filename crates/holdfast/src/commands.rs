@@ -13,6 +13,7 @@ use crate::gateway::GatewayArgs;
 use crate::local_node::authority::{self, AuthorityArgs};
 use crate::local_node::env::{self, EnvArgs};
 use crate::local_node::health::{self, HealthArgs};
+use crate::local_node::identity::{self, IdentityArgs};
 use crate::local_node::in_environment;
 use crate::minio::MinioArgs;
 use crate::salvage::{self, SalvageArgs};
@@ -50,7 +51,8 @@ pub enum ServerCommand {
     Dev(Box<DevArgs>),
     Health(HealthArgs),
     Env(EnvArgs),
-    Authority(AuthorityArgs),
+    Authority(Box<AuthorityArgs>),
+    Identity(IdentityArgs),
     Salvage(Box<SalvageArgs>),
 }
 
@@ -69,7 +71,8 @@ impl ServerCommand {
             Self::Dev(args) => dev::run(*args, json),
             Self::Health(args) => client_runtime()?.block_on(health::run(args, json)),
             Self::Env(args) => client_runtime()?.block_on(env::run(args, json)),
-            Self::Authority(args) => authority::run(args, json),
+            Self::Authority(args) => client_runtime()?.block_on(authority::run(*args, json)),
+            Self::Identity(args) => client_runtime()?.block_on(identity::run(args, json)),
             Self::Salvage(args) => {
                 LocalNode::find_with(in_environment);
                 salvage::run(&args, json)

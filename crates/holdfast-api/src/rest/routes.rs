@@ -191,6 +191,7 @@ handlers! {
     access::roles::set,
     access::roles::delete,
     access::secrets::list,
+    access::secrets::authority,
     access::secrets::replace,
     access::users::list,
     access::users::read,

@@ -15,4 +15,5 @@ pub mod objects;
 pub mod remotes;
 pub mod replication;
 pub mod secrets;
+pub mod setup;
 pub mod versions;

@@ -83,6 +83,7 @@ pub fn session(server: Option<&MockNode>) -> Session {
             rest_endpoint: server.map(|server| format!("http://{}", server.address)),
             rest_endpoints: None,
             admin_token_from_file: None,
+            root_key_file: None,
             send_admin_token: false,
             admin_token: Some("token of the tests".to_owned()),
         },

@@ -49,6 +49,15 @@ pub struct SecretList {
     pub secrets: Vec<SecretSummary>,
 }
 
+/// What clients of nodes with `--tls-auto` must trust
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct AuthorityCertificate {
+    pub status: Success,
+    /// In PEM. During a replacement it has two certificates
+    pub certificate: String,
+}
+
 /// Salted hashes of the secrets that no route returns
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

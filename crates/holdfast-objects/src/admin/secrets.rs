@@ -105,6 +105,15 @@ pub async fn list(backend: &Backend, _: Operator) -> RequestResult<Vec<SecretInf
     Ok(of_cluster.chain(of_keys).collect())
 }
 
+/// The certificates of the cluster's authority, in PEM. A node without a network has none.
+pub fn authority(backend: &Backend, _: Operator) -> RequestResult<String> {
+    backend.require_node("secrets")?;
+    let pem = backend
+        .running_node()
+        .map(|node| node.keyring().borrow().authorities_pem());
+    Ok(pem.unwrap_or_default())
+}
+
 /// Replaces a secret. `by` names the client.
 pub async fn replace(
     backend: &Arc<Backend>,

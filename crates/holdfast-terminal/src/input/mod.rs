@@ -4,6 +4,8 @@ pub mod arguments;
 pub mod byte_size;
 pub mod ca_bundle;
 pub mod duration;
+pub mod identity_file;
 pub mod moment;
 pub mod policy_file;
+pub mod root_key_file;
 pub mod secret_file;

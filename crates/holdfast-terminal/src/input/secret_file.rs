@@ -1,7 +1,7 @@
 //! Files with secrets. Every user of a machine can read command lines, so each secret can come from
 //! a file.
 
-use std::fs::OpenOptions;
+use std::fs::{OpenOptions, Permissions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
@@ -74,4 +74,11 @@ pub fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
         let _ = std::fs::remove_file(&aside);
     }
     written.map_err(write_failed)
+}
+
+/// Replaces a file atomically. Every user can read it, whatever the umask is.
+pub fn write_public(path: &Path, text: &str) -> Result<(), Failure> {
+    write_secret(path, text)?;
+    std::fs::set_permissions(path, Permissions::from_mode(0o644))
+        .map_err(|error| Failure::io(format!("{} cannot be made readable", path.display()), &error))
 }

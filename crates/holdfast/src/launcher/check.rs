@@ -84,7 +84,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
         found.warnings.push(warning);
     }
     client_runtime()?.block_on(found.try_cluster(config, !has_member));
-    check::report(found, json)
+    check::report(found, "", json)
 }
 
 fn disk_line(worker: &ServerConfig, directory: &Directory, verdict: &DiskVerdict) -> String {

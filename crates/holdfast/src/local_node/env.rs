@@ -30,6 +30,12 @@ pub struct EnvArgs {
     pub config: Option<PathBuf>,
 }
 
+/// The distinct endpoints of these members, separated by commas. The disks of a machine share its S3 endpoint.
+pub(super) fn endpoint_list(first: Option<&str>, members: &[MemberJson], of: fn(&MemberJson) -> &str) -> String {
+    let (all, mut seen) = (first.into_iter().chain(members.iter().map(of)), BTreeSet::new());
+    Vec::from_iter(all.filter(|endpoint| !endpoint.is_empty() && seen.insert(*endpoint))).join(",")
+}
+
 /// Runs `env`.
 pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
     let local_node = find(args.config, args.data)?;
@@ -40,14 +46,7 @@ pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
         ..Credentials::new(&id, &secret)
     };
     let cluster = RestClient::unverified(local_node.rest()?, root_key)?.cluster().await?;
-    let endpoints = |first: Option<&str>, of: fn(&MemberJson) -> &str| {
-        let all = first.into_iter().chain(cluster.members.iter().map(of));
-        let known = all.filter(|endpoint| !endpoint.is_empty());
-        // The disks of a machine share its S3 endpoint.
-        let mut seen = BTreeSet::new();
-        let distinct: Vec<_> = known.filter(|endpoint| seen.insert(*endpoint)).collect();
-        distinct.join(",")
-    };
+    let endpoints = |first, of| endpoint_list(first, &cluster.members, of);
     // The members name their own REST ports, of which any may be dead or closed in a firewall.
     let shared_rest = local_node.rest()?.origin().ascii_serialization();
     let shared_rest = Some(shared_rest.as_str()).filter(|_| cluster.members_are_disks);

@@ -4,6 +4,7 @@ pub mod authority;
 pub mod env;
 mod find;
 pub mod health;
+pub mod identity;
 
 use holdfast_terminal::local_node::LocalNode;
 

@@ -2,10 +2,13 @@
 //! and everything that is wrong with them.
 
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::runtime::client_runtime;
+use holdfast_terminal::wording::amount;
 use holdfast_text::escape::{escape_control, escape_control_in_json};
 
 use crate::config::{BootstrapMode, ServerConfig};
@@ -17,7 +20,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     let mut found = client_runtime()?.block_on(Preflight::run(config));
     // The node would start, for the sake of its unencrypted buckets. So this is no part of the preflight.
     found.errors.extend(master_key::check(config).err());
-    report(found, json)
+    report(found, &place_of_data(&config.data), json)
 }
 
 pub fn print(text: &str) -> Result<(), Failure> {
@@ -26,8 +29,35 @@ pub fn print(text: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::io("the settings cannot be written", &error))
 }
 
-/// Prints the warnings and errors, and returns the last error.
-pub fn report(Preflight { mut errors, warnings }: Preflight, json: bool) -> Result<(), Failure> {
+/// Names the file system that the check has examined, so that an operator sees a disk that is not mounted.
+fn place_of_data(data: &Path) -> String {
+    let place = || {
+        let existing = std::path::absolute(data)
+            .ok()?
+            .ancestors()
+            .find_map(|path| path.canonicalize().ok())?;
+        let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+        let mount_point = existing
+            .ancestors()
+            .take_while(|path| device(path) == device(&existing))
+            .last()?;
+        let space = rustix::fs::statvfs(&existing).ok()?;
+        let free = show_bytes(space.f_bavail.saturating_mul(space.f_frsize));
+        Some(format!(
+            " Its data go to the file system at {}, which has {free} free.",
+            mount_point.display()
+        ))
+    };
+    place().unwrap_or_default()
+}
+
+/// Prints the warnings, the verdict and the errors, and returns the last error. `details` follow a good verdict.
+pub fn report(Preflight { mut errors, warnings }: Preflight, details: &str, json: bool) -> Result<(), Failure> {
+    let verdict = match (errors.len() as u64, warnings.len() as u64) {
+        (0, 0) => format!("The node can start.{details}"),
+        (0, count) => format!("The node can start, with {}.{details}", amount(count, "warning")),
+        (count, _) => format!("The node is not ready to start: {}.", amount(count, "error")),
+    };
     for warning in warnings {
         let line = if json {
             escape_control_in_json(&serde_json::json!({ "warning": warning }).to_string()).into_owned()
@@ -36,6 +66,7 @@ pub fn report(Preflight { mut errors, warnings }: Preflight, json: bool) -> Resu
         };
         let _ = writeln!(std::io::stderr(), "{line}");
     }
+    print(&format!("{:16} {}\n", "verdict", escape_control(&verdict)))?;
     let Some(last) = errors.pop() else { return Ok(()) };
     errors.iter().for_each(|failure| failure.report(json));
     Err(last.exit(Exit::Usage))

@@ -12,6 +12,7 @@ use holdfast_node::gateway::GatewayToken;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::RunningNode;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::root_key_file;
 use holdfast_terminal::random_text::random_text;
 use tracing::{error, warn};
 
@@ -116,8 +117,7 @@ fn write_files(
     admin_token: &str,
     gateway_token: Option<GatewayToken>,
 ) -> Result<(), Failure> {
-    let text = format!("AWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}\n", root.id, root.secret);
-    write_if_changed(data_dir, "root-key", &text)?;
+    write_if_changed(data_dir, "root-key", &root_key_file::text(&root.id, &root.secret))?;
     if let Some(gateway_token) = gateway_token {
         write_if_changed(data_dir, GATEWAY_TOKEN_FILE, &format!("{gateway_token}\n"))?;
     }

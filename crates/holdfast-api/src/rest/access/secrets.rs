@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::secrets::{NewSecret, SecretList, SecretReplaced, SecretSummary};
+use holdfast_client::types::secrets::{AuthorityCertificate, NewSecret, SecretList, SecretReplaced, SecretSummary};
 use holdfast_client::types::status::Success;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
@@ -50,6 +50,20 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Se
     Ok(SortedJson(SecretList {
         status: Success::Success,
         secrets: all.collect(),
+    }))
+}
+
+/// Get the certificate of the cluster's authority
+///
+/// Clients of nodes with `--tls-auto` need it again after the secret `certificates` was replaced. Needs an operator.
+#[utoipa::path(
+    get, path = "/v1/secrets/authority", operation_id = "get_authority", tag = "keys",
+    responses((status = 200, description = "The certificate", body = AuthorityCertificate), NotThisNode, ReadFaults)
+)]
+pub(crate) async fn authority(State(app): App, caller: By) -> ApiResult<SortedJson<AuthorityCertificate>> {
+    Ok(SortedJson(AuthorityCertificate {
+        status: Success::Success,
+        certificate: secrets::authority(&app.backend, caller.require_operator()?)?,
     }))
 }
 

@@ -16,6 +16,7 @@ use crate::commands::versions::selection::version_id;
 #[derive(Args, Debug)]
 #[command(mut_arg("admin_token", |arg| arg.hide(true)))]
 #[command(mut_arg("admin_token_from_file", |arg| arg.hide(true)))]
+#[command(mut_arg("root_key_file", |arg| arg.hide(true)))]
 #[command(mut_arg("send_admin_token", |arg| arg.hide(true)))]
 pub struct ShareArgs {
     /// The object, as hf://BUCKET/KEY

@@ -16,6 +16,7 @@ pub fn other_site(own: &RestArgs, urls: &str, token: &str, ca_bundle: Option<&Pa
             admin_token_from_file: Some(token.to_owned()),
             admin_token: None,
             send_admin_token: false,
+            root_key_file: None,
         },
         ca_bundle: ca_bundle.or(own.ca_bundle.as_ref()).cloned(),
     }

@@ -1,5 +1,6 @@
 //! `secret`: lists and replaces the secrets of the cluster.
 
+mod client_files;
 pub mod encryption_key;
 pub mod master_key;
 
@@ -24,8 +25,6 @@ const DRAWN_SECRET_DIGITS: usize = 40;
 
 const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\
                               Gateways of release 0.1.0 cannot use it: upgrade them.";
-const CERTIFICATES_ADVICE: &str = "Back up identity/ again. Give gateways the new content of the file gateway-token, and\n\
-                                   clients of --tls-auto the output of `holdfast authority`.";
 
 #[derive(Subcommand, Debug)]
 pub enum SecretCommand {
@@ -51,6 +50,9 @@ pub enum SecretCommand {
         /// For master-key: leave out the nodes that are down. Give them the new key before they start
         #[arg(long)]
         skip_down: bool,
+        /// For certificates: do not ask before a second replacement
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -101,6 +103,7 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             value,
             keep_old_s,
             skip_down,
+            yes,
             rest,
         } => {
             // Release 0.2.0 refuses `skip_down`, even if it is false.
@@ -110,7 +113,10 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
                 give_up: None,
                 skip_down: skip_down.then_some(true),
             };
-            replace(&rest.client()?, &name, new, &mut out).await?;
+            if name == CERTIFICATES && !yes {
+                client_files::confirm_lock_out(&rest, &rest.client()?).await?;
+            }
+            replace(&rest, &name, new, &mut out).await?;
         }
         SecretCommand::GiveUp {
             name,
@@ -135,7 +141,8 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-async fn replace(rest: &RestClient, name: &str, mut new: NewSecret, out: &mut Printer) -> Result<(), Failure> {
+async fn replace(args: &RestArgs, name: &str, mut new: NewSecret, out: &mut Printer) -> Result<(), Failure> {
+    let (rest, key_file) = (&args.client()?, client_files::own_root_key_file(args).await);
     // The client generates a new root key or admin token itself, so that a lost response cannot lock the
     // operator out.
     let is_chosen = new.value.is_some();
@@ -151,6 +158,9 @@ async fn replace(rest: &RestClient, name: &str, mut new: NewSecret, out: &mut Pr
     match answer.map_err(Failure::from) {
         Ok(answer) => {
             let (mut json, mut value) = (answer.json().clone(), answer.value.as_deref());
+            if let (Some(path), Some(id), Some(secret)) = (key_file, &answer.access_key_id, value) {
+                client_files::renew_root_key(path, id, secret);
+            }
             // A secret from a file must not end up in the log of a script.
             if let Some(secret) = value.take_if(|_| is_chosen) {
                 let fields = json.as_object_mut().into_iter().flat_map(|fields| fields.values_mut());
@@ -164,7 +174,7 @@ async fn replace(rest: &RestClient, name: &str, mut new: NewSecret, out: &mut Pr
                 if name == GATEWAY_TOKEN {
                     note(GATEWAY_ADVICE);
                 } else if name == CERTIFICATES {
-                    note(CERTIFICATES_ADVICE);
+                    note(client_files::certificates_advice(args, rest).await);
                 }
             }
             Ok(())

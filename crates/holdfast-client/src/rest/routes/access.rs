@@ -8,7 +8,9 @@ use crate::types::access::{
     KeyChanged, KeyCreated, KeyLimit, KeyRights, KeyUser, Keys, NewKey, NewRole, ProviderJson, ProviderList, RoleList,
     UserList, UserQuotaJson,
 };
-use crate::types::secrets::{EncryptionKeyList, NewSecret, SecretFingerprints, SecretList, SecretReplaced};
+use crate::types::secrets::{
+    AuthorityCertificate, EncryptionKeyList, NewSecret, SecretFingerprints, SecretList, SecretReplaced,
+};
 
 impl RestClient {
     pub async fn keys(&self) -> Result<RestAnswer<Keys>, Error> {
@@ -102,6 +104,11 @@ impl RestClient {
     /// The secrets of the cluster, without their values.
     pub async fn secrets(&self) -> Result<RestAnswer<SecretList>, Error> {
         self.ask(Call::new(Method::GET, &["secrets"])).await
+    }
+
+    /// The certificate of the cluster's own authority.
+    pub async fn authority(&self) -> Result<RestAnswer<AuthorityCertificate>, Error> {
+        self.ask(Call::new(Method::GET, &["secrets", "authority"])).await
     }
 
     /// Lets an operator compare secrets with the stored ones.

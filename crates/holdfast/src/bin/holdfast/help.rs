@@ -15,9 +15,9 @@ const GROUPS: [(&str, &str); 8] = [
     ("Backups and other stores", "backup restore replication import remote"),
     (
         "Access and secrets",
-        "key user group policy why role oidc audit secret encryption-key authority",
+        "key user group policy why role oidc audit secret encryption-key authority identity",
     ),
-    ("Your shell", "env shell completions"),
+    ("Your shell", "setup env shell completions"),
 ];
 
 /// Parses the arguments of this process, or prints the help and exits.

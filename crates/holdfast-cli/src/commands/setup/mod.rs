@@ -1,0 +1,340 @@
+//! `setup`: gives this machine an operator's shell, a nightly backup, and copies of the nodes' identities (decision 90).
+//!
+//! **Invariants.** Nothing is written before the cluster has accepted the root key. A backup key is never replaced, so
+//! the command may be repeated. No file has the admin token, so its replacement breaks nothing here.
+
+mod files;
+
+use std::fs::{self, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use clap::Args;
+use holdfast_backup::seal::BackupKey;
+use holdfast_client::connection::{CaBundle, Credentials, Endpoints, TrustedAuthorities};
+use holdfast_client::rest::{Authentication, RestClient};
+use holdfast_s3::encoding::binary::from_base64;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::identity_file::IdentityFile;
+use holdfast_terminal::input::secret_file::{write_public, write_secret};
+use holdfast_terminal::input::{policy_file, root_key_file};
+use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::wording::some_of;
+use serde_json::json;
+
+use files::{ARCHIVE_PREFIX, UnitSettings, shell_settings};
+
+const SERVICE: &str = "holdfast-backup.service";
+const TIMER: &str = "holdfast-backup.timer";
+const UNITS: [(&str, &str); 2] = [
+    (
+        SERVICE,
+        include_str!("../../../../../deploy/backup/holdfast-backup.service"),
+    ),
+    (
+        TIMER,
+        include_str!("../../../../../deploy/backup/holdfast-backup.timer"),
+    ),
+];
+const SETTINGS_TEMPLATE: &str = include_str!("../../../../../deploy/backup/holdfast-backup.env");
+
+// The places below the root directory. The unit names some of them, too.
+const SHELL_SETTINGS: &str = "etc/holdfast/operator.env";
+const ROOT_KEY: &str = "etc/holdfast/root-key";
+const AUTHORITY: &str = "etc/holdfast/ca.pem";
+const BACKUP_KEY: &str = "etc/holdfast-backup/backup-key";
+const UNIT_SETTINGS: &str = "etc/holdfast-backup/holdfast-backup.env";
+const IDENTITIES: &str = "etc/holdfast-backup/identities";
+const UNIT_DIRECTORY: &str = "etc/systemd/system";
+const ARCHIVE_DISK: &str = "var/lib/private/holdfast-backup";
+
+/// Set up an operator's shell and the nightly backup on this machine
+///
+/// Run it as root, with the files that `holdfast identity` has written on the nodes. It keeps a copy of each identity,
+/// makes a backup key, installs a systemd timer, and makes the first backup. Run it again after you add a node: the
+/// backup key and your own settings of the backup stay.
+#[derive(Args, Debug)]
+pub struct SetupArgs {
+    /// Files from `holdfast identity`. The first one gives the endpoints and the root key
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Back up to https://HOST/BUCKET/PREFIX, with the variables HOLDFAST_ARCHIVE_* of this shell [default: as before,
+    /// or a directory in /var/lib/private/holdfast-backup]
+    #[arg(long, value_name = "URL")]
+    archive: Option<String>,
+    /// S3 endpoints, separated by commas [default: those that the nodes advertise]
+    #[arg(long, value_name = "URLS")]
+    endpoints: Option<String>,
+    /// REST endpoints, separated by commas [default: those that the nodes advertise]
+    #[arg(long, value_name = "URLS")]
+    rest_endpoints: Option<String>,
+    /// Trusted certificates, in PEM [default: the authority of --tls-auto, or else those of the system]
+    #[arg(long, value_name = "FILE")]
+    ca_bundle: Option<PathBuf>,
+    /// Write all files below this directory, and start nothing
+    #[arg(long, value_name = "DIR")]
+    root: Option<PathBuf>,
+    /// Do not ask before the setup for another cluster is replaced
+    #[arg(short, long)]
+    yes: bool,
+}
+
+struct MachineSetup {
+    root: PathBuf,
+    /// The first identity, with the endpoints and the authority that the flags name.
+    cluster: IdentityFile,
+}
+
+/// Runs `setup`.
+pub async fn run(args: SetupArgs, json: bool) -> Result<(), Failure> {
+    let copies = args.files.iter().map(|path| IdentityFile::read(path));
+    let copies = copies.collect::<Result<Vec<_>, _>>()?;
+    let setup = MachineSetup::of(&args, &copies)?;
+    let settings = setup.unit_settings(args.archive.as_deref())?;
+    let archive = settings.get("ARCHIVE").unwrap_or_default();
+    let is_key_new = setup.lacks_backup_key(archive)?;
+    let members = setup.single_disk_members().await?;
+    if setup.is_for_another_cluster() && !args.yes {
+        let warning = "this machine is set up for another cluster, whose nightly backup would end";
+        confirm(warning, "set up each cluster on a machine of its own")?;
+    }
+    let unfinished = |failure: Failure| failure.changes(Changes::Partial("the same command continues".into()));
+    setup.write(&settings, archive, is_key_new).map_err(unfinished)?;
+    (copies.iter().try_for_each(|copy| setup.store_identity(copy))).map_err(unfinished)?;
+    setup.warn_of_risks(archive, members);
+    let (shell, key) = (setup.text_of(SHELL_SETTINGS), setup.text_of(BACKUP_KEY));
+    if is_key_new {
+        note(format_args!(
+            "{key} is a new backup key. Keep a copy somewhere else: without it, nobody can read the backups."
+        ));
+    }
+    start_backups(args.root.is_some().then_some(&setup.root), json).map_err(unfinished)?;
+    let mut out = Printer::for_changes(json);
+    let text = format!("The nightly backup goes to {archive}. For an operator's shell, run: . {shell}");
+    out.line(
+        text,
+        || json!({ "archive": archive, "backup_key_file": key, "env_file": shell }),
+    )?;
+    out.finish()
+}
+
+impl MachineSetup {
+    fn of(args: &SetupArgs, copies: &[IdentityFile]) -> Result<Self, Failure> {
+        let mut cluster = copies[0].clone();
+        if let Some(index) = copies.iter().position(|copy| copy.cluster_id != cluster.cluster_id) {
+            let (first, other) = (args.files[0].display(), args.files[index].display());
+            let what = format!("{first} and {other} are of different clusters");
+            return Err(Failure::usage(what, "name only the files of one cluster"));
+        }
+        cluster.s3_endpoints = args.endpoints.clone().unwrap_or(cluster.s3_endpoints);
+        cluster.rest_endpoints = args.rest_endpoints.clone().unwrap_or(cluster.rest_endpoints);
+        Endpoints::parse(&cluster.s3_endpoints)?;
+        if let Some(path) = &args.ca_bundle {
+            cluster.authority = Some(policy_file::text(path)?);
+        }
+        let root = std::path::absolute(args.root.as_deref().unwrap_or_else(|| Path::new("/")));
+        let root = root.map_err(|error| Failure::io("--root names no directory", &error))?;
+        Ok(Self { root, cluster })
+    }
+
+    fn text_of(&self, place: &str) -> String {
+        self.root.join(place).display().to_string()
+    }
+
+    fn authority_file(&self) -> Option<String> {
+        self.cluster.authority.as_ref().map(|_| self.text_of(AUTHORITY))
+    }
+
+    fn identities(&self) -> PathBuf {
+        self.root.join(IDENTITIES).join(&self.cluster.cluster_id)
+    }
+
+    fn is_for_another_cluster(&self) -> bool {
+        self.root.join(IDENTITIES).exists() && !self.identities().exists()
+    }
+
+    fn unit_settings(&self, archive: Option<&str>) -> Result<UnitSettings, Failure> {
+        let path = self.root.join(UNIT_SETTINGS);
+        let mut settings = match fs::read_to_string(&path) {
+            Ok(text) => UnitSettings(text),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                UnitSettings(SETTINGS_TEMPLATE.replace(&format!("/{ARCHIVE_DISK}"), &self.text_of(ARCHIVE_DISK)))
+            }
+            Err(error) => return Err(Failure::io(format!("{} cannot be read", path.display()), &error)),
+        };
+        settings.set("HOLDFAST_REST_ENDPOINTS", Some(&self.cluster.rest_endpoints))?;
+        settings.set("AWS_CA_BUNDLE", self.authority_file().as_deref())?;
+        if archive.is_some_and(|url| !url.contains("://")) {
+            let what = format!("--archive takes a URL, because the service can write only below /{ARCHIVE_DISK}");
+            return Err(Failure::usage(
+                what,
+                "mount the disk for the archive there, and leave out --archive",
+            ));
+        }
+        if archive.is_some() {
+            settings.set("ARCHIVE", archive)?;
+            for (name, value) in std::env::vars_os() {
+                if let Some(name) = name.to_str().filter(|name| name.starts_with(ARCHIVE_PREFIX)) {
+                    settings.set(name, value.to_str())?;
+                }
+            }
+        }
+        Ok(settings)
+    }
+
+    /// Refuses if there is an archive already, which a new key could not open.
+    fn lacks_backup_key(&self, archive: &str) -> Result<bool, Failure> {
+        let is_lacking = self.root.join(BACKUP_KEY).symlink_metadata().is_err();
+        if is_lacking && fs::read_dir(archive).is_ok_and(|mut files| files.next().is_some()) {
+            return Err(Failure::new(
+                format!("{archive} is not empty, and this machine has no backup key"),
+                format!(
+                    "copy that archive's key to {}, or move the archive away",
+                    self.text_of(BACKUP_KEY)
+                ),
+            ));
+        }
+        Ok(is_lacking)
+    }
+
+    /// Tries the endpoints and the key. Returns the members that could be refilled from a copy of their identity.
+    async fn single_disk_members(&self) -> Result<Vec<String>, Failure> {
+        let (cluster, mut endpoints) = (&self.cluster, Endpoints::parse(&self.cluster.rest_endpoints)?);
+        if let Some(pem) = &cluster.authority {
+            let bundle = CaBundle::from_pem(pem.as_bytes(), &self.root.join(AUTHORITY))?;
+            endpoints = endpoints.trusting(TrustedAuthorities::Only(bundle));
+        }
+        let key = Authentication::AccessKey(Credentials::new(&cluster.root_key_id, &cluster.root_secret));
+        let status = RestClient::new(&endpoints, key)?.cluster().await.map_err(|error| {
+            let failure = Failure::from(error);
+            let advice = format!(
+                "{}. If a secret or an address has changed since, run `holdfast identity` again",
+                failure.advice
+            );
+            failure.with_advice(advice)
+        })?;
+        let members = status.members.iter().filter(|_| !status.members_are_disks);
+        Ok(members.map(|member| member.name.clone()).collect())
+    }
+
+    fn write(&self, settings: &UnitSettings, archive: &str, is_key_new: bool) -> Result<(), Failure> {
+        let (cluster, place) = (&self.cluster, |place| self.root.join(place));
+        for (directory, mode) in [
+            ("etc/holdfast", 0o755),
+            ("etc/holdfast-backup", 0o700),
+            (UNIT_DIRECTORY, 0o755),
+        ] {
+            create_directory(&place(directory), mode)?;
+        }
+        write_secret(
+            &place(ROOT_KEY),
+            &root_key_file::text(&cluster.root_key_id, &cluster.root_secret),
+        )?;
+        if let Some(pem) = &cluster.authority {
+            write_public(&place(AUTHORITY), pem)?;
+        }
+        if is_key_new {
+            write_secret(&place(BACKUP_KEY), &format!("{}\n", BackupKey::generate().text()))?;
+        }
+        write_secret(&place(UNIT_SETTINGS), &settings.0)?;
+        for (name, text) in UNITS {
+            write_public(&place(UNIT_DIRECTORY).join(name), text)?;
+        }
+        let (root_key, backup_key, authority) =
+            (self.text_of(ROOT_KEY), self.text_of(BACKUP_KEY), self.authority_file());
+        let mut variables = vec![
+            ("HOLDFAST_S3_ENDPOINTS", &*cluster.s3_endpoints),
+            ("HOLDFAST_REST_ENDPOINTS", &*cluster.rest_endpoints),
+            ("HOLDFAST_ROOT_KEY_FILE", &*root_key),
+            ("HOLDFAST_BACKUP_KEY_FILE", &*backup_key),
+            ("ARCHIVE", archive),
+            ("AWS_REGION", &*cluster.region),
+            ("AWS_DEFAULT_REGION", &*cluster.region),
+            ("AWS_ACCESS_KEY_ID", &*cluster.root_key_id),
+        ];
+        variables.extend(authority.as_deref().map(|path| ("AWS_CA_BUNDLE", path)));
+        variables.extend(settings.of_archive_store());
+        write_secret(&place(SHELL_SETTINGS), &shell_settings(&variables))
+    }
+
+    /// An earlier copy goes only once the new one is complete, and leaves no file in it.
+    fn store_identity(&self, copy: &IdentityFile) -> Result<(), Failure> {
+        let parent = self.identities().join(&copy.node);
+        let (new, identity) = (parent.join("identity.new"), parent.join("identity"));
+        let failed = |error| Failure::io(format!("{} cannot be written", identity.display()), &error);
+        let _ = fs::remove_dir_all(&new);
+        create_directory(&new, 0o700)?;
+        for (name, content) in &copy.files {
+            let content = from_base64(content).ok_or_else(|| {
+                let what = format!("the copy of {name} of the node {} is damaged", copy.node);
+                Failure::new(what, "run `holdfast identity` there again")
+            })?;
+            let path = new.join(name);
+            let written =
+                fs::write(&path, content).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o600)));
+            (written.and_then(|()| fs::File::open(&path)?.sync_all())).map_err(failed)?;
+        }
+        let _ = fs::remove_dir_all(&identity);
+        fs::rename(&new, &identity).map_err(failed)
+    }
+
+    fn warn_of_risks(&self, archive: &str, mut members: Vec<String>) {
+        members.retain(|name| !self.identities().join(name).join("identity").exists());
+        if !members.is_empty() {
+            note(format_args!(
+                "warning: this machine has no copy of the identity of {}; run `holdfast identity` there, and this command \
+                 with its file",
+                some_of(&members)
+            ));
+        }
+        let device = |path: &Path| path.ancestors().find_map(|path| Some(path.metadata().ok()?.dev()));
+        if !archive.contains("://") && device(archive.as_ref()) == device(&self.root) {
+            let disk = self.text_of(ARCHIVE_DISK);
+            note(format_args!(
+                "warning: the archive lies on the system's disk, which it may fill; mount a disk at {disk}"
+            ));
+        }
+    }
+}
+
+/// An existing directory keeps its mode, and a new one gets this one whatever the umask is.
+fn create_directory(path: &Path, mode: u32) -> Result<(), Failure> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let created = fs::create_dir_all(path).and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)));
+    created.map_err(|error| {
+        Failure::io(format!("{} cannot be created", path.display()), &error).with_advice("run this command as root")
+    })
+}
+
+fn start_backups(root: Option<&PathBuf>, json: bool) -> Result<(), Failure> {
+    let no_systemd = "the files are in place; without systemd, run the commands of the unit from cron";
+    if let Some(root) = root {
+        return systemctl(&[&format!("--root={}", root.display()), "enable", TIMER], no_systemd);
+    }
+    systemctl(&["daemon-reload"], no_systemd)?;
+    systemctl(&["enable", "--now", TIMER], no_systemd)?;
+    if !json {
+        note("Making a backup. After Ctrl-C it goes on, and `journalctl -u holdfast-backup` shows it.");
+    }
+    systemctl(
+        &["start", SERVICE],
+        "`journalctl -u holdfast-backup` says why the backup has failed",
+    )
+}
+
+fn systemctl(arguments: &[&str], advice: &str) -> Result<(), Failure> {
+    let why = match Command::new("systemctl").args(arguments).stdin(Stdio::null()).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => Vec::from_iter(String::from_utf8_lossy(&output.stderr).lines()).join(" "),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::new(
+        format!("`systemctl {}` has failed: {why}", arguments.join(" ")),
+        advice,
+    ))
+}
