@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::connection::{CaBundle, Credentials, DEFAULT_REGION, Endpoints, TrustedAuthorities};
+use crate::connection::{CaBundle, Credentials, DEFAULT_REGION, Endpoints, TrustedAuthorities, aws_endpoint};
 use crate::error::{Error, ErrorKind};
 use crate::rest::{Authentication, RestClient};
 use crate::s3::S3Client;
@@ -34,7 +34,7 @@ impl Client {
     ///
     /// | variable | meaning |
     /// |---|---|
-    /// | `HOLDFAST_ENDPOINT`, else `HOLDFAST_S3_ENDPOINTS` | S3 endpoints, separated by commas |
+    /// | `HOLDFAST_ENDPOINT`, else `HOLDFAST_S3_ENDPOINTS`, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` | S3 endpoints, separated by commas |
     /// | `HOLDFAST_REST_ENDPOINT`, else `HOLDFAST_REST_ENDPOINTS` | REST endpoints. Without them, only calls of `rest` fail |
     /// | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` | the access key |
     /// | `AWS_SESSION_TOKEN`, `AWS_REGION`, `AWS_CA_BUNDLE` | optional, as for the aws cli |
@@ -59,19 +59,16 @@ impl Client {
             session_token: get("AWS_SESSION_TOKEN"),
             region: get("AWS_REGION").unwrap_or_else(|| DEFAULT_REGION.to_owned()),
         };
-        let endpoints = |one: &str, many: &str| -> Result<Endpoints, Error> {
-            let endpoints = Endpoints::parse(&get(one).or_else(|| get(many)).unwrap_or_default())?;
+        let endpoints = |list: Option<String>| -> Result<Endpoints, Error> {
+            let endpoints = Endpoints::parse(&list.unwrap_or_default())?;
             match get("AWS_CA_BUNDLE").filter(|_| endpoints.uses_tls()) {
                 Some(path) => Ok(endpoints.trusting(TrustedAuthorities::Only(read_bundle(Path::new(&path))?))),
                 None => Ok(endpoints),
             }
         };
-        let rest = endpoints("HOLDFAST_REST_ENDPOINT", "HOLDFAST_REST_ENDPOINTS")?;
-        let mut client = Self::new(
-            &endpoints("HOLDFAST_ENDPOINT", "HOLDFAST_S3_ENDPOINTS")?,
-            &rest,
-            credentials,
-        )?;
+        let rest = endpoints(get("HOLDFAST_REST_ENDPOINT").or_else(|| get("HOLDFAST_REST_ENDPOINTS")))?;
+        let s3 = get("HOLDFAST_ENDPOINT").or_else(|| get("HOLDFAST_S3_ENDPOINTS"));
+        let mut client = Self::new(&endpoints(s3.or_else(|| aws_endpoint(get)))?, &rest, credentials)?;
         if let Some(token) = get("HOLDFAST_ADMIN_TOKEN") {
             client.rest = RestClient::new(&rest, Authentication::AdminToken(token))?;
         }

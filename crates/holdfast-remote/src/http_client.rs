@@ -13,6 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls_platform_verifier::Verifier as PlatformVerifier;
 
 use crate::certificate::CertificateValidity;
 
@@ -31,20 +32,34 @@ pub fn builder(ca: Option<&str>, needs_tls: bool) -> Result<ClientBuilder, HttpE
         .no_proxy()
         .redirect(Policy::none())
         .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
-    match ca.map(trusting_only) {
-        Some(Some(tls)) => Ok(builder.tls_backend_preconfigured(tls)),
-        Some(None) => Err(HttpError::BadAuthority),
+    match ca {
+        Some(pem) => trusting(builder, pem.as_bytes(), SystemAuthorities::Ignored, &[]),
         None if needs_tls => Ok(builder),
         // Plain HTTP works without the system's certificates.
         None => Ok(builder.tls_certs_only([])),
     }
 }
 
-fn trusting_only(pem: &str) -> Option<ClientConfig> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().ok()?.dangerous();
-    let verifier = Arc::new(GivenAuthorities::from_pem(pem)?);
-    Some(builder.with_custom_certificate_verifier(verifier).with_no_client_auth())
+/// Whether the system's authorities count beside the given certificates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SystemAuthorities {
+    Ignored,
+    Trusted,
+}
+
+/// Makes a client trust the certificates in `pem`. The `local_hosts` may show one of them even if it has other names.
+pub fn trusting(
+    builder: ClientBuilder,
+    pem: &[u8],
+    system: SystemAuthorities,
+    local_hosts: &[String],
+) -> Result<ClientBuilder, HttpError> {
+    let verifier = GivenAuthorities::from_pem(pem, system, local_hosts).ok_or(HttpError::BadAuthority)?;
+    let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|_| HttpError::BadAuthority)?;
+    let tls = tls.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    Ok(builder.tls_backend_preconfigured(tls.with_no_client_auth()))
 }
 
 /// Trusts certificates that the given ones have signed, and the given ones themselves.
@@ -55,23 +70,34 @@ fn trusting_only(pem: &str) -> Option<ClientConfig> {
 #[derive(Debug)]
 struct GivenAuthorities {
     certificates: Vec<CertificateDer<'static>>,
-    chains: Arc<WebPkiServerVerifier>,
+    chains: Arc<dyn ServerCertVerifier>,
+    /// Commands reach the node on their machine by an address that its certificate rarely names.
+    local_hosts: Vec<String>,
 }
 
 impl GivenAuthorities {
-    fn from_pem(pem: &str) -> Option<Self> {
-        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
-            .collect::<Result<_, _>>()
-            .ok()?;
-        let mut roots = RootCertStore::empty();
-        for certificate in &certificates {
-            roots.add(certificate.clone()).ok()?;
-        }
+    fn from_pem(pem: &[u8], system: SystemAuthorities, local_hosts: &[String]) -> Option<Self> {
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().ok()?;
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
-            .build()
-            .ok()?;
-        Some(Self { certificates, chains })
+        let chains: Arc<dyn ServerCertVerifier> = match system {
+            SystemAuthorities::Trusted => {
+                Arc::new(PlatformVerifier::new_with_extra_roots(certificates.clone(), provider).ok()?)
+            }
+            SystemAuthorities::Ignored => {
+                let mut roots = RootCertStore::empty();
+                for certificate in &certificates {
+                    roots.add(certificate.clone()).ok()?;
+                }
+                WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+                    .build()
+                    .ok()?
+            }
+        };
+        Some(Self {
+            certificates,
+            chains,
+            local_hosts: local_hosts.to_vec(),
+        })
     }
 }
 
@@ -96,7 +122,9 @@ impl ServerCertVerifier for GivenAuthorities {
         if now.as_secs() > validity.not_after_s {
             return Err(CertificateError::Expired.into());
         }
-        verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+        if !self.local_hosts.iter().any(|host| *host == server_name.to_str()) {
+            verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -147,13 +175,18 @@ mod tests {
     #[test]
     fn a_certificate_may_be_its_own_authority() {
         let (given, other) = (self_signed(), self_signed());
-        let verifier = GivenAuthorities::from_pem(&given.pem()).unwrap();
+        let local_hosts = ["127.0.0.1".to_owned()];
+        let verifier =
+            GivenAuthorities::from_pem(given.pem().as_bytes(), SystemAuthorities::Ignored, &local_hosts).unwrap();
         for (shown, name, year, is_trusted) in [
             (&given, "localhost", 2030, true),
             (&given, "another.localhost", 2030, false),
             (&given, "localhost", 2029, false),
             (&given, "localhost", 2031, false),
             (&other, "localhost", 2030, false),
+            (&given, "127.0.0.1", 2030, true),
+            (&given, "127.0.0.2", 2030, false),
+            (&other, "127.0.0.1", 2030, false),
         ] {
             let now_s = date_time_ymd(year, 6, 1).unix_timestamp().unsigned_abs();
             let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s));

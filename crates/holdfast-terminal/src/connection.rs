@@ -1,11 +1,12 @@
 //! Decides which cluster a client command talks to, and with which keys: flags first, then
-//! `HOLDFAST_…` and `AWS_…` variables, then the node on this machine.
+//! `HOLDFAST_…` and `AWS_…` variables, then the node on this machine. `AWS_ENDPOINT_URL` comes last, because beside a node
+//! it probably names another store.
 
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
 use clap::Args;
-use holdfast_client::connection::{Credentials, Endpoints, TrustedAuthorities, Url};
+use holdfast_client::connection::{Credentials, Endpoints, TrustedAuthorities, Url, aws_endpoint};
 use holdfast_client::rest::{Authentication, RestClient};
 use holdfast_client::s3::S3Client;
 
@@ -16,8 +17,14 @@ use crate::print::note;
 
 #[derive(Args, Debug, Clone)]
 pub struct S3Args {
-    /// S3 endpoint, for example http://127.0.0.1:9000
-    #[arg(long, env = "HOLDFAST_ENDPOINT", value_name = "URL", help_heading = "Connection")]
+    /// S3 endpoint, for example http://127.0.0.1:9000. Also --endpoint-url
+    #[arg(
+        long,
+        alias = "endpoint-url",
+        env = "HOLDFAST_ENDPOINT",
+        value_name = "URL",
+        help_heading = "Connection"
+    )]
     pub endpoint: Option<String>,
     /// Several S3 endpoints, separated by commas. Ignored if --endpoint is set
     #[arg(
@@ -158,7 +165,9 @@ impl S3Args {
     fn endpoints(&self) -> Result<Vec<Url>, Failure> {
         let endpoints_given = parse_endpoints(self.endpoint.as_deref(), self.endpoints.as_deref());
         let local_node = || LocalNode::in_environment().map(|local_node| local_node.s3().map(|url| vec![url]));
-        endpoints_given.or_else(local_node).ok_or_else(|| {
+        let variable = |name: &str| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
+        let of_aws = || parse_endpoints(aws_endpoint(variable).as_deref(), None);
+        endpoints_given.or_else(local_node).or_else(of_aws).ok_or_else(|| {
             let advice = or_use_env("add --endpoint URL, or set HOLDFAST_ENDPOINT");
             Failure::usage("no S3 endpoint is set", advice)
         })?
@@ -345,11 +354,15 @@ fn note_once(warning: &str) {
 /// Trusts only the given bundle. Without one, it trusts the system and the node on this machine.
 pub fn with_trust(urls: Vec<Url>, bundle: Option<&Path>) -> Result<Endpoints, Failure> {
     let endpoints = Endpoints::new(urls);
+    if !endpoints.uses_tls() {
+        return Ok(endpoints);
+    }
+    let local_node = LocalNode::in_environment();
+    let hosts = local_node.map(LocalNode::hosts).unwrap_or_default();
     let trusted = match bundle.filter(|path| !path.as_os_str().is_empty()) {
-        _ if !endpoints.uses_tls() => return Ok(endpoints),
-        Some(path) => TrustedAuthorities::Only(ca_bundle::read(path)?),
-        None => match LocalNode::in_environment().and_then(LocalNode::ca_bundle) {
-            Some(path) => TrustedAuthorities::SystemAnd(ca_bundle::read(&path)?),
+        Some(path) => TrustedAuthorities::Only(ca_bundle::read(path)?.served_by(hosts)),
+        None => match local_node.and_then(LocalNode::trusted_file) {
+            Some(path) => TrustedAuthorities::SystemAnd(ca_bundle::read(&path)?.served_by(hosts)),
             None => TrustedAuthorities::System,
         },
     };

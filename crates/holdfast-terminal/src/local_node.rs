@@ -25,6 +25,8 @@ pub struct LocalNode {
     pub data: PathBuf,
     /// The file exists only if the node runs with `--tls-auto`.
     pub authority_file: PathBuf,
+    /// The file of `--tls-cert`.
+    pub certificate_file: Option<PathBuf>,
     pub s3_bind: SocketAddr,
     pub rest_bind: SocketAddr,
     pub has_tls: bool,
@@ -73,6 +75,23 @@ impl LocalNode {
     /// node's flags.
     pub fn ca_bundle(&self) -> Option<PathBuf> {
         std::fs::canonicalize(&self.authority_file).ok()
+    }
+
+    /// The file by which a command recognises this node: its authority, or else its own certificate. If this user may not
+    /// read the certificate, the system's authorities may still vouch for it.
+    pub fn trusted_file(&self) -> Option<PathBuf> {
+        let own = || {
+            self.certificate_file
+                .clone()
+                .filter(|path| std::fs::File::open(path).is_ok())
+        };
+        self.ca_bundle().or_else(own)
+    }
+
+    /// The hosts by which a command on this machine reaches the node.
+    pub fn hosts(&self) -> Vec<String> {
+        let addresses = [self.s3_bind, self.rest_bind].map(|bound| dial_address(bound).ip().to_string());
+        addresses.into_iter().chain(["localhost".to_owned()]).collect()
     }
 
     fn endpoint(&self, bound: SocketAddr) -> Result<Url, Failure> {

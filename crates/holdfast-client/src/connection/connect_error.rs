@@ -94,7 +94,7 @@ fn certificate_problem(fault: TlsFault) -> Option<(&'static str, &'static str)> 
         ),
         TlsFault::Untrusted => (
             "the certificate is not trusted",
-            "set --ca-bundle or AWS_CA_BUNDLE to a file with the cluster's CA certificate",
+            "set --ca-bundle or AWS_CA_BUNDLE to a file with the cluster's CA certificate, or with the node's self-signed one",
         ),
     })
 }

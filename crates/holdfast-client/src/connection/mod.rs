@@ -10,6 +10,7 @@ pub(crate) mod connect_error;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_remote::http_client::{SystemAuthorities, trusting};
 use reqwest::{Certificate, Client, ClientBuilder};
 
 use crate::error::Error;
@@ -19,6 +20,8 @@ pub use reqwest::Url;
 
 /// The region of a cluster that was given none.
 pub const DEFAULT_REGION: &str = "us-east-1";
+
+const CHOOSE_PEM: &str = "choose a file with PEM certificates";
 
 /// An access key, and the region that it signs for.
 #[derive(Clone)]
@@ -42,23 +45,42 @@ impl Credentials {
     }
 }
 
-/// The certificates of certificate authorities.
+/// The certificates of certificate authorities, or of the nodes themselves.
 #[derive(Clone)]
-pub struct CaBundle(Vec<Certificate>);
+pub struct CaBundle {
+    pem: Vec<u8>,
+    local_hosts: Vec<String>,
+}
 
 impl CaBundle {
     /// `path` only names the file in an error.
     pub fn from_pem(pem: &[u8], path: &Path) -> Result<Self, Error> {
-        Certificate::from_pem_bundle(pem).map(Self).map_err(|error| {
+        Certificate::from_pem_bundle(pem).map_err(|error| {
             Error::usage(
                 format!(
                     "the CA bundle {} holds no certificate: {}",
                     path.display(),
                     error_chain(&error)
                 ),
-                "choose a file with PEM certificates",
+                CHOOSE_PEM,
             )
+        })?;
+        Ok(Self {
+            pem: pem.to_vec(),
+            local_hosts: Vec::new(),
         })
+    }
+
+    /// Lets these hosts show a certificate of this bundle even if it does not name them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn served_by(self, local_hosts: Vec<String>) -> Self {
+        Self { local_hosts, ..self }
+    }
+
+    fn add_to(&self, builder: ClientBuilder, system: SystemAuthorities) -> Result<ClientBuilder, Error> {
+        trusting(builder, &self.pem, system, &self.local_hosts)
+            .map_err(|_| Error::usage("the CA bundle holds no valid certificate", CHOOSE_PEM))
     }
 }
 
@@ -123,12 +145,12 @@ impl Endpoints {
             .tcp_nodelay(true)
             .connect_timeout(Duration::from_secs(3))
             .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
-        let builder = match self.trusted.clone() {
+        let builder = match &self.trusted {
             // Plain HTTP works without the system's certificates.
             _ if !self.uses_tls() => builder.tls_certs_only([]),
             TrustedAuthorities::System => builder,
-            TrustedAuthorities::Only(bundle) => builder.tls_certs_only(bundle.0),
-            TrustedAuthorities::SystemAnd(bundle) => builder.tls_certs_merge(bundle.0),
+            TrustedAuthorities::Only(bundle) => bundle.add_to(builder, SystemAuthorities::Ignored)?,
+            TrustedAuthorities::SystemAnd(bundle) => bundle.add_to(builder, SystemAuthorities::Trusted)?,
         };
         let advice = "install the system's CA certificates (package ca-certificates), or set --ca-bundle";
         builder.build().map_err(|error| tls_failed(&error, advice))
@@ -165,6 +187,15 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
         cause = error.source();
     }
     text
+}
+
+/// The endpoint that the variables of AWS's tools name for S3. `variable` returns `None` for one that is unset or empty.
+#[doc(hidden)]
+pub fn aws_endpoint(variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+    if variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        return None;
+    }
+    variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"))
 }
 
 /// Reads the URL of one endpoint.

@@ -2,7 +2,7 @@
 //! machine read it, because they cannot see the flags of the node.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use holdfast_terminal::input::secret_file::write_secret;
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,9 @@ pub struct ServedPorts {
     pub rest: SocketAddr,
     pub tls: bool,
     pub region: String,
+    /// The absolute path of `--tls-cert`. Releases up to 0.4.0 do not note it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<PathBuf>,
 }
 
 impl ServedPorts {
@@ -30,6 +33,10 @@ impl ServedPorts {
             rest: config.rest_bind,
             tls: config.tls.is_some(),
             region: config.region.clone(),
+            certificate: (config.tls.as_ref())
+                .and_then(|tls| std::path::absolute(&tls.certificate).ok())
+                // JSON cannot hold other paths.
+                .filter(|path| path.to_str().is_some()),
         }
     }
 
@@ -59,6 +66,7 @@ impl ServedPorts {
             rest: choose(set.rest, REST_PORT, noted.rest),
             tls: set.tls || noted.tls,
             region: if set.region == REGION { noted.region } else { set.region },
+            certificate: noted.certificate.or(set.certificate),
         }
     }
 

@@ -50,9 +50,16 @@ pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<LocalNo
     if !is_named && !holds_node(&config.data) {
         config.data = minio::directory_of_container().unwrap_or(config.data);
     }
-    let ServedPorts { s3, rest, tls, region } = ServedPorts::find(&config);
+    let ServedPorts {
+        s3,
+        rest,
+        tls,
+        region,
+        certificate,
+    } = ServedPorts::find(&config);
     Ok(LocalNode {
         authority_file: config.data.join(AUTHORITY_FILE),
+        certificate_file: certificate,
         data: config.data,
         s3_bind: s3,
         rest_bind: rest,
