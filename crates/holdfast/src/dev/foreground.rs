@@ -196,7 +196,11 @@ fn print_ready(
     let bundle = cluster
         .ca_bundle()
         .map(|path| format!(" AWS_CA_BUNDLE={}", quote(&path.to_string_lossy())));
-    let shown_env = args.env_file.as_ref().map(|path| quote(&path.to_string_lossy()));
+    // A shell looks for a name without a slash in its PATH, where it would find a program such as `env`.
+    let shown_env = args.env_file.as_ref().map(|path| match path.to_string_lossy() {
+        name if name.contains('/') => quote(&name),
+        name => quote(&format!("./{name}")),
+    });
     let stop = match (args.detach, temporary) {
         (true, _) => format!("holdfast dev stop --data {}", quote(&cluster.dir.to_string_lossy())),
         (false, true) => "Ctrl-C, which also removes the data".to_owned(),

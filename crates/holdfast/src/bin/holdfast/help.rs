@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Command, CommandFactory, FromArgMatches};
 
 use crate::cli::Cli;
@@ -20,13 +21,38 @@ const GROUPS: [(&str, &str); 8] = [
     ("Your shell", "setup env shell completions"),
 ];
 
+/// First words that people bring along from other tools, with what to write instead.
+const TIPS: [(&str, &str); 4] = [
+    ("status", "`holdfast cluster status` shows the state of the cluster"),
+    (
+        "mirror",
+        "`holdfast sync FROM TO` copies what differs, and with --delete removes the rest",
+    ),
+    ("s3", "leave out `s3`, as in `holdfast ls s3://BUCKET`"),
+    (
+        "--endpoint-url",
+        "write the flag after the command, as in `holdfast ls --endpoint-url URL`",
+    ),
+];
+
 /// Parses the arguments of this process, or prints the help and exits.
 pub fn parse(words: Vec<OsString>) -> Cli {
     let mut command = grouped(Cli::command());
     let mut matches = command
-        .try_get_matches_from_mut(words)
-        .unwrap_or_else(|error| error.exit());
+        .try_get_matches_from_mut(&words)
+        .unwrap_or_else(|error| with_tip(error, &words).exit());
     Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
+}
+
+/// Replaces clap's guess by spelling, which would send `status` to `stat`.
+fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    let first = words.iter().skip(1).find(|word| *word != "--json");
+    let first = first.and_then(|word| word.to_str()?.split('=').next());
+    if let Some((_, tip)) = TIPS.iter().find(|(word, _)| Some(*word) == first) {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
+    }
+    error
 }
 
 fn grouped(command: Command) -> Command {
