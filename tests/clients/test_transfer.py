@@ -442,12 +442,13 @@ with check("the same way down, with times, and back again: nothing moves"):
     assert (down["copied"], down["deleted"], down["unchanged"]) == (1, 1, 4), down
     harness.assert_same_tree(TREE, WORK / "back")
 
-with check("contents are compared when asked, and where times tell nothing"):
+with check("contents are compared, whatever the times say"):
     times = (TREE / "a").stat()
     write_file(TREE / "a", random_bytes(10, seed="changed again"))
     os.utime(TREE / "a", ns=(times.st_atime_ns, times.st_mtime_ns))
-    assert synced(TREE, PLACE)["copied"] == 0, "time and length are the same"
-    assert synced(TREE, PLACE, "--checksum")["copied"] == 1
+    assert synced(TREE, PLACE)["copied"] == 1, "only time and length are the same"
+    os.utime(TREE / "a", ns=(times.st_atime_ns, times.st_mtime_ns + 10**9))
+    assert [synced(TREE, PLACE, *flags)["copied"] for flags in (["--checksum"], [])] == [0, 1]
     # Another tool stores no time.
     harness.s3_client().put_object(Bucket=BUCKET, Key="synced/new", Body=b"new")
     assert synced(TREE, PLACE)["copied"] == 0
@@ -481,7 +482,7 @@ with check("sync between buckets copies what differs, with odd keys, too, and re
         for name in (*names, "parts", "parts-crc"):
             copy = client.get_object(Bucket="mirror", Key=f"copy/{name}")
             assert (copy["Body"].read(), copy["Metadata"]) == (content, {"by": "ann"}), name
-    assert synced(*sides, "--checksum")["copied"] == 1
+    assert synced(*sides, "--checksum")["copied"] == 0
     client.delete_object(Bucket=BUCKET, Key="original/plain")
     assert [synced(*sides, *flags)["deleted"] for flags in ([], ["--delete"])] == [0, 1]
     for overlapping in (("hf://mirror/copy", "hf://mirror"), ("hf://mirror", "hf://mirror/copy")):

@@ -2,6 +2,9 @@
 
 use std::{fmt, io};
 
+/// The [`Error::code`] of a copy or deletion that was left undone, because a file or object changed after it was read.
+pub const CHANGED_MEANWHILE: &str = "ChangedMeanwhile";
+
 /// Why a call failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -63,6 +66,16 @@ impl Error {
             _ => "see the reason above",
         };
         Self::new(format!("{what}: {error}"), advice)
+    }
+
+    /// `name` is the file or object that another program has written or deleted.
+    #[doc(hidden)]
+    pub fn changed_meanwhile(name: impl fmt::Display) -> Self {
+        Self::new(
+            format!("{name} was changed or deleted after this command had read it"),
+            "check what else writes there, and run the command again",
+        )
+        .with_code(CHANGED_MEANWHILE)
     }
 
     /// A failure that changed nothing.

@@ -36,5 +36,5 @@ mod client;
 pub mod transfer;
 
 pub use client::Client;
-pub use error::{Changes, Error, ErrorKind};
+pub use error::{CHANGED_MEANWHILE, Changes, Error, ErrorKind};
 pub use uri::HfUri;

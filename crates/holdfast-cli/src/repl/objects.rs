@@ -14,6 +14,7 @@ use super::key_value::{exists, holders, names_of};
 use super::session::{Reply, Session, name};
 use crate::commands::objects::conditions::ConditionArgs;
 use crate::commands::objects::copy::{self, CpArgs};
+use crate::commands::objects::copy_encryption::EncryptionArgs;
 use crate::commands::objects::list::{self, LsArgs};
 use crate::commands::objects::remove::{self, RmArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
@@ -62,9 +63,10 @@ fn absent(uri: &HfUri) -> Failure {
 
 async fn copy(session: &Session, from: PathOrUri, to: PathOrUri) -> Result<(), Failure> {
     let cp = CpArgs {
-        from,
+        from: vec![from],
         to,
         recursive: false,
+        encryption: EncryptionArgs::default(),
         version_id: None,
         at: None,
         parallel: PARALLEL,
@@ -138,6 +140,7 @@ pub async fn remove(session: &Session, keys: &[&str]) -> Result<(), Failure> {
         uris: places?,
         recursive: false,
         prefix: false,
+        force: false,
         if_match: None,
         version_id: None,
         all_versions: false,

@@ -100,11 +100,8 @@ fn editor(session: Rc<RefCell<Session>>, runtime: &Runtime) -> Result<Editor<Lin
     Ok(editor)
 }
 
-/// `$XDG_STATE_HOME/holdfast`, or its default.
 fn history_path() -> Option<PathBuf> {
-    let state = std::env::var_os("XDG_STATE_HOME").filter(|path| !path.is_empty());
-    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
-    let dir = state.map(PathBuf::from).or_else(home)?.join("holdfast");
+    let dir = holdfast_client::transfer::state_directory()?;
     std::fs::create_dir_all(&dir).ok()?;
     Some(dir.join("shell-history"))
 }

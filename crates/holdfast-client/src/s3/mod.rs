@@ -16,6 +16,7 @@ pub(crate) mod response;
 mod retention;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -57,16 +58,21 @@ const SEND_TIMEOUTS: StallTimeouts = StallTimeouts {
     storing: Duration::from_secs(45),
 };
 
+/// A conditional copy that is slower than this times out, so that a frozen node cannot hold it for ever.
+const COPIED_BYTES_PER_S_MIN: u64 = 2 << 20;
+
 /// A client for the S3 ports of a cluster. [`S3Client::send`] makes any request that has no method.
 pub struct S3Client {
     http: Client,
     http_without_timeout: Client,
     endpoints: Vec<Url>,
     /// The index of the endpoint that answered last.
-    current: AtomicUsize,
+    current: Arc<AtomicUsize>,
     credentials: Credentials,
     /// Headers for each request that replaces or deletes an object.
     conditions: Vec<(&'static str, String)>,
+    /// Replaces the usual read timeout, for requests during which a node sends nothing.
+    answer_timeout: Option<Duration>,
     /// Set if the endpoint is another store.
     remote: Option<NamedRemote>,
 }
@@ -171,9 +177,10 @@ impl S3Client {
             http: endpoints.http()?,
             http_without_timeout: endpoints.http_without_timeout()?,
             endpoints: endpoints.urls().to_vec(),
-            current: AtomicUsize::new(0),
+            current: Arc::default(),
             credentials,
             conditions: Vec::new(),
+            answer_timeout: None,
             remote: None,
         })
     }
@@ -186,10 +193,29 @@ impl S3Client {
             http: self.http.clone(),
             http_without_timeout: self.http_without_timeout.clone(),
             endpoints: self.endpoints.clone(),
-            current: AtomicUsize::new(self.current.load(Ordering::Relaxed)),
+            current: Arc::clone(&self.current),
             credentials: self.credentials.clone(),
             conditions,
+            answer_timeout: self.answer_timeout,
             remote: self.remote.clone(),
+        }
+    }
+
+    /// Adds `If-Match`, unless the caller has already set one.
+    pub(crate) fn also_matching(&self, etag: &str) -> Self {
+        let mut conditions = self.conditions.clone();
+        if conditions.iter().all(|(name, _)| *name != "if-match") {
+            conditions.push(("if-match", etag.to_owned()));
+        }
+        self.with_conditions(conditions)
+    }
+
+    /// A client for a copy of this length. A node sends nothing before a conditional copy has ended.
+    pub(crate) fn for_copy_of(&self, bytes: u64) -> Self {
+        let timeout = SEND_TIMEOUTS.storing + Duration::from_secs(bytes / COPIED_BYTES_PER_S_MIN);
+        Self {
+            answer_timeout: (!self.conditions.is_empty()).then_some(timeout),
+            ..self.with_conditions(self.conditions.clone())
         }
     }
 
@@ -262,12 +288,15 @@ impl S3Client {
     ) -> Result<Response, ConnectError> {
         let url = self.sign(endpoint, call, more);
         let is_long = call.body.len() > PIECE_BYTES;
-        let http = if is_long {
+        let http = if is_long || self.answer_timeout.is_some() {
             &self.http_without_timeout
         } else {
             &self.http
         };
         let mut request = http.request(method(call.method), url);
+        if let Some(timeout) = self.answer_timeout {
+            request = request.timeout(timeout);
+        }
         for (name, value) in call.sorted_headers(more) {
             request = request.header(name, value);
         }

@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use holdfast_digest::{Digest, Md5};
 use holdfast_remote::{KeyOddities, RemoteClient, RemoteConnection, RemoteError, RemoteRequest, StoreKey, probe_name};
@@ -126,9 +125,10 @@ impl S3Client {
             http: client.connection.http.clone(),
             http_without_timeout: client.connection.http.clone(),
             endpoints: Vec::new(),
-            current: AtomicUsize::new(0),
+            current: Arc::default(),
             credentials: Credentials::new("", ""),
             conditions: Vec::new(),
+            answer_timeout: None,
             remote: Some(NamedRemote {
                 label: RemoteLabel {
                     name: name.to_owned(),

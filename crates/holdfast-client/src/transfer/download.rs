@@ -17,10 +17,11 @@ use crate::checksum::crc_base64;
 use crate::connection::error_chain;
 use crate::error::{Error, ErrorKind};
 use crate::random::random_bytes;
+use crate::s3::response::etag_of;
 use crate::s3::{Method, S3Client, S3Request};
 use crate::transfer::etag_check::EtagCheck;
 use crate::transfer::mtime;
-use crate::transfer::output_target;
+use crate::transfer::output_target::{self, BeforeReplacing};
 use crate::transfer::progress::Progress;
 use crate::transfer::stats::TransferStats;
 use crate::uri::HfUri;
@@ -28,7 +29,13 @@ use crate::uri::HfUri;
 const RESUMES_MAX: u32 = 5;
 
 /// Copies an object into a file, which appears only when it is complete.
-pub async fn to_file(s3: &S3Client, from: &HfUri, path: &Path, progress: &Progress) -> Result<TransferStats, Error> {
+pub async fn to_file(
+    s3: &S3Client,
+    from: &HfUri,
+    path: &Path,
+    check_target: BeforeReplacing<'_>,
+    progress: &Progress,
+) -> Result<TransferStats, Error> {
     let (response, check) = open_checked(s3, from).await?;
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         std::fs::create_dir_all(parent)
@@ -42,13 +49,15 @@ pub async fn to_file(s3: &S3Client, from: &HfUri, path: &Path, progress: &Progre
         .await;
     let mut file = opened.map_err(|error| Error::io(format!("{} cannot be written", partial.display()), &error))?;
     output_target::keep_mode(&file, path);
+    let write_failed = |error| Error::io(format!("{} cannot be written", path.display()), &error);
     let done = match stream(s3, from, response, check, &mut file, progress).await {
         Ok(moved) => file
             .sync_all()
             .await
-            .and_then(|()| std::fs::rename(&partial, path))
-            .map(|()| moved)
-            .map_err(|error| Error::io(format!("{} cannot be written", path.display()), &error)),
+            .map_err(write_failed)
+            .and_then(|()| check_target())
+            .and_then(|()| std::fs::rename(&partial, path).map_err(write_failed))
+            .map(|()| moved),
         Err(failure) => Err(failure),
     };
     if done.is_err() {
@@ -66,6 +75,17 @@ pub async fn to_writer<W: AsyncWrite + Unpin>(
 ) -> Result<TransferStats, Error> {
     let (response, check) = open_checked(s3, from).await?;
     stream(s3, from, response, check, to, progress).await
+}
+
+/// Reads an object, and returns its CRC64-NVME. `None` if it has another ETag by now.
+#[doc(hidden)]
+pub async fn crc_of_object(s3: &S3Client, object: &HfUri, etag: &str) -> Result<Option<u64>, Error> {
+    let response = open(s3, object, None).await?;
+    if etag_of(&response).unwrap_or_default() != etag {
+        return Ok(None);
+    }
+    let (_, crc) = receive(s3, object, response, None, &mut tokio::io::sink(), &Progress::default()).await?;
+    Ok(Some(crc))
 }
 
 /// Where to continue, and with which version.

@@ -11,29 +11,35 @@ mod output_target;
 mod progress;
 mod relay;
 mod rename;
+mod server_copy;
 mod stats;
 mod upload;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 
 use crate::connection::{Credentials, Endpoints};
-use crate::error::{Changes, Error};
+use crate::error::Error;
 use crate::s3::S3Client;
 use crate::transfer::direct::upload_note::SourceFile;
 use crate::transfer::direct::{DIRECT_BYTES_MIN, DirectOutcome, DirectTransfer};
 use crate::transfer::download::to_file;
-use crate::transfer::output_target::OutputTarget;
+use crate::transfer::output_target::{BeforeReplacing, OutputTarget};
+use crate::transfer::upload::EndIf;
 use crate::uri::HfUri;
 
 pub use direct::download::ExpectedObject;
 pub use direct::journal::is_partial_download;
-pub use download::to_writer;
+pub use direct::upload_note::state_directory;
+pub use download::{crc_of_object, to_writer};
 pub use progress::{Progress, ProgressObserver};
 pub use rename::{MoveOutcome, ObjectMover};
-pub use stats::TransferStats;
+pub use server_copy::CopyEncryption;
+pub use stats::{CopiedObject, NamedKeyOutcome, TransferStats};
 pub use upload::{ObjectMetadata, UploadedObject, Uploader};
 
 /// Uploads and downloads files. Clones share the limit on parallel requests.
@@ -79,7 +85,7 @@ impl TransferClient {
         }
     }
 
-    /// Stores a file, with the time of its last change.
+    /// Stores a file, with the time of its last change. A file that changes meanwhile is not stored.
     pub async fn put(&self, from: &Path, to: &HfUri, progress: &Progress) -> Result<TransferStats, Error> {
         to.object()?;
         let source = SourceFile::of(from)?;
@@ -96,19 +102,30 @@ impl TransferClient {
             }
         }
         let read_failed = |error| Error::io(format!("{} cannot be read", from.display()), &error);
-        let mut file = tokio::fs::File::open(from).await.map_err(read_failed)?;
-        let uploaded = uploader.upload(&mut file, Some(size), to, &about).await?;
-        if SourceFile::of(from)? != source {
-            return Err(Error::new(
-                format!("{} changed while it was copied", from.display()),
-                "copy it again when no program writes to it",
-            )
-            .changes(Changes::Partial(format!(
-                "{} has parts of the old and of the new content",
-                self.s3.name_of(to)
-            ))));
+        let file = tokio::fs::File::open(from).await.map_err(read_failed)?;
+        let has_changed = AtomicBool::new(false);
+        let mut body = file.chain(EndIf(|| {
+            // The time of a pipe changes with each write.
+            let is_same = !from.is_file() || SourceFile::of(from).is_ok_and(|now| now == source);
+            has_changed.store(!is_same, Ordering::Relaxed);
+            is_same
+        }));
+        match uploader.upload(&mut body, Some(size), to, &about).await {
+            Err(_) if has_changed.load(Ordering::Relaxed) => Err(source.changed()),
+            uploaded => Ok(TransferStats::through_one(uploaded?.bytes, self.s3.upload_checksum())),
         }
-        Ok(TransferStats::through_one(uploaded.bytes, self.s3.upload_checksum()))
+    }
+
+    /// Has the cluster copy an object of any size.
+    #[doc(hidden)]
+    pub async fn copy_within(
+        &self,
+        from: &HfUri,
+        to: &HfUri,
+        encryption: CopyEncryption,
+        progress: &Progress,
+    ) -> Result<CopiedObject, Error> {
+        server_copy::copy(&self.uploader(progress), from, to, encryption).await
     }
 
     /// Copies an object of another store into this one, with its metadata and tags.
@@ -119,6 +136,18 @@ impl TransferClient {
         to: &HfUri,
         progress: &Progress,
     ) -> Result<TransferStats, Error> {
+        Ok(self.copy_from(source, from, to, progress).await?.stats)
+    }
+
+    /// Like [`Self::relay`], and also returns the ETags.
+    #[doc(hidden)]
+    pub async fn copy_from(
+        &self,
+        source: &S3Client,
+        from: &HfUri,
+        to: &HfUri,
+        progress: &Progress,
+    ) -> Result<CopiedObject, Error> {
         to.object()?;
         let (uploader, content_type) = (self.uploader(progress), self.content_type.as_deref());
         relay::copy(source, from, &uploader, to, content_type, &self.default_keys).await
@@ -132,13 +161,26 @@ impl TransferClient {
         known: Option<ExpectedObject>,
         progress: &Progress,
     ) -> Result<TransferStats, Error> {
+        self.get_checking(from, to, known, &|| Ok(()), progress).await
+    }
+
+    /// Like [`Self::get`], with a check of the file just before it is replaced.
+    #[doc(hidden)]
+    pub async fn get_checking(
+        &self,
+        from: &HfUri,
+        to: &Path,
+        known: Option<ExpectedObject>,
+        check_target: BeforeReplacing<'_>,
+        progress: &Progress,
+    ) -> Result<TransferStats, Error> {
         let to = match output_target::resolve(to) {
             OutputTarget::Regular(path) => path,
             OutputTarget::Special(path) => return self.get_to_special(from, &path, progress).await,
         };
         let to = to.as_path();
         let Some(direct) = self.direct.clone() else {
-            return to_file(&self.s3, from, to, progress).await;
+            return to_file(&self.s3, from, to, check_target, progress).await;
         };
         let wanted = match known {
             Some(wanted) => wanted,
@@ -146,14 +188,14 @@ impl TransferClient {
         };
         progress.expect(Some(wanted.size));
         if wanted.size >= DIRECT_BYTES_MIN {
-            let slots = Arc::clone(&self.slots);
-            let done = direct::download::to_file(direct, slots, self.parallel, from, &wanted, to, progress).await?;
+            let slots = (Arc::clone(&self.slots), self.parallel);
+            let done = direct::download::to_file(direct, slots, from, &wanted, to, check_target, progress).await?;
             if let DirectOutcome::Done(moved) = done {
                 return Ok(moved);
             }
         }
         let _slot = self.slots.acquire().await;
-        to_file(&self.s3, from, to, progress).await
+        to_file(&self.s3, from, to, check_target, progress).await
     }
 
     async fn get_to_special(&self, from: &HfUri, to: &Path, progress: &Progress) -> Result<TransferStats, Error> {

@@ -10,6 +10,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, RawMode, fchmod};
 
+use crate::error::Error;
+
+/// Runs just before a download gets its name. An error leaves the file of that name as it is.
+pub type BeforeReplacing<'a> = &'a (dyn Fn() -> Result<(), Error> + Sync);
+
 /// Where the bytes go.
 #[derive(Debug, PartialEq, Eq)]
 pub enum OutputTarget {

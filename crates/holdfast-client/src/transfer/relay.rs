@@ -6,26 +6,23 @@
 //! The copy has the parts of its source, and so its ETag, unless they are too large for memory, or are unequal and go
 //! to a remote.
 
-use std::io;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::limits::PART_BYTES_MIN;
-use holdfast_s3::model::encryption::SSE_HEADER;
+use holdfast_s3::model::encryption::{KMS_KEY_HEADER, SSE_HEADER};
 use holdfast_s3::model::tags;
 use holdfast_s3::remote::tags_of;
 use reqwest::Response;
-use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::io::AsyncReadExt;
 
 use crate::error::{Error, ErrorKind};
-use crate::s3::response::unreadable;
+use crate::s3::response::{etag_of, header, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
 use crate::transfer::etag_check::EtagCheck;
 use crate::transfer::progress::Progress;
-use crate::transfer::stats::TransferStats;
-use crate::transfer::upload::{CreationHeaders, PartLengths, Uploader, part_bytes};
+use crate::transfer::stats::CopiedObject;
+use crate::transfer::upload::{CreationHeaders, EndIf, PartLengths, Uploader, part_bytes};
 use crate::transfer::{download, encryption};
 use crate::uri::HfUri;
 
@@ -49,7 +46,7 @@ pub(super) async fn copy(
     to: &HfUri,
     content_type: Option<&str>,
     probes: &encryption::DefaultKeyProbes,
-) -> Result<TransferStats, Error> {
+) -> Result<CopiedObject, Error> {
     let target = &uploader.s3;
     target.require_distinct(to).await?;
     let response = download::open(source, from, None).await?;
@@ -59,7 +56,15 @@ pub(super) async fn copy(
         headers.push(("content-type".to_owned(), content_type.to_owned()));
     }
     let is_encrypted = response.headers().contains_key(SSE_HEADER);
-    let encryptions = encryption::choices(&response, target, to, probes).await;
+    let source_etag = etag_of(&response).unwrap_or_default();
+    let is_in_place = source.remote().is_some() && source.remote() == target.remote() && from == to;
+    let encryptions = if is_in_place && response.headers().contains_key(KMS_KEY_HEADER) {
+        let given = |name: &str| Some((name.to_owned(), header(&response, name)?.to_owned()));
+        headers.extend([SSE_HEADER, KMS_KEY_HEADER].into_iter().filter_map(given));
+        Vec::new()
+    } else {
+        encryption::choices(&response, target, to, probes).await
+    };
     let about = CreationHeaders {
         fixed: &headers,
         encryptions: &encryptions,
@@ -92,21 +97,26 @@ pub(super) async fn copy(
         read
     };
     let writing = async move {
-        let mut body = reader.chain(EndIfChecked(is_checked));
+        let mut body = reader.chain(EndIf(|| is_checked.load(Ordering::Relaxed)));
         uploader.upload_with(&mut body, &lengths, to, about).await
     };
-    let stats = match futures_util::future::join(reading, writing).await {
+    let (stats, etag) = match futures_util::future::join(reading, writing).await {
         (Err(error), _) if error.kind != ErrorKind::OutputClosed => Err(error),
-        (read, written) => written.and(read),
+        (read, written) => written.and_then(|written| Ok((read?, written.etag))),
     }?;
     if is_encrypted {
         encryption::warn_unless_encrypted(source, from, target, to).await;
     }
-    Ok(stats)
+    Ok(CopiedObject {
+        stats,
+        source_etag,
+        etag,
+        named_key: None,
+    })
 }
 
 /// R2 completes an upload only if its parts are equal, apart from a shorter last one. Other parts are cut anew, and into
-/// another number, by which `sync` knows that the two ETags cannot be compared.
+/// another number, by which `sync` of release 0.4.0 knows that the two ETags cannot be compared.
 fn equal_parts(parts: Vec<u64>) -> Vec<u64> {
     let [first, middle @ .., last] = &parts[..] else {
         return parts;
@@ -168,20 +178,6 @@ pub(super) async fn kept_headers(
 fn tags_header(document: &[u8]) -> Option<String> {
     let pair = |(name, value): (&String, &String)| format!("{}={}", encode_component(name), encode_component(value));
     Some(Vec::from_iter(tags_of(document).ok()?.0.iter().map(pair)).join("&"))
-}
-
-/// Follows the body in the pipe. It turns the end of a body that is cut off or damaged into an error.
-struct EndIfChecked<'a>(&'a AtomicBool);
-
-impl AsyncRead for EndIfChecked<'_> {
-    fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let is_checked = self.0.load(Ordering::Relaxed);
-        Poll::Ready(
-            is_checked
-                .then_some(())
-                .ok_or_else(|| io::ErrorKind::UnexpectedEof.into()),
-        )
-    }
 }
 
 #[cfg(test)]

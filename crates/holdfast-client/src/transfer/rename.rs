@@ -9,34 +9,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_s3::encoding::time::parse_http_date;
-use holdfast_s3::limits::BODY_BYTES_MAX;
-use holdfast_s3::model::encryption::{KMS_KEY_HEADER, SSE_HEADER};
+use holdfast_s3::model::encryption::SSE_HEADER;
 use holdfast_s3::model::evidence::{
     CHECK_HEADER, CHECK_WRITE, IF_WRITE_HEADER, NEEDS_IF_WRITE_PARAMETER, WRITE_HEADER,
 };
 use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
 use reqwest::Response;
 
-use crate::checksum::CRC_HEADER;
 use crate::connection::{Credentials, Endpoints};
 use crate::error::{Changes, Error, ErrorKind};
-use crate::s3::response::{body_text, check_document, element, header, unreadable};
-use crate::s3::{Method, ObjectHead, S3Client, S3Request, copy_source};
+use crate::s3::response::header;
+use crate::s3::{Method, ObjectHead, S3Client, S3Request};
 use crate::transfer::TransferClient;
 use crate::transfer::progress::Progress;
 use crate::transfer::relay::kept_headers;
-use crate::transfer::upload::part_bytes;
+use crate::transfer::server_copy::{CONDITION_FAILED, ObjectCopy, encryption, head, uncopied_headers, whole_crc};
 use crate::uri::HfUri;
 
-/// The parts of a copy do not pass this process, so they can be longer than those of an upload.
-const COPIED_PART_BYTES_MIN: u64 = 256 << 20;
-/// The parts of one object that the cluster copies at a time.
-const PARTS_AT_ONCE: usize = 2;
 /// How many seconds a move waits for the store's clock. The clocks of a cluster's nodes may differ by a minute.
 const CLOCK_POLLS_MAX: u32 = 60;
-const CONDITION_FAILED: &str = "PreconditionFailed";
 
 /// Moves objects, with their metadata, tags and encryption.
 #[derive(Clone)]
@@ -87,30 +79,30 @@ impl ObjectMover {
         let source = self.s3.send(head(from)?.header(CHECK_HEADER, CHECK_WRITE)).await?;
         let relies_on_name = trusts_names && header(&source, WRITE_HEADER).is_some();
         let copy = |condition: Option<_>, headers| ObjectCopy {
-            s3: &self.s3,
             from,
             source: &source,
             to,
-            target: TransferClient::new(Arc::new(self.s3.with_conditions(Vec::from_iter(condition))), 1),
+            target: TransferClient::new(Arc::new(self.s3.with_conditions(Vec::from_iter(condition))), 1)
+                .uploader(progress),
             headers,
-            relies_on_name,
         };
         let headers = uncopied_headers(&source);
         let copied = if self.may_replace {
             // No object has this ETag, but a condition orders the copy with the deletion of an opposite move, which could
             // otherwise hide it. Other stores take only `*` here.
             let always = header(&source, WRITE_HEADER).map(|_| ("if-none-match", "\"none\"".to_owned()));
-            copy(always, headers).replace(progress).await
+            self.replace(copy(always, headers), relies_on_name).await
         } else {
             let free = ("if-none-match", "*".to_owned());
-            copy(Some(free), headers).write(progress).await
+            copy(Some(free), headers).write().await.map(drop)
         };
         match copied {
             Err(error) if error.has_code(CONDITION_FAILED) => match self.earlier_copy(from, &source, to).await {
                 // It must be written again: it may be the source of an opposite move, which is about to delete it.
                 Ok(Some(target)) => {
                     let unchanged = ("if-match", ObjectHead::of(&target).etag);
-                    match copy(Some(unchanged), uncopied_headers(&target)).replace(progress).await {
+                    let again = copy(Some(unchanged), uncopied_headers(&target));
+                    match self.replace(again, relies_on_name).await {
                         Err(error) if error.has_code(CONDITION_FAILED) => return Ok(MoveOutcome::TargetExists),
                         copied => copied?,
                     }
@@ -163,118 +155,27 @@ impl ObjectMover {
         theirs.sort();
         Ok((ours == theirs).then_some(target))
     }
-}
 
-/// One attempt to write the target of a move.
-struct ObjectCopy<'a> {
-    s3: &'a S3Client,
-    from: &'a HfUri,
-    source: &'a Response,
-    to: &'a HfUri,
-    /// It sends the condition on the target.
-    target: TransferClient,
-    headers: Vec<(String, String)>,
-    /// The deletion will tell the source from later writes by its name, and not by its date.
-    relies_on_name: bool,
-}
-
-impl ObjectCopy<'_> {
     /// A store that does not name its writes tells them apart by their second. An opposite move may copy our target back,
     /// and that must not look like our source. So we write only once the store says that the source's second is over.
-    async fn replace(self, progress: &Progress) -> Result<(), Error> {
-        let (mut now, mut polls) = (second(self.source, "date"), 0..CLOCK_POLLS_MAX);
-        while !self.relies_on_name && now <= second(self.source, "last-modified") {
+    ///
+    /// With `relies_on_name`, the deletion tells the source from later writes by its name, and no wait is needed.
+    async fn replace(&self, copy: ObjectCopy<'_>, relies_on_name: bool) -> Result<(), Error> {
+        let (mut now, mut polls) = (second(copy.source, "date"), 0..CLOCK_POLLS_MAX);
+        while !relies_on_name && now <= second(copy.source, "last-modified") {
             if polls.next().is_none() {
                 return Err(Error::new(
-                    format!("{} has a date that the store's clock has not reached", self.from),
+                    format!("{} has a date that the store's clock has not reached", copy.from),
                     "set that clock, or copy the object and delete it",
                 ));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
-            now = second(&self.s3.send(head(self.from)?).await?, "date");
+            now = second(&self.s3.send(head(copy.from)?).await?, "date");
         }
-        self.write(progress).await
-    }
-
-    async fn write(self, progress: &Progress) -> Result<(), Error> {
-        if ObjectHead::of(self.source).size <= BODY_BYTES_MAX {
-            self.copy_whole(progress).await
-        } else {
-            self.copy_parts(progress).await
-        }
-    }
-
-    async fn copy_whole(&self, progress: &Progress) -> Result<(), Error> {
-        let Self { from, source, to, .. } = *self;
-        let call = copy_request(from, source, to)?;
-        let answer = self.target.s3.send_with(call, &self.headers).await?;
-        check_document(
-            &body_text(answer, "the copy").await?,
-            &format!("{from} cannot be copied"),
-        )?;
-        progress.advance(ObjectHead::of(source).size);
-        Ok(())
-    }
-
-    async fn copy_parts(&self, progress: &Progress) -> Result<(), Error> {
-        let Self { from, source, to, .. } = *self;
-        let size = ObjectHead::of(source).size;
-        let mut headers = kept_headers(&self.target.s3, from, source).await?;
-        headers.extend_from_slice(&self.headers);
-        let uploader = self.target.uploader(progress);
-        let id = &uploader.begin_with(to, &headers, Some(size)).await?;
-        let length = part_bytes(0, Some(size)).max(COPIED_PART_BYTES_MIN);
-        let copy_part = |index: u64| async move {
-            let (start, end) = (index * length, size.min((index + 1) * length));
-            let call = copy_request(from, source, to)?
-                .query("partNumber", (index + 1).to_string())
-                .query("uploadId", id.as_str())
-                .header("x-amz-copy-source-range", format!("bytes={start}-{}", end - 1));
-            let answer = body_text(self.target.s3.send(call).await?, "the copy of a part").await?;
-            check_document(&answer, &format!("{from} cannot be copied"))?;
-            progress.advance(end - start);
-            element(&answer, "ETag").ok_or_else(|| unreadable("the copy of a part", "it has no ETag"))
-        };
-        let parts = stream::iter(0..size.div_ceil(length)).map(copy_part);
-        let completed = match parts.buffered(PARTS_AT_ONCE).try_collect::<Vec<_>>().await {
-            Ok(etags) => uploader.complete(to, id, &etags, whole_crc(source)).await,
-            Err(error) => Err(error),
-        };
-        if completed.is_err() {
-            // An open upload would count against the quota until it expires.
-            let _ = self.target.s3.abort_upload(to, id).await;
-        }
-        completed.map(drop)
+        copy.write().await.map(drop)
     }
 }
 
 fn second(answer: &Response, name: &str) -> Option<u64> {
     header(answer, name).and_then(parse_http_date)
-}
-
-fn head(uri: &HfUri) -> Result<S3Request<'_>, Error> {
-    Ok(S3Request::version(Method::Head, uri)?.header("x-amz-checksum-mode", "ENABLED"))
-}
-
-fn copy_request<'a>(from: &HfUri, source: &Response, to: &'a HfUri) -> Result<S3Request<'a>, Error> {
-    Ok(S3Request::object(Method::Put, &to.bucket, to.object()?)
-        .header("x-amz-copy-source", copy_source(from)?)
-        .header("x-amz-copy-source-if-match", ObjectHead::of(source).etag))
-}
-
-/// S3 always gives a CRC64-NVME of the whole object, never one of its parts' checksums.
-fn whole_crc(head: &Response) -> Option<&str> {
-    header(head, CRC_HEADER)
-}
-
-/// The kind of encryption, and the name of its key, which an answer may give as an ARN.
-fn encryption(head: &Response) -> [Option<&str>; 2] {
-    [SSE_HEADER, KMS_KEY_HEADER].map(|name| header(head, name)?.rsplit('/').next())
-}
-
-/// S3 copies neither the encryption nor the website redirect, unless the request states them.
-fn uncopied_headers(source: &Response) -> Vec<(String, String)> {
-    let given = |name: &str| Some((name.to_owned(), header(source, name)?.to_owned()));
-    let names = [SSE_HEADER, KMS_KEY_HEADER, WEBSITE_REDIRECT];
-    names.into_iter().filter_map(given).collect()
 }

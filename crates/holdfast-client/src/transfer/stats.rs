@@ -19,6 +19,25 @@ pub struct TransferStats {
     pub mtime: Option<String>,
 }
 
+/// The result of a copy from one object to another. The two ETags name the same bytes, even if they differ.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct CopiedObject {
+    pub stats: TransferStats,
+    pub source_etag: String,
+    pub etag: String,
+    /// Set if the source is under a named key, and the caller has not chosen the encryption of the copy.
+    pub named_key: Option<NamedKeyOutcome>,
+}
+
+/// Whether a copy is under the named key of its source, with the name of that key.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum NamedKeyOutcome {
+    Kept(String),
+    Dropped(String),
+}
+
 impl TransferStats {
     pub fn through_one(bytes: u64, checked: &'static str) -> Self {
         Self {

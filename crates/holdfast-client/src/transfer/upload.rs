@@ -5,12 +5,14 @@
 //! memory. The node checks the CRC64-NVME of each part, and a remote its MD5. A failed upload is aborted.
 //! If the process is killed, an open upload is left, which is not visible in the bucket.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use holdfast_s3::configuration::quota::SIZE_HEADER;
 use reqwest::Response;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -92,6 +94,20 @@ impl PartLengths {
     fn of_part(&self, index: u64) -> u64 {
         let given = usize::try_from(index).ok().and_then(|index| self.given.get(index));
         given.copied().unwrap_or_else(|| part_bytes(index, self.size))
+    }
+}
+
+/// Follows a body, and turns its end into an error unless the function approves. The upload then stores nothing.
+pub(super) struct EndIf<F>(pub(super) F);
+
+impl<F: Fn() -> bool> AsyncRead for EndIf<F> {
+    fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+        let is_approved = (self.0)();
+        Poll::Ready(
+            is_approved
+                .then_some(())
+                .ok_or_else(|| std::io::ErrorKind::UnexpectedEof.into()),
+        )
     }
 }
 

@@ -13,11 +13,11 @@ pub struct ConditionArgs {
 }
 
 impl ConditionArgs {
-    pub fn into_headers(self) -> Vec<(&'static str, String)> {
-        let headers = [("if-match", self.if_match), ("if-none-match", self.if_none_match)];
+    pub fn headers(&self) -> Vec<(&'static str, String)> {
+        let headers = [("if-match", &self.if_match), ("if-none-match", &self.if_none_match)];
         headers
             .into_iter()
-            .filter_map(|(name, value)| Some((name, value?)))
+            .filter_map(|(name, value)| Some((name, value.clone()?)))
             .collect()
     }
 }

@@ -1,18 +1,19 @@
 //! `cp`: copies objects and trees into, out of and within the cluster and its remotes.
 //!
 //! A recursive copy keeps the paths below the source: `cp -r photos hf://b/2026` stores
-//! `photos/a/kelp.jpg` as `2026/a/kelp.jpg`. `--parallel` limits the requests at a time, and so the
-//! memory, for all files together.
+//! `photos/a/kelp.jpg` as `2026/a/kelp.jpg`. Of several sources, each keeps its name. `--parallel` limits the requests
+//! at a time, and so the memory, for all files together.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use futures_util::TryFutureExt;
 use holdfast_client::HfUri;
 use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferStats};
 use holdfast_client::uri::check_key;
 use holdfast_terminal::connection::S3Args;
-use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::input::moment::{self, Moment};
@@ -21,18 +22,26 @@ use holdfast_terminal::progress::{ProgressBars, TransferBar};
 use serde_json::json;
 
 use crate::commands::objects::conditions::ConditionArgs;
+use crate::commands::objects::copy_encryption::EncryptionArgs;
 use crate::commands::objects::ends::{Ends, Stores};
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, file_size, join_key, key_of, path_below, walk};
+use crate::commands::objects::no_match::{likely_cause, note_no_match};
+use crate::commands::objects::object_walk::object_at;
+use crate::commands::objects::several_sources::give_own_targets;
 use crate::commands::objects::single_copy::{Copied, copy_object_to, download_file, upload_file};
-use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json, to_stdout};
+use crate::commands::objects::transfers::{
+    self, DirectArgs, SkippedObjects, copy_failed, listed_copy_failed, stats_json, to_stdout,
+};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::version_id;
 
 /// Copy files to, from and within the cluster, or other S3 stores
 #[derive(Args, Debug)]
 pub struct CpArgs {
-    /// Source: a path, hf://BUCKET/KEY, REMOTE:BUCKET/KEY, or - for standard input
-    pub from: PathOrUri,
+    /// Source: a path, hf://BUCKET/KEY, REMOTE:BUCKET/KEY, or - for standard input. Several sources keep their
+    /// names in the target, which must be a folder
+    #[arg(required = true)]
+    pub from: Vec<PathOrUri>,
     /// Target: a path, hf://BUCKET/KEY, REMOTE:BUCKET/KEY, or - for standard output. With a / at the
     /// end, the copy keeps its name
     pub to: PathOrUri,
@@ -55,6 +64,8 @@ pub struct CpArgs {
     #[arg(short, long)]
     pub quiet: bool,
     #[command(flatten)]
+    pub encryption: EncryptionArgs,
+    #[command(flatten)]
     pub conditions: ConditionArgs,
     #[command(flatten)]
     pub direct: DirectArgs,
@@ -68,28 +79,65 @@ struct Copier {
     quiet: bool,
     out: Printer,
     skipped: SkippedObjects,
+    /// The copies of all sources so far.
+    files: u64,
+    sum: TransferStats,
 }
 
 /// Runs `cp`.
 pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
-    let is_single = !cp.recursive;
-    match copy(cp, json).await {
+    let is_single = !cp.recursive && cp.from.len() == 1;
+    match copy(&cp, json).await {
         Err(failure) if is_single && failure.exit == Exit::Partly => Err(failure.exit(Exit::Failed)),
         outcome => outcome,
     }
 }
 
-async fn copy(cp: CpArgs, json: bool) -> Result<(), Failure> {
-    let ends = Ends::find(cp.from, cp.to, &cp.s3, &cp.direct).await?;
+async fn copy(cp: &CpArgs, json: bool) -> Result<(), Failure> {
+    let mut all_ends = Vec::new();
+    for from in &cp.from {
+        all_ends.push(Ends::find(from.clone(), cp.to.clone(), &cp.s3, &cp.direct).await?);
+    }
+    if all_ends.len() > 1 {
+        if cp.version_id.is_some() || !cp.conditions.headers().is_empty() {
+            return Err(Failure::usage(
+                "--version-id, --if-match and --if-none-match are about one object, but there are several sources",
+                "copy each source by itself",
+            ));
+        }
+        give_own_targets(&mut all_ends)?;
+    }
+    let Some(first) = all_ends.first() else { return Ok(()) };
     let mut copier = Copier {
-        stores: ends.stores(&cp.s3, &cp.direct, cp.parallel)?,
+        stores: stores_of(cp, first)?,
         viewpoint: Viewpoint::new(cp.at, &cp.direct.rest, &cp.s3)?,
         quiet: cp.quiet,
         out: Printer::for_changes(json),
         skipped: SkippedObjects::default(),
+        files: 0,
+        sum: TransferStats::default(),
     };
-    copier.stores.transfer.content_type = cp.content_type.map(Arc::from);
-    let conditions = cp.conditions.into_headers();
+    let (has_summary, has_several) = (cp.recursive && !first.uses_stdio(), all_ends.len() > 1);
+    for ends in all_ends {
+        match copier.copy(cp, ends).await {
+            Err(failure) if has_several && failure.exit == Exit::Partly => copier.skipped.report(&failure),
+            Err(failure) if copier.files > 0 && failure.changes == Changes::None => {
+                return Err(failure.changes(Changes::Partial(format!("{} files were copied", copier.files))));
+            }
+            outcome => outcome?,
+        }
+    }
+    copier.skipped.require_none()?;
+    if has_summary {
+        copier.print_summary()?;
+    }
+    copier.out.finish()
+}
+
+fn stores_of(cp: &CpArgs, ends: &Ends) -> Result<Stores, Failure> {
+    let mut stores = ends.stores(&cp.s3, &cp.direct, cp.parallel, &cp.encryption)?;
+    stores.transfer.content_type = cp.content_type.as_deref().map(Arc::from);
+    let conditions = cp.conditions.headers();
     if !conditions.is_empty() {
         if !matches!(ends.to, PathOrUri::Uri(_)) || ends.to_remote.is_some() {
             return Err(Failure::usage(
@@ -97,51 +145,60 @@ async fn copy(cp: CpArgs, json: bool) -> Result<(), Failure> {
                 "omit --if-match and --if-none-match",
             ));
         }
-        copier.stores.transfer.s3 = Arc::new(cp.s3.client()?.with_conditions(conditions));
+        stores.transfer.s3 = Arc::new(stores.transfer.s3.with_conditions(conditions));
     }
-    let is_in_cluster = ends.from_remote.is_none();
-    let from = match ends.from {
-        PathOrUri::Uri(from) if is_in_cluster && cp.recursive && ends.to != PathOrUri::Stdio => PathOrUri::Uri(from),
-        PathOrUri::Uri(from) if is_in_cluster => {
-            PathOrUri::Uri(copier.viewpoint.find(from.with_version(cp.version_id)).await?)
-        }
-        _ if cp.at.is_some() || cp.version_id.is_some() => {
-            return Err(Failure::usage(
-                "only a source in the cluster has versions",
-                "omit --at and --version-id",
-            ));
-        }
-        PathOrUri::Uri(from) if from.key.is_empty() && !cp.recursive => {
-            return Err(Failure::usage(
-                format!(
-                    "{} names a bucket, not an object",
-                    copier.stores.source().name_of(&from)
-                ),
-                "add a key, or -r to copy all objects",
-            ));
-        }
-        other => other,
-    };
-    match (from, ends.to, cp.recursive) {
-        (PathOrUri::Path(from), PathOrUri::Uri(to), false) => copier.put_file(&from, &to).await?,
-        (PathOrUri::Path(from), PathOrUri::Uri(to), true) => copier.put_tree(&from, &to).await?,
-        (PathOrUri::Stdio, PathOrUri::Uri(to), _) => copier.put_stdin(&to).await?,
-        (PathOrUri::Uri(from), PathOrUri::Path(to), false) => copier.get_file(&from, &to).await?,
-        (PathOrUri::Uri(from), PathOrUri::Path(to), true) => copier.get_tree(&from, &to).await?,
-        (PathOrUri::Uri(from), PathOrUri::Stdio, _) => return to_stdout(&copier.stores.transfer.s3, &from).await,
-        (PathOrUri::Uri(from), PathOrUri::Uri(to), false) => copier.copy_object(&from, &to).await?,
-        (PathOrUri::Uri(from), PathOrUri::Uri(to), true) => copier.copy_tree(&from, &to).await?,
-        (PathOrUri::Path(_) | PathOrUri::Stdio, PathOrUri::Path(_) | PathOrUri::Stdio, _) => {
-            return Err(Failure::usage(
-                "neither end of the copy is in the cluster",
-                "write the source or the target as hf://BUCKET/KEY",
-            ));
-        }
-    }
-    copier.out.finish()
+    Ok(stores)
 }
 
 impl Copier {
+    /// Copies one source.
+    async fn copy(&mut self, cp: &CpArgs, ends: Ends) -> Result<(), Failure> {
+        let is_in_cluster = ends.from_remote.is_none();
+        let from = match ends.from {
+            PathOrUri::Uri(from) if is_in_cluster && cp.recursive && ends.to != PathOrUri::Stdio => {
+                PathOrUri::Uri(from)
+            }
+            PathOrUri::Uri(from) if is_in_cluster => {
+                PathOrUri::Uri(self.viewpoint.find(from.with_version(cp.version_id.clone())).await?)
+            }
+            _ if cp.at.is_some() || cp.version_id.is_some() => {
+                return Err(Failure::usage(
+                    "only a source in the cluster has versions",
+                    "omit --at and --version-id",
+                ));
+            }
+            PathOrUri::Uri(from) if from.key.is_empty() && !cp.recursive => {
+                return Err(Failure::usage(
+                    format!("{} names a bucket, not an object", self.stores.source().name_of(&from)),
+                    "add a key, or -r to copy all objects",
+                ));
+            }
+            other => other,
+        };
+        match (from, ends.to, cp.recursive) {
+            (PathOrUri::Path(from), PathOrUri::Uri(to), true) if !from.is_file() => self.put_tree(&from, &to).await,
+            (PathOrUri::Path(from), PathOrUri::Uri(to), _) => self.put_file(&from, &to).await,
+            (PathOrUri::Stdio, PathOrUri::Uri(to), _) => self.put_stdin(&to).await,
+            (PathOrUri::Uri(from), PathOrUri::Path(to), false) => self.get_file(&from, &to).await,
+            (PathOrUri::Uri(from), PathOrUri::Path(to), true) => self.get_tree(&from, &to).await,
+            (PathOrUri::Uri(from), PathOrUri::Stdio, _) => to_stdout(&self.stores.transfer.s3, &from).await,
+            (PathOrUri::Uri(from), PathOrUri::Uri(to), false) => self.copy_object(&from, &to).await,
+            (PathOrUri::Uri(from), PathOrUri::Uri(to), true) => self.copy_tree(&from, &to).await,
+            (PathOrUri::Path(_) | PathOrUri::Stdio, PathOrUri::Path(_) | PathOrUri::Stdio, _) => Err(Failure::usage(
+                "neither end of the copy is in the cluster",
+                "write the source or the target as hf://BUCKET/KEY",
+            )),
+        }
+    }
+
+    /// The object that `-r` copies if no key lies below `from`.
+    async fn lone_object(&self, from: &HfUri) -> Option<HfUri> {
+        match &self.viewpoint {
+            Viewpoint::Now => object_at(self.stores.source(), from).await.ok()?.map(|_| from.clone()),
+            past => past.find(from.clone()).await.ok(),
+        }
+    }
+
     fn bar(&self, what: &str, bytes: Option<u64>) -> TransferBar {
         TransferBar::new(what, bytes, self.quiet || self.out.is_json())
     }
@@ -160,7 +217,9 @@ impl Copier {
         failure
     }
 
-    fn print_copied(&mut self, copied: &Copied) -> Result<(), Failure> {
+    fn count_copied(&mut self, copied: &Copied) -> Result<(), Failure> {
+        self.files += 1;
+        self.sum.add(&copied.moved);
         if self.quiet {
             return Ok(());
         }
@@ -186,7 +245,8 @@ impl Copier {
         })
     }
 
-    fn print_summary(&mut self, files: u64, sum: &TransferStats) -> Result<(), Failure> {
+    fn print_summary(&mut self) -> Result<(), Failure> {
+        let (files, sum) = (self.files, &self.sum);
         if self.quiet {
             return Ok(());
         }
@@ -209,7 +269,7 @@ impl Copier {
         let bar = self.bar(&to.key, Some(size));
         let result = upload_file(self.stores.transfer.clone(), from.to_owned(), to, bar.clone()).await;
         bar.finish();
-        self.print_copied(&result?)
+        self.count_copied(&result?)
     }
 
     async fn put_stdin(&mut self, to: &HfUri) -> Result<(), Failure> {
@@ -223,7 +283,7 @@ impl Copier {
         let uploader = self.stores.transfer.uploader(&bar.progress());
         let result = uploader.upload(&mut source, None, to, &about).await;
         bar.finish();
-        self.print_copied(&Copied {
+        self.count_copied(&Copied {
             from: "-".to_owned(),
             to: self.stores.target().name_of(to),
             moved: TransferStats::through_one(result?.bytes, self.stores.target().upload_checksum()),
@@ -236,6 +296,12 @@ impl Copier {
             let path = path.display().to_string();
             self.out
                 .line(format!("left out {path}: {NO_FILE}"), || json!({ "left_out": path }))?;
+        }
+        if tree.files.is_empty() {
+            note_no_match(
+                &format!("nothing was copied from {}", from.display()),
+                "it has no files",
+            );
         }
         let mut jobs = Vec::new();
         let mut total = 0;
@@ -255,11 +321,9 @@ impl Copier {
             let bar = shown.file(&to.key, size);
             upload_file(transfer.clone(), file, to, bar)
         };
-        let mut sum = (0, TransferStats::default());
-        let result = self.run_all(jobs, copy_job, &bars, &mut sum).await;
+        let result = self.run_all(jobs, copy_job, &bars).await;
         bars.finish();
-        result?;
-        self.print_summary(sum.0, &sum.1)
+        result
     }
 
     async fn get_file(&mut self, from: &HfUri, to: &Path) -> Result<(), Failure> {
@@ -274,14 +338,14 @@ impl Copier {
         let bar = self.bar(&from.key, None);
         let result = download_file(self.stores.transfer.clone(), from.clone(), to, None, bar.clone()).await;
         bar.finish();
-        self.print_copied(&result?)
+        self.count_copied(&result?)
     }
 
     async fn get_tree(&mut self, from: &HfUri, to: &Path) -> Result<(), Failure> {
         let base = as_folder(&from.key);
         let uri = from.with_key(base.clone());
         let mut after: Option<String> = None;
-        let mut sum = (0, TransferStats::default());
+        let mut has_objects = false;
         loop {
             let page = self
                 .viewpoint
@@ -305,7 +369,8 @@ impl Copier {
                 let bar = shown.file(&from.key, wanted.size);
                 download_file(transfer.clone(), from, to, Some(wanted), bar)
             };
-            let result = self.run_all(jobs, copy_job, &bars, &mut sum).await;
+            has_objects |= !jobs.is_empty();
+            let result = self.run_all(jobs, copy_job, &bars).await;
             bars.finish();
             result?;
             after = page.next;
@@ -313,11 +378,13 @@ impl Copier {
                 break;
             }
         }
-        self.skipped.require_none()?;
-        if sum.0 == 0 {
-            return Err(self.no_such_prefix(&uri));
+        if has_objects {
+            return Ok(());
         }
-        self.print_summary(sum.0, &sum.1)
+        match self.lone_object(from).await {
+            Some(object) => self.get_file(&object, to).await,
+            None => Err(self.no_such_prefix(&uri)),
+        }
     }
 
     async fn copy_object(&mut self, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
@@ -327,8 +394,8 @@ impl Copier {
             None,
             self.quiet || self.out.is_json() || !self.stores.is_relayed(),
         );
-        let result = copy_object_to(self.stores.clone(), from.clone(), to, bar).await?;
-        self.print_copied(&result)
+        let result = copy_object_to(self.stores.clone(), from.clone(), to, bar).await;
+        self.count_copied(&result.map_err(copy_failed)?)
     }
 
     async fn copy_tree(&mut self, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
@@ -348,7 +415,7 @@ impl Copier {
         }
         let uri = from.with_key(base.clone());
         let mut after: Option<String> = None;
-        let mut sum = (0, TransferStats::default());
+        let mut has_objects = false;
         loop {
             let page = self
                 .viewpoint
@@ -374,9 +441,10 @@ impl Copier {
             let (stores, shown) = (self.stores.clone(), bars.clone());
             let copy_job = move |(from, to, size): (HfUri, HfUri, u64)| {
                 let bar = shown.file(&to.key, size);
-                copy_object_to(stores.clone(), from, to, bar)
+                copy_object_to(stores.clone(), from, to, bar).map_err(listed_copy_failed)
             };
-            let result = self.run_all(jobs, copy_job, &bars, &mut sum).await;
+            has_objects |= !jobs.is_empty();
+            let result = self.run_all(jobs, copy_job, &bars).await;
             bars.finish();
             result?;
             after = page.next;
@@ -384,40 +452,33 @@ impl Copier {
                 break;
             }
         }
-        self.skipped.require_none()?;
-        if sum.0 == 0 && (self.stores.is_relayed() || matches!(self.viewpoint, Viewpoint::At(..))) {
+        if has_objects {
+            return Ok(());
+        }
+        if let Some(object) = self.lone_object(from).await {
+            return self.copy_object(&object, to).await;
+        }
+        if self.stores.is_relayed() || matches!(self.viewpoint, Viewpoint::At(..)) {
             return Err(self.no_such_prefix(&uri));
         }
-        self.print_summary(sum.0, &sum.1)
+        let cause = likely_cause(self.stores.source(), from, "it has no objects").await;
+        note_no_match(&format!("no key begins with {uri}, so nothing was copied"), &cause);
+        Ok(())
     }
 
-    async fn run_all<J, F, W>(
-        &mut self,
-        jobs: Vec<J>,
-        mut copy_job: F,
-        bars: &ProgressBars,
-        sum: &mut (u64, TransferStats),
-    ) -> Result<(), Failure>
+    async fn run_all<J, F, W>(&mut self, jobs: Vec<J>, mut copy_job: F, bars: &ProgressBars) -> Result<(), Failure>
     where
         F: FnMut(J) -> W,
         W: Future<Output = Result<Copied, Failure>> + Send + 'static,
     {
         let parallel = self.stores.transfer.parallel;
-        let print_copied = |outcome: Result<Copied, Failure>| {
+        let on_done = |outcome: Result<Copied, Failure>| {
             let Ok(copied) = outcome.inspect_err(|failure| bars.suspend(|| self.skipped.report(failure))) else {
                 return Ok(());
             };
-            sum.0 += 1;
-            sum.1.add(&copied.moved);
-            bars.suspend(|| self.print_copied(&copied))
+            bars.suspend(|| self.count_copied(&copied))
         };
-        transfers::run_all(
-            jobs,
-            parallel,
-            |job| SkippedObjects::isolate(copy_job(job)),
-            print_copied,
-        )
-        .await
+        transfers::run_all(jobs, parallel, |job| SkippedObjects::isolate(copy_job(job)), on_done).await
     }
 }
 

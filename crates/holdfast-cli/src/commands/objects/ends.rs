@@ -6,10 +6,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use holdfast_client::rest::RemoteLookup;
 use holdfast_client::s3::S3Client;
-use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
+use holdfast_client::transfer::{CopiedObject, CopyEncryption, Progress, TransferClient};
 use holdfast_client::{Error, ErrorKind, HfUri};
 use holdfast_remote::is_remote_name;
 use holdfast_terminal::connection::S3Args;
@@ -17,7 +18,8 @@ use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::print::note;
 
-use crate::commands::objects::transfers::{DirectArgs, copy_failed, transfer_client};
+use crate::commands::objects::copy_encryption::{EncryptionArgs, note_named_key};
+use crate::commands::objects::transfers::{DirectArgs, transfer_client};
 use crate::commands::remotes::RemoteStore;
 
 /// A definite answer to the question for a remote.
@@ -42,6 +44,9 @@ pub struct Stores {
     pub transfer: TransferClient,
     /// For the source, if its bytes must pass this process on their way to another client.
     relayed_source: Option<Arc<S3Client>>,
+    encryption: CopyEncryption,
+    /// Set once the target has taken a plain write after it had refused a conditional one.
+    pub refuses_conditions: Arc<AtomicBool>,
 }
 
 impl Ends {
@@ -58,7 +63,17 @@ impl Ends {
         })
     }
 
-    pub fn stores(&self, s3: &S3Args, direct: &DirectArgs, parallel: u32) -> Result<Stores, Failure> {
+    pub fn uses_stdio(&self) -> bool {
+        self.from == PathOrUri::Stdio || self.to == PathOrUri::Stdio
+    }
+
+    pub fn stores(
+        &self,
+        s3: &S3Args,
+        direct: &DirectArgs,
+        parallel: u32,
+        encryption: &EncryptionArgs,
+    ) -> Result<Stores, Failure> {
         let is_download = !matches!(self.to, PathOrUri::Uri(_));
         let transfer = match if is_download {
             &self.from_remote
@@ -74,8 +89,11 @@ impl Ends {
             (PathOrUri::Uri(_), None) if self.to_remote.is_some() => Some(Arc::new(s3.client()?)),
             _ => None,
         };
+        let is_within_cluster = matches!(self.from, PathOrUri::Uri(_)) && !is_download && relayed_source.is_none();
         Ok(Stores {
             transfer,
+            encryption: encryption.choice(is_within_cluster)?,
+            refuses_conditions: Arc::default(),
             relayed_source,
         })
     }
@@ -99,11 +117,22 @@ impl Stores {
         self.source().remote() == self.target().remote() && from.bucket == to.bucket
     }
 
-    pub async fn relay(&self, from: &HfUri, to: &HfUri, progress: &Progress) -> Result<TransferStats, Failure> {
-        self.transfer
-            .relay(self.source(), from, to, progress)
-            .await
-            .map_err(copy_failed)
+    /// Copies an object to another. `target` is `self.transfer`, with any conditions.
+    pub async fn copy_object(
+        &self,
+        target: TransferClient,
+        from: &HfUri,
+        to: &HfUri,
+        progress: Progress,
+    ) -> Result<CopiedObject, Error> {
+        let copied = match &self.relayed_source {
+            Some(source) => target.copy_from(source, from, to, &progress).await?,
+            None => target.copy_within(from, to, self.encryption, &progress).await?,
+        };
+        if let Some(outcome) = &copied.named_key {
+            note_named_key(to, outcome);
+        }
+        Ok(copied)
     }
 }
 

@@ -1,17 +1,18 @@
 //! `rm`: deletes objects and trees.
 
 use clap::Args;
-use holdfast_client::HfUri;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::S3Client;
+use holdfast_client::{ErrorKind, HfUri};
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
-use holdfast_terminal::print::{Printer, note};
-use holdfast_text::escape::escape_control;
+use holdfast_terminal::print::Printer;
 use serde_json::json;
 
 use crate::commands::objects::file_tree::as_folder;
+use crate::commands::objects::no_match::{likely_cause, note_no_match};
 use crate::commands::objects::object_walk::object_at;
+use crate::commands::versions::past::pattern_advice;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::{KeyTree, version_id};
 
@@ -27,6 +28,9 @@ pub struct RmArgs {
     /// With -r: delete all keys that begin with KEY, so that 2026 also matches 2026-drafts
     #[arg(long, requires = "recursive")]
     pub prefix: bool,
+    /// Say nothing about objects that do not exist
+    #[arg(short, long)]
+    pub force: bool,
     /// Delete only if the object has this ETag, which `holdfast stat` shows
     #[arg(long, value_name = "ETAG", conflicts_with = "recursive")]
     pub if_match: Option<String>,
@@ -62,44 +66,62 @@ pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
             "add --version-id or --all-versions, or omit --bypass-governance",
         ));
     }
-    let conditions = Vec::from_iter(rm.if_match.map(|etag| ("if-match", etag)));
+    let conditions = Vec::from_iter(rm.if_match.clone().map(|etag| ("if-match", etag)));
     let s3 = rm.s3.client()?.with_conditions(conditions);
     let mut out = Printer::for_changes(json);
     for uri in &rm.uris {
-        if rm.recursive {
-            let mut print_removed = |key: &str| {
-                if rm.quiet {
-                    return Ok(());
-                }
-                out.line(
-                    format!("removed {}", uri.with_key(key)),
-                    || json!({ "removed": uri.with_key(key).to_string() }),
-                )
-            };
-            if rm.prefix {
-                remove_all(&s3, uri, print_removed).await?;
-                continue;
+        let mut print_removed = |key: &str| {
+            if rm.quiet {
+                return Ok(());
             }
+            let removed = uri.with_key(key).to_string();
+            out.line(format!("removed {removed}"), || json!({ "removed": removed }))
+        };
+        let mut count = 0;
+        if rm.prefix {
+            count = remove_all(&s3, uri, print_removed).await?;
+        } else if rm.recursive {
             if object_at(&s3, uri).await?.is_some() {
                 s3.delete_objects(&uri.bucket, std::slice::from_ref(&uri.key)).await?;
                 print_removed(&uri.key)?;
+                count = 1;
             }
             // The same keys that `cp -r` would copy.
-            remove_all(&s3, &uri.with_key(as_folder(&uri.key)), print_removed).await?;
-            continue;
+            count += remove_all(&s3, &uri.with_key(as_folder(&uri.key)), print_removed).await?;
+        } else if remove_one(&s3, uri, rm.if_match.is_some()).await? {
+            print_removed(&uri.key)?;
+            count = 1;
         }
-        if uri.key.is_empty() {
-            return Err(Failure::usage(
-                format!("{uri} is a bucket, not an object"),
-                format!("delete its objects with `holdfast rm -r {uri}`, or the bucket with `holdfast rb {uri}`"),
-            ));
-        }
-        s3.delete_object(uri).await?;
-        if !rm.quiet {
-            out.line(format!("removed {uri}"), || json!({ "removed": uri.to_string() }))?;
+        if count == 0 && !rm.force {
+            out.flush()?;
+            let cause = likely_cause(&s3, uri, "it is a folder, which needs -r").await;
+            note_no_match(&format!("no object matches {uri}, so nothing was removed"), &cause);
         }
     }
     out.finish()
+}
+
+/// Returns false if there was no object. A plain deletion would succeed then, too, and add a delete marker.
+async fn remove_one(s3: &S3Client, uri: &HfUri, has_condition: bool) -> Result<bool, Failure> {
+    if uri.key.is_empty() {
+        return Err(Failure::usage(
+            format!("{uri} is a bucket, not an object"),
+            format!("delete its objects with `holdfast rm -r {uri}`, or the bucket with `holdfast rb {uri}`"),
+        ));
+    }
+    // A condition costs a round and a lasting record (rule C7), so an object that a read finds is deleted without one.
+    let may_be_missing = |error: holdfast_client::Error| matches!(error.kind, ErrorKind::NotFound | ErrorKind::Denied);
+    if !has_condition && s3.head_object(uri).await.is_err_and(may_be_missing) {
+        let if_exists = s3.with_conditions(vec![("if-match", "*".to_owned())]);
+        match if_exists.delete_object(uri).await {
+            Ok(()) => return Ok(true),
+            Err(error) if error.has_code("NoSuchKey") => return Ok(false),
+            // The plain deletion also works for a key with siblings, and without a majority of its homes.
+            Err(_) => {}
+        }
+    }
+    s3.delete_object(uri).await?;
+    Ok(true)
 }
 
 async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
@@ -151,12 +173,14 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
         for keys in selections {
             purge.remove(&uri.bucket, keys, &mut print_removed).await?;
         }
-        if purge.finish(&uri.bucket)? == 0 {
-            let hint = if rm.recursive { "" } else { "; a folder needs -r" };
-            note(format_args!(
-                "{} has no versions, so nothing was removed{hint}",
-                escape_control(&uri.to_string())
-            ));
+        if purge.finish(&uri.bucket)? == 0 && !rm.force {
+            let check = if rm.recursive {
+                "check its spelling"
+            } else {
+                "a folder needs -r"
+            };
+            let what = format!("{uri} has no versions, so nothing was removed");
+            note_no_match(&what, pattern_advice(&uri.key).unwrap_or(check));
         }
     }
     out.finish()

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{ExpectedObject, TransferClient, TransferStats};
-use holdfast_client::{ErrorKind, HfUri};
+use holdfast_client::{Error, HfUri};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::progress::TransferBar;
 
+use crate::commands::objects::conditional_write::write_if_unchanged;
 use crate::commands::objects::ends::Stores;
-use crate::commands::objects::transfers::download_failed;
+use crate::commands::objects::transfers::{copy_failed, download_failed};
 
 pub struct Copied {
     pub from: String,
@@ -28,7 +28,7 @@ pub async fn upload_file(
     Ok(Copied {
         from: from.display().to_string(),
         to: transfer.s3.name_of(&to),
-        moved: moved?,
+        moved: moved.map_err(copy_failed)?,
     })
 }
 
@@ -48,29 +48,19 @@ pub async fn download_file(
     })
 }
 
-pub async fn copy_object_to(stores: Stores, from: HfUri, to: HfUri, bar: TransferBar) -> Result<Copied, Failure> {
-    let moved = if stores.is_relayed() {
-        stores.relay(&from, &to, &bar.progress()).await
+pub async fn copy_object_to(stores: Stores, from: HfUri, to: HfUri, bar: TransferBar) -> Result<Copied, Error> {
+    let copy = |target| stores.copy_object(target, &from, &to, bar.progress());
+    // The cluster's own copies in place have this condition already.
+    let copied = if stores.is_relayed() && stores.is_same_bucket(&from, &to) && from == to {
+        let seen = stores.source().head_object(&from).await?;
+        write_if_unchanged(&stores, &to, Some(&seen.etag), copy).await
     } else {
-        copy_within(stores.target(), &from, &to).await
+        copy(stores.transfer.clone()).await
     };
     bar.finish();
     Ok(Copied {
         from: stores.source().name_of(&from),
         to: stores.target().name_of(&to),
-        moved: moved?,
-    })
-}
-
-async fn copy_within(s3: &S3Client, from: &HfUri, to: &HfUri) -> Result<TransferStats, Failure> {
-    s3.copy_object(from, to).await?;
-    let head = match s3.head_object(to).await {
-        // The access key may be allowed only to write at the target.
-        Err(failure) if failure.kind == ErrorKind::Denied => s3.head_object(from).await?,
-        head => head?,
-    };
-    Ok(TransferStats {
-        bytes: head.size,
-        ..TransferStats::default()
+        moved: copied?.stats,
     })
 }

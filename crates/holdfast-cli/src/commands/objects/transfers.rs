@@ -5,10 +5,11 @@ use std::sync::Arc;
 use clap::Args;
 use holdfast_client::s3::{AMBIGUOUS_KEY, S3Client};
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats, to_writer};
-use holdfast_client::{ErrorKind, HfUri};
+use holdfast_client::{CHANGED_MEANWHILE, ErrorKind, HfUri};
 use holdfast_terminal::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::note;
+use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -50,13 +51,27 @@ pub fn download_failed(error: holdfast_client::Error) -> Failure {
     copy_failed(error)
 }
 
-/// Gives [`Exit::Partly`] to a remote's refusal that concerns only one object, so that the others are still copied.
+/// Gives [`Exit::Partly`] to a failure that concerns only one object, so that the others are still copied.
 pub fn copy_failed(error: holdfast_client::Error) -> Failure {
-    let codes = ["InvalidObjectState", "XMinioInvalidObjectName", AMBIGUOUS_KEY];
+    let codes = [
+        "InvalidObjectState",
+        "XMinioInvalidObjectName",
+        AMBIGUOUS_KEY,
+        CHANGED_MEANWHILE,
+    ];
     if codes.into_iter().any(|code| error.has_code(code)) {
         return Failure::from(error).exit(Exit::Partly);
     }
     error.into()
+}
+
+/// Like [`copy_failed`], for an object of a listing. A client may have deleted it since.
+pub fn listed_copy_failed(error: holdfast_client::Error) -> Failure {
+    if error.has_code("NoSuchKey") {
+        let advice = "it was deleted after the listing, so run the command again";
+        return Failure::from(error).with_advice(advice).exit(Exit::Partly);
+    }
+    download_failed(error)
 }
 
 /// Counts the objects that a copy of many has had to skip.
@@ -74,7 +89,10 @@ impl SkippedObjects {
 
     pub fn report(&mut self, failure: &Failure) {
         self.0 += 1;
-        note(format_args!("not copied: {}; {}", failure.what, failure.advice));
+        note(escape_control(&format!(
+            "not copied: {}; {}",
+            failure.what, failure.advice
+        )));
     }
 
     pub fn require_none(&self) -> Result<(), Failure> {

@@ -61,8 +61,15 @@ impl Viewpoint {
             Self::At(at, _) => (format!("no key began with {uri} at {at}"), " --versions"),
         };
         let advice = format!("list all keys with `holdfast ls{flag} -r hf://{}`", uri.bucket);
-        Failure::new(what, advice).exit(Exit::NotFound)
+        Failure::new(what, pattern_advice(&uri.key).map_or(advice, str::to_owned)).exit(Exit::NotFound)
     }
+}
+
+/// The advice for a key that has matched nothing, if it looks like a pattern.
+pub fn pattern_advice(key: &str) -> Option<&'static str> {
+    key.contains(['*', '?']).then_some(
+        "* and ? are no wildcards in a key; `holdfast find --name` and `holdfast sync --include` take patterns",
+    )
 }
 
 async fn page_at(

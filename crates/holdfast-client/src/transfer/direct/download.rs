@@ -21,6 +21,7 @@ use crate::transfer::direct::journal::DownloadJournal;
 use crate::transfer::direct::part::{self, PartError, PieceBuffer};
 use crate::transfer::direct::plan::{PlannedRange, TransferPlan};
 use crate::transfer::direct::{DirectOutcome, DirectTransfer};
+use crate::transfer::output_target::BeforeReplacing;
 use crate::transfer::progress::Progress;
 use crate::transfer::stats::TransferStats;
 use crate::uri::HfUri;
@@ -73,11 +74,11 @@ struct Download {
 /// replaced.
 pub async fn to_file(
     direct: Arc<DirectTransfer>,
-    slots: Arc<Semaphore>,
-    parallel: usize,
+    (slots, parallel): (Arc<Semaphore>, usize),
     from: &HfUri,
     expected: &ExpectedObject,
     path: &Path,
+    check_target: BeforeReplacing<'_>,
     progress: &Progress,
 ) -> Result<DirectOutcome<TransferStats>, Error> {
     let Ok(plan) = TransferPlan::request(&direct.rest, from, 0).await else {
@@ -115,7 +116,7 @@ pub async fn to_file(
                 checked: by,
                 ..download.moved
             };
-            download.journal.finish()?;
+            download.journal.finish(check_target)?;
             Ok(DirectOutcome::Done(moved))
         }
         Ok(Verification::Damaged(failure)) => {

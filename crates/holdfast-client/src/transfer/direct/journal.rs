@@ -149,10 +149,14 @@ impl DownloadJournal {
     }
 
     /// Gives the checked file its name.
-    pub fn finish(self) -> Result<(), Error> {
+    pub fn finish(self, check_target: impl Fn() -> Result<(), Error>) -> Result<(), Error> {
         let write_failed =
             |error: &std::io::Error| Error::io(format!("{} cannot be written", self.target.display()), error);
         self.file.sync_all().map_err(|error| write_failed(&error))?;
+        if let Err(error) = check_target() {
+            self.discard();
+            return Err(error);
+        }
         std::fs::rename(&self.partial, &self.target).map_err(|error| write_failed(&error))?;
         // Without its file the journal is ignored.
         let _ = std::fs::remove_file(&self.log_path);
@@ -234,7 +238,7 @@ mod tests {
             (None, None)
         );
         bring(&mut journal, 7, b"789");
-        journal.finish().expect("finishes");
+        journal.finish(|| Ok(())).expect("finishes");
         assert_eq!(std::fs::read(&target).expect("reads"), b"0123456789");
         assert_eq!(std::fs::read_dir(&dir).expect("lists").count(), 1, "nothing is left");
         std::fs::remove_dir_all(dir).expect("removes");

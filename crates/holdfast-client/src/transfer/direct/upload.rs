@@ -279,10 +279,7 @@ impl Upload<'_> {
     async fn complete(&self) -> Result<(), Error> {
         let now = SourceFile::of(&self.source.path)?;
         if now != self.source {
-            return Err(Error::new(
-                format!("{} changed while it was copied", self.source.path.display()),
-                "copy it again when no program writes to it",
-            ));
+            return Err(self.source.changed());
         }
         let mut combined = CombinedCrc::default();
         let mut etags = Vec::with_capacity(self.stored.len());

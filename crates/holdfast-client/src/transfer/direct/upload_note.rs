@@ -13,7 +13,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use crate::checksum::crc_of;
-use crate::error::Error;
+use crate::error::{CHANGED_MEANWHILE, Error};
 use crate::transfer::mtime;
 use crate::uri::HfUri;
 
@@ -39,6 +39,15 @@ impl SourceFile {
             size: found.len(),
             mtime: mtime::of_file(&found),
         })
+    }
+
+    /// The failure of an upload that has stored nothing, because the file has changed.
+    pub fn changed(&self) -> Error {
+        Error::new(
+            format!("{} changed while it was copied", self.path.display()),
+            "copy it again when no program writes to it",
+        )
+        .with_code(CHANGED_MEANWHILE)
     }
 }
 
@@ -73,7 +82,7 @@ pub struct OpenUpload {
 impl UploadNote {
     /// `None` if the note cannot be written, or another process has locked it.
     pub fn open(source: &SourceFile, to: &HfUri) -> Option<Self> {
-        Self::open_in(&uploads_directory()?, source, to)
+        Self::open_in(&state_directory()?.join("uploads"), source, to)
     }
 
     fn open_in(uploads_directory: &Path, source: &SourceFile, to: &HfUri) -> Option<Self> {
@@ -136,15 +145,16 @@ impl UploadNote {
     }
 }
 
-/// `$XDG_STATE_HOME`, or its default.
-fn uploads_directory() -> Option<PathBuf> {
+/// Where commands keep files between their runs: `$XDG_STATE_HOME/holdfast`, or its default.
+#[doc(hidden)]
+pub fn state_directory() -> Option<PathBuf> {
     let set = |name: &str| {
         std::env::var_os(name)
             .filter(|value| !value.is_empty())
             .map(PathBuf::from)
     };
     let state = set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?;
-    Some(state.join("holdfast/uploads"))
+    Some(state.join("holdfast"))
 }
 
 #[cfg(test)]

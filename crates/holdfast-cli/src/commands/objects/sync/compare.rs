@@ -1,8 +1,7 @@
-//! Decides whether a file and an object, or two objects, are the same.
+//! Decides whether a file and an object, or two objects, are the same (rule J5).
 //!
-//! If their lengths are equal, the time of the last change decides, which `cp` and `sync` store
-//! with the object. If the object has none, or with `--checksum`, the content decides,
-//! by CRC64-NVME or an MD5 ETag. If the object has neither, the file is copied.
+//! **Invariant**: only the content proves equality, by an ETag, a stored checksum or a read. A length or a time can only
+//! show that a copy is needed. `equal_pairs.rs` saves the next run the reads.
 //!
 //! An object whose data are lost still has its length, time and checksum. So the cluster is asked
 //! whether the chunks of a target exist, and a target without them is replaced.
@@ -11,21 +10,27 @@ use std::fs::File;
 use std::path::Path;
 use std::time::SystemTime;
 
-use holdfast_client::checksum::{CRC_HEADER, crc_base64, crc_of_range, has_etag};
+use holdfast_client::checksum::{crc_base64, crc_of_range, has_etag};
 use holdfast_client::s3::{Method, S3Client, S3Request, is_bad_request};
-use holdfast_client::transfer::mtime;
+use holdfast_client::transfer::{crc_of_object, mtime};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::model::encryption::KMS_KEY_HEADER;
 use holdfast_terminal::failure::Failure;
 use holdfast_types::limits::INLINE_BYTES_MAX;
 
 use crate::commands::objects::ends::Stores;
+use crate::commands::objects::sync::equal_pairs::{EqualPairs, PairId};
 use crate::commands::objects::sync::listing::FileInfo;
+
+/// The parts of `holdfast cp` up to 78 GiB, and by default of the aws cli.
+const USUAL_PART_BYTES: u64 = 8 << 20;
 
 /// What to compare if the lengths are equal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompareBy {
-    Time,
+    /// Another time of the last change means a copy, and earlier comparisons count.
+    TimeAndContent,
     Content,
 }
 
@@ -39,44 +44,124 @@ pub enum SyncSide {
 /// What HEAD says about an object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct ComparedObject {
+    size: u64,
     mtime: Option<SystemTime>,
-    crc: Option<String>,
+    /// Only checksums of the whole object. Those of parts depend on where it was cut.
+    checksums: Vec<(Algorithm, String)>,
     etag: String,
-    /// Its ETag is not an MD5, so a copy may have another one.
     has_named_key: bool,
 }
 
-/// Both must have the same length.
-pub async fn are_same(
-    s3: &S3Client,
-    file: &Path,
-    file_info: &FileInfo,
-    object: &HfUri,
-    object_info: &FileInfo,
-    side: SyncSide,
-    by: CompareBy,
-) -> Result<bool, Failure> {
-    let Some(head) = head_of(s3, object, side).await? else {
-        return Ok(false);
-    };
-    if by == CompareBy::Time
-        && let Some(same) = same_time(file_info.changed, &head, object_info)
-    {
-        return Ok(same);
+impl ComparedObject {
+    fn checksum(&self, wanted: Algorithm) -> Option<&String> {
+        let found = self.checksums.iter().find(|(algorithm, _)| *algorithm == wanted);
+        found.map(|(_, value)| value)
     }
-    let (path, size) = (file.to_owned(), file_info.size);
-    let found = tokio::task::spawn_blocking(move || same_content(&File::open(path)?, size, &head)).await;
-    let found = found.map_err(|error| {
-        Failure::new(
-            format!("a comparison failed because of a bug: {error}"),
-            "run the command again, and report this as a bug",
-        )
-    })?;
-    let found = found.map_err(|error| Failure::io(format!("{} cannot be read", file.display()), &error))?;
-    Ok(found.unwrap_or(false))
+
+    /// `None` if only a read can tell.
+    fn has_content_of(&self, other: &Self) -> Option<bool> {
+        if self.size != other.size {
+            return Some(false);
+        }
+        if !self.etag.is_empty() && self.etag == other.etag {
+            return Some(true);
+        }
+        let mut checksums = self.checksums.iter();
+        let by_checksum = checksums.find_map(|(algorithm, value)| Some(other.checksum(*algorithm)? == value));
+        let has_md5 = |object: &Self| !object.etag.contains('-') && !object.has_named_key;
+        by_checksum.or((has_md5(self) && has_md5(other)).then_some(false))
+    }
 }
 
-/// `None` if the object's encryption key is gone, or if it is a target whose data are lost, so
+/// The comparison of one path.
+pub struct Comparison<'a> {
+    pub stores: &'a Stores,
+    pub pairs: &'a EqualPairs,
+    pub by: CompareBy,
+    pub path: &'a str,
+}
+
+impl Comparison<'_> {
+    /// `side` is that of the object.
+    pub async fn of_file(&self, file: &Path, info: &FileInfo, object: &HfUri, side: SyncSide) -> Result<bool, Failure> {
+        let s3 = match side {
+            SyncSide::Source => self.stores.source(),
+            SyncSide::Target => self.stores.target(),
+        };
+        let Some(head) = head_of(s3, object, side).await?.filter(|head| head.size == info.size) else {
+            return Ok(false);
+        };
+        let has_other_time = info
+            .changed
+            .zip(head.mtime)
+            .is_some_and(|(own, kept)| !mtime::are_same(own, kept));
+        if self.by == CompareBy::TimeAndContent && has_other_time {
+            return Ok(false);
+        }
+        let pair = PairId::of_file(self.path, info, &head.etag, SystemTime::now());
+        self.read_unless_known(pair, async {
+            let (size, etag) = (head.size, head.etag.clone());
+            // An ETag that differs proves nothing, because the parts may be others, or it may be no MD5.
+            if head.checksum(Algorithm::Crc64Nvme).is_none()
+                && !head.has_named_key
+                && read_file(file, move |file| has_etag(file, &etag, &usual_parts(size))).await? == Some(true)
+            {
+                return Ok(true);
+            }
+            let own = read_file(file, move |file| crc_of_range(file, 0, size)).await?;
+            Ok(crc_of(s3, object, &head).await? == Some(crc_base64(own)))
+        })
+        .await
+    }
+
+    /// `listed` has the listings of the source and the target.
+    pub async fn of_objects(&self, from: &HfUri, to: &HfUri, listed: [&FileInfo; 2]) -> Result<bool, Failure> {
+        let ([source, target], stores) = (listed, self.stores);
+        if !source.etag.is_empty() && source.etag == target.etag {
+            // Encryption makes a body a little longer, so the limit of inline bodies is not exact.
+            let may_have_chunks = target.etag.contains('-') || target.size > INLINE_BYTES_MAX as u64 / 2;
+            if !may_have_chunks || stores.target().remote().is_some() {
+                return Ok(true);
+            }
+            return match head_of(stores.target(), to, SyncSide::Target).await {
+                // A backup's key may list and write the target without reading it, and a target with SSE-C
+                // cannot be read without its key. The ETags then decide.
+                Err(failure) if failure.kind == ErrorKind::Denied || is_bad_request(&failure) => Ok(true),
+                copy => Ok(copy?.is_some()),
+            };
+        }
+        let Some(copy) = head_of(stores.target(), to, SyncSide::Target).await? else {
+            return Ok(false);
+        };
+        let Some(original) = head_of(stores.source(), from, SyncSide::Source).await? else {
+            return Ok(false);
+        };
+        let pair = PairId::of_objects(self.path, &original.etag, &copy.etag);
+        // An imported ETag may look like an MD5, and still differ from that of its copy.
+        if let Some(is_same) = original.has_content_of(&copy).filter(|_| !self.pairs.has(pair)) {
+            return Ok(is_same);
+        }
+        self.read_unless_known(pair, async {
+            let Some(crc) = crc_of(stores.target(), to, &copy).await? else {
+                return Ok(false);
+            };
+            Ok(crc_of(stores.source(), from, &original).await? == Some(crc))
+        })
+        .await
+    }
+
+    async fn read_unless_known(
+        &self,
+        pair: Option<PairId>,
+        read: impl Future<Output = Result<bool, Failure>>,
+    ) -> Result<bool, Failure> {
+        let is_same = (self.by == CompareBy::TimeAndContent && self.pairs.has(pair)) || read.await?;
+        self.pairs.add(pair.filter(|_| is_same));
+        Ok(is_same)
+    }
+}
+
+/// `None` if the object or its encryption key is gone, or if it is a target whose data are lost, so
 /// that a restore replaces it.
 async fn head_of(
     s3: &S3Client,
@@ -91,6 +176,7 @@ async fn head_of(
         SyncSide::Target => with_checksum.header("x-holdfast-check", "data"),
     };
     let response = match s3.send(request).await {
+        Err(failure) if failure.kind == ErrorKind::NotFound => return Ok(None),
         // The answer to HEAD has no error code, but only checksums need the key.
         Err(failure) if failure.kind == ErrorKind::Failed && s3.send(call()).await.is_ok() => return Ok(None),
         response => response?,
@@ -99,108 +185,76 @@ async fn head_of(
     if header("x-holdfast-data") == Some("lost") {
         return Ok(None);
     }
+    let is_whole = |value: &&str| !value.contains('-') && header("x-amz-checksum-type") != Some("COMPOSITE");
+    let checksum = |algorithm: Algorithm| Some((algorithm, header(algorithm.header()).filter(is_whole)?.to_owned()));
     Ok(Some(ComparedObject {
+        size: header("content-length")
+            .and_then(|size| size.parse().ok())
+            .unwrap_or_default(),
         mtime: header(mtime::HEADER).and_then(mtime::parse),
-        crc: header(CRC_HEADER).filter(|crc| !crc.contains('-')).map(str::to_owned),
+        checksums: Algorithm::all().filter_map(checksum).collect(),
         etag: header("etag").unwrap_or_default().trim_matches('"').to_owned(),
         has_named_key: header(KMS_KEY_HEADER).is_some(),
     }))
 }
 
-/// Compares two objects of the same length. The ETags decide, unless one is that of an upload in
-/// parts or of SSE-KMS: its copy has another ETag.
-pub async fn is_copy(
-    stores: &Stores,
-    from: &HfUri,
-    source: &FileInfo,
-    to: &HfUri,
-    target: &FileInfo,
-    by: CompareBy,
-) -> Result<bool, Failure> {
-    let has_parts = |object: &FileInfo| object.etag.contains('-');
-    // Encryption makes a body a little longer, so the limit of inline bodies is not exact.
-    let may_have_chunks = has_parts(target) || target.size > INLINE_BYTES_MAX as u64 / 2;
-    if source.etag == target.etag {
-        if !may_have_chunks || stores.target().remote().is_some() {
-            return Ok(true);
-        }
-        return match head_of(stores.target(), to, SyncSide::Target).await {
-            // A backup's key may list and write the target without reading it, and a target with SSE-C
-            // cannot be read without its key. The ETags then decide.
-            Err(failure) if failure.kind == ErrorKind::Denied || is_bad_request(&failure) => Ok(true),
-            copy => Ok(copy?.is_some()),
-        };
+/// The stored CRC64-NVME, or else that of a read. `None` if the object has changed, or is archived or damaged.
+async fn crc_of(s3: &S3Client, object: &HfUri, head: &ComparedObject) -> Result<Option<String>, Failure> {
+    if let Some(stored) = head.checksum(Algorithm::Crc64Nvme) {
+        return Ok(Some(stored.clone()));
     }
-    let Some(copy) = head_of(stores.target(), to, SyncSide::Target).await? else {
-        return Ok(false);
-    };
-    let Some(original) = head_of(stores.source(), from, SyncSide::Source).await? else {
-        return Ok(false);
-    };
-    if !(has_parts(source) || has_parts(target) || original.has_named_key || copy.has_named_key) {
-        return Ok(false);
-    }
-    if stores.is_relayed() && (original.crc.is_none() || copy.crc.is_none()) {
-        // A copy between two stores has the ETag of its source, unless it had to be cut into other parts.
-        let part_count = |object: &FileInfo| object.etag.split_once('-').map(|(_, count)| count.to_owned());
-        let may_differ = part_count(source) != part_count(target) || original.has_named_key || copy.has_named_key;
-        return Ok(may_differ
-            && by == CompareBy::Time
-            && original.mtime == copy.mtime
-            && source.changed < target.changed);
-    }
-    if original.crc.is_some() {
-        return Ok(original.crc == copy.crc);
-    }
-    // A copy is in one piece, keeps the metadata, and is younger than its source.
-    Ok(by == CompareBy::Time && !has_parts(target) && original.mtime == copy.mtime && source.changed < target.changed)
-}
-
-/// `None` if the times say nothing.
-fn same_time(file_info: Option<SystemTime>, head: &ComparedObject, object_info: &FileInfo) -> Option<bool> {
-    let file_info = file_info?;
-    match head.mtime {
-        Some(kept) => Some(mtime::are_same(file_info, kept)),
-        // An object without a time gives a downloaded file the time at which the object was
-        // written.
-        None => object_info
-            .changed
-            .filter(|written| mtime::are_same(file_info, *written))
-            .map(|_| true),
+    match crc_of_object(s3, object, &head.etag).await {
+        Err(error) if matches!(error.kind, ErrorKind::Failed | ErrorKind::NotFound) => Ok(None),
+        crc => Ok(crc?.map(crc_base64)),
     }
 }
 
-/// `None` if the object has no checksum to compare.
-fn same_content(file: &File, size: u64, head: &ComparedObject) -> std::io::Result<Option<bool>> {
-    if let Some(crc) = &head.crc {
-        return Ok(Some(crc_base64(crc_of_range(file, 0, size)?) == *crc));
-    }
-    has_etag(file, &head.etag, &[size])
+fn usual_parts(size: u64) -> Vec<u64> {
+    let part = |index| USUAL_PART_BYTES.min(size - index * USUAL_PART_BYTES);
+    (0..size.div_ceil(USUAL_PART_BYTES)).map(part).collect()
+}
+
+async fn read_file<T: Send + 'static>(
+    file: &Path,
+    read: impl FnOnce(&File) -> std::io::Result<T> + Send + 'static,
+) -> Result<T, Failure> {
+    let path = file.to_owned();
+    let found = tokio::task::spawn_blocking(move || read(&File::open(path)?)).await;
+    let found = found.map_err(|error| {
+        Failure::new(
+            format!("a comparison failed because of a bug: {error}"),
+            "run the command again, and report this as a bug",
+        )
+    })?;
+    found.map_err(|error| Failure::io(format!("{} cannot be read", file.display()), &error))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
     use super::*;
 
     #[test]
-    fn the_time_that_was_kept_goes_before_the_time_of_writing() {
-        let time = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-        let entry = FileInfo {
-            size: 1,
-            changed: Some(time(9)),
-            etag: String::new(),
-        };
-        let head = |mtime| ComparedObject {
-            mtime,
+    fn heads_decide_only_by_digests_that_both_have() {
+        let head = |etag: &str, checksum: Option<(Algorithm, &str)>| ComparedObject {
+            etag: etag.to_owned(),
+            has_named_key: etag.starts_with("kms"),
+            checksums: Vec::from_iter(checksum.map(|(algorithm, value)| (algorithm, value.to_owned()))),
             ..ComparedObject::default()
         };
-        assert_eq!(same_time(Some(time(5)), &head(Some(time(5))), &entry), Some(true));
-        assert_eq!(same_time(Some(time(9)), &head(Some(time(5))), &entry), Some(false));
-        assert_eq!(same_time(Some(time(9)), &head(None), &entry), Some(true));
-        // The content must decide.
-        assert_eq!(same_time(Some(time(5)), &head(None), &entry), None);
-        assert_eq!(same_time(None, &head(Some(time(5))), &entry), None);
+        let (crc32, crc64) = (
+            |value| Some((Algorithm::Crc32, value)),
+            |value| Some((Algorithm::Crc64Nvme, value)),
+        );
+        for (one, other, expected) in [
+            (head("a-2", None), head("a-2", None), Some(true)),
+            (head("a", None), head("b", None), Some(false)),
+            (head("a-2", None), head("b", None), None),
+            (head("kms1", None), head("b", None), None),
+            (head("kms1", crc32("x")), head("kms2", crc32("x")), Some(true)),
+            (head("kms1", crc32("x")), head("kms2", crc32("y")), Some(false)),
+            (head("a-2", crc32("x")), head("b", crc64("x")), None),
+        ] {
+            assert_eq!(one.has_content_of(&other), expected, "{one:?} {other:?}");
+        }
     }
 }

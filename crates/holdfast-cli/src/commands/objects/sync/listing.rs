@@ -6,6 +6,8 @@
 //! **Weak**: memory grows with the number of names.
 
 use std::collections::BTreeMap;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -23,13 +25,40 @@ use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::run_all;
 
 /// What a listing says about a file or object.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileInfo {
     pub size: u64,
     /// When the file was changed, or the object written.
     pub changed: Option<SystemTime>,
     /// Empty for a file.
     pub etag: String,
+    /// Zero for an object.
+    pub inode: u64,
+    /// The `ctime` of a file, in seconds and nanoseconds. Each write changes it, and no program can set it back.
+    pub status_changed: (i64, i64),
+}
+
+impl FileInfo {
+    fn of_metadata(found: &Metadata) -> Self {
+        Self {
+            size: found.len(),
+            changed: found.modified().ok(),
+            etag: String::new(),
+            inode: found.ino(),
+            status_changed: (found.ctime(), found.ctime_nsec()),
+        }
+    }
+
+    /// `None` unless the path leads to a regular file.
+    pub fn of_file(path: &Path) -> Option<Self> {
+        let found = std::fs::metadata(path).ok().filter(Metadata::is_file)?;
+        Some(Self::of_metadata(&found))
+    }
+
+    /// Whether this is the same file, unwritten. The `ctime` is no help here: deleting another hard link changes it, too.
+    pub fn is_same_file(&self, other: &Self) -> bool {
+        (self.inode, self.size, self.changed) == (other.inode, other.size, other.changed)
+    }
 }
 
 /// By relative path, with slashes.
@@ -39,16 +68,27 @@ pub type FileMap = BTreeMap<String, FileInfo>;
 pub struct DirectoryListing {
     pub entries: FileMap,
     /// Paths that are not plain files. Their copies, and everything below them, must not be
-    /// deleted.
+    /// deleted. Patterns do not apply: `*.jpg` does not match a link to a folder of pictures.
     pub left_out: Vec<String>,
+}
+
+impl DirectoryListing {
+    /// Whether this path is left out, or lies below one that is.
+    pub fn hides(&self, path: &str) -> bool {
+        self.left_out.iter().any(|left| is_within(path, left))
+    }
+}
+
+pub fn is_within(path: &str, folder: &str) -> bool {
+    let rest = path.strip_prefix(folder);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 pub fn of_directory(directory: &Path, patterns: &PathFilter) -> Result<DirectoryListing, Failure> {
     let path_below = |file: &Path| key_of(file.strip_prefix(directory).unwrap_or(file));
     let tree = walk(directory)?;
     let left_out: Result<Vec<String>, Failure> = tree.left_out.iter().map(|path| path_below(path)).collect();
-    let mut left_out = left_out?;
-    left_out.retain(|path| patterns.includes(path));
+    let left_out = left_out?;
     let mut entries = FileMap::new();
     for file in tree.files {
         let path = path_below(&file)?;
@@ -58,12 +98,7 @@ pub fn of_directory(directory: &Path, patterns: &PathFilter) -> Result<Directory
         }
         let read_failed = |error| Failure::io(format!("{} cannot be read", file.display()), &error);
         let found = std::fs::metadata(&file).map_err(read_failed)?;
-        let entry = FileInfo {
-            size: found.len(),
-            changed: found.modified().ok(),
-            etag: String::new(),
-        };
-        entries.insert(path, entry);
+        entries.insert(path, FileInfo::of_metadata(&found));
     }
     Ok(DirectoryListing { entries, left_out })
 }
@@ -86,6 +121,7 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
                 size: found.size,
                 changed: found.modified.parse::<Timestamp>().ok().map(SystemTime::from),
                 etag: found.etag,
+                ..FileInfo::default()
             };
             entries.insert(path.to_owned(), entry);
         }
@@ -98,8 +134,8 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
 
 /// Fails unless the source answers for each path that it does not exist. MinIO, for one, lists no `a/b` while `a`
 /// exists. Holdfast answers by a confirmed read, because an outdated home may have served the listing.
-pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &[String]) -> Result<(), Failure> {
-    let objects = paths.iter().map(|path| prefix.with_key(join_key(&prefix.key, path)));
+pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &FileMap) -> Result<(), Failure> {
+    let objects = paths.keys().map(|path| prefix.with_key(join_key(&prefix.key, path)));
     let confirm = |object: HfUri| {
         let stores = stores.clone();
         async move {

@@ -6,25 +6,32 @@
 
 mod compare;
 mod direction;
+mod equal_pairs;
 mod listing;
 pub mod path_filter;
 
+use std::sync::Arc;
+
 use clap::Args;
-use holdfast_client::HfUri;
 use holdfast_client::transfer::TransferStats;
+use holdfast_client::{CHANGED_MEANWHILE, Error, HfUri};
 use holdfast_terminal::connection::S3Args;
-use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::input::byte_size::show_bytes;
-use holdfast_terminal::print::Printer;
+use holdfast_terminal::print::{Printer, note};
 use holdfast_terminal::progress::ProgressBars;
+use holdfast_text::escape::escape_control;
 use serde_json::json;
 
+use crate::commands::objects::copy_encryption::EncryptionArgs;
 use crate::commands::objects::ends::{Ends, Stores};
-use crate::commands::objects::file_tree::{NO_FILE, as_folder, join_key};
-use crate::commands::objects::sync::compare::{CompareBy, SyncSide, are_same, is_copy};
-use crate::commands::objects::sync::direction::{Direction, object_at};
-use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap};
+use crate::commands::objects::file_tree::{NO_FILE, as_folder};
+use crate::commands::objects::no_match::{likely_cause, note_no_match};
+use crate::commands::objects::sync::compare::CompareBy;
+use crate::commands::objects::sync::direction::{Direction, ListedPath, SyncEnds};
+use crate::commands::objects::sync::equal_pairs::EqualPairs;
+use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap, is_within};
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json};
 
@@ -41,7 +48,7 @@ pub struct SyncArgs {
     /// Only print what would be done
     #[arg(short = 'n', long)]
     pub dry_run: bool,
-    /// Compare files of equal length by content, not by the time of their last change
+    /// Ignore times of last change and the results of earlier runs, and compare all contents again
     #[arg(long)]
     pub checksum: bool,
     /// Skip paths that match, both for copying and for deleting. * and ? also match slashes; may be
@@ -58,21 +65,23 @@ pub struct SyncArgs {
     #[arg(short, long)]
     pub quiet: bool,
     #[command(flatten)]
+    pub encryption: EncryptionArgs,
+    #[command(flatten)]
     pub direct: DirectArgs,
     #[command(flatten)]
     pub s3: S3Args,
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 struct SyncPlan {
-    copy: Vec<(String, FileInfo)>,
-    delete: Vec<String>,
+    copy: Vec<ListedPath>,
+    delete: FileMap,
     unchanged: u64,
 }
 
 struct Syncer {
-    stores: Stores,
-    direction: Direction,
+    ends: Arc<SyncEnds>,
+    patterns: PathFilter,
     by: CompareBy,
     quiet: bool,
     out: Printer,
@@ -92,7 +101,7 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
             ));
         }
     };
-    let stores = ends.stores(&sync.s3, &sync.direct, sync.parallel)?;
+    let stores = ends.stores(&sync.s3, &sync.direct, sync.parallel, &sync.encryption)?;
     if let Direction::Within { from, to } = &direction {
         refuse_overlap(&stores, from, to)?;
     }
@@ -100,19 +109,33 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
         exclude: sync.exclude,
         include: sync.include,
     };
+    let (remotes, directory) = (
+        [stores.source().remote(), stores.target().remote()],
+        std::env::current_dir().ok(),
+    );
+    let has_directory = !matches!(direction, Direction::Within { .. });
+    let name = format!(
+        "{direction:?} {patterns:?} {remotes:?} {:?}",
+        directory.filter(|_| has_directory)
+    );
+    let pairs = EqualPairs::load(&name);
     let mut syncer = Syncer {
-        stores,
-        direction,
+        ends: Arc::new(SyncEnds {
+            stores,
+            direction,
+            pairs,
+        }),
+        patterns,
         by: if sync.checksum {
             CompareBy::Content
         } else {
-            CompareBy::Time
+            CompareBy::TimeAndContent
         },
         quiet: sync.quiet,
         out: Printer::for_changes(json),
     };
-    let (source, target, left_out) = syncer.list(&patterns).await?;
-    if source.is_empty() && sync.delete && !target.is_empty() {
+    let (source, target) = syncer.list().await?;
+    if source.entries.is_empty() && sync.delete && !target.is_empty() {
         return Err(Failure::usage(
             format!(
                 "the source is empty, so --delete would delete all {} files of the target",
@@ -121,8 +144,12 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
             "check the name of the source; to delete a prefix, use `holdfast rm -r`",
         ));
     }
-    let mut plan = syncer.compare(source, &target).await?;
-    syncer.keep_left_out(&left_out, &mut plan)?;
+    syncer.print_left_out(&source, &target)?;
+    if source.entries.is_empty() {
+        syncer.note_empty_source().await;
+    }
+    let mut plan = syncer.compare(source, target).await?;
+    syncer.ends.pairs.save();
     if !sync.delete {
         plan.delete.clear();
     }
@@ -137,136 +164,161 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
     confirmed.map_err(|failure| failure.changes(Changes::Partial(copied)))?;
     let deleted = syncer.delete(&plan.delete).await?;
     syncer.print_summary(&plan, deleted, &sum)?;
-    syncer.out.finish()
+    syncer.out.finish()?;
+    match plan.delete.len() as u64 - deleted {
+        0 => Ok(()),
+        kept => Err(Failure::new(
+            format!("{kept} of the files were not deleted, because they changed during the sync"),
+            "run the command again if they are still to be deleted",
+        )
+        .exit(Exit::Partly)
+        .changes(Changes::Partial("everything else was copied and deleted".into()))),
+    }
 }
 
 impl Syncer {
-    /// Lists the source, the target, and the paths in the source that are not regular files.
-    async fn list(&self, patterns: &PathFilter) -> Result<(FileMap, FileMap, Vec<String>), Failure> {
-        match &self.direction {
+    /// Lists the source and the target.
+    async fn list(&self) -> Result<(DirectoryListing, FileMap), Failure> {
+        let (stores, patterns) = (&self.ends.stores, &self.patterns);
+        let whole = |entries| DirectoryListing {
+            entries,
+            left_out: Vec::new(),
+        };
+        match &self.ends.direction {
             Direction::Up { from, to } => {
-                let DirectoryListing { entries, left_out } = listing::of_directory(from, patterns)?;
-                listing::check_keys(&entries, to)?;
-                let target = listing::of_prefix(self.stores.target(), to, patterns).await?;
+                let source = listing::of_directory(from, patterns)?;
+                listing::check_keys(&source.entries, to)?;
+                let target = listing::of_prefix(stores.target(), to, patterns).await?;
                 listing::check_paths(&target, to)?;
-                Ok((entries, target, left_out))
+                Ok((source, target))
             }
             Direction::Down { from, to } => {
-                let source = listing::of_prefix(self.stores.source(), from, patterns).await?;
+                let source = listing::of_prefix(stores.source(), from, patterns).await?;
                 listing::check_paths(&source, from)?;
-                let target = match std::fs::symlink_metadata(to) {
+                let mut target = match std::fs::symlink_metadata(to) {
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => FileMap::new(),
                     _ => listing::of_directory(to, patterns)?.entries,
                 };
-                Ok((source, target, Vec::new()))
+                // A download follows links to directories, which the listing does not.
+                for path in source.keys() {
+                    if !target.contains_key(path) {
+                        target.extend(FileInfo::of_file(&to.join(path)).map(|file| (path.clone(), file)));
+                    }
+                }
+                Ok((whole(source), target))
             }
             Direction::Within { from, to } => {
-                let source = listing::of_prefix(self.stores.source(), from, patterns).await?;
+                let source = listing::of_prefix(stores.source(), from, patterns).await?;
                 listing::check_keys(&source, to)?;
-                let target = listing::of_prefix(self.stores.target(), to, patterns).await?;
-                Ok((source, target, Vec::new()))
+                let target = listing::of_prefix(stores.target(), to, patterns).await?;
+                Ok((whole(source), target))
             }
         }
     }
 
-    /// Has the source confirm that it lacks these paths. Its listing alone is no proof (rules M7, J1).
-    async fn confirm_absence(&self, paths: &[String]) -> Result<(), Failure> {
-        match &self.direction {
-            Direction::Down { from, .. } | Direction::Within { from, .. } => {
-                listing::confirm_absence(&self.stores, from, paths).await
-            }
-            Direction::Up { .. } => Ok(()),
-        }
-    }
-
-    /// Prints what is left out, and keeps the target's copies of it. A link to a disk that is not
-    /// mounted must not delete them.
-    fn keep_left_out(&mut self, left_out: &[String], plan: &mut SyncPlan) -> Result<(), Failure> {
-        let is_of = |path: &str, left: &String| {
-            let rest = path.strip_prefix(left.as_str());
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    async fn note_empty_source(&self) {
+        let s3 = self.ends.stores.source();
+        let without_files = if self.patterns.exclude.is_empty() {
+            "it has no files"
+        } else {
+            "it has no files that are not excluded; a pattern must match the whole path"
         };
-        plan.delete
-            .retain(|path| !left_out.iter().any(|left| is_of(path, left)));
-        for path in left_out.iter().filter(|_| !self.quiet) {
-            self.out.line(
-                format!("left out {path}: {NO_FILE}"),
-                || json!({ "action": "left out", "path": path }),
-            )?;
+        let (name, cause) = match &self.ends.direction {
+            Direction::Up { from, .. } => (from.display().to_string(), without_files.to_owned()),
+            Direction::Down { from, .. } | Direction::Within { from, .. } => {
+                (s3.name_of(from), likely_cause(s3, from, without_files).await)
+            }
+        };
+        note_no_match(&format!("no file matches {name}, so nothing was copied"), &cause);
+    }
+
+    /// Has the source confirm that it lacks these paths. Its listing alone is no proof (rules M7, J1), and is as old as
+    /// the copies have taken.
+    async fn confirm_absence(&self, paths: &FileMap) -> Result<(), Failure> {
+        match &self.ends.direction {
+            _ if paths.is_empty() => Ok(()),
+            Direction::Down { from, .. } | Direction::Within { from, .. } => {
+                listing::confirm_absence(&self.ends.stores, from, paths).await
+            }
+            Direction::Up { from, .. } => {
+                let now = listing::of_directory(from, &self.patterns)?;
+                match paths
+                    .keys()
+                    .find(|path| now.entries.contains_key(*path) || now.hides(path))
+                {
+                    None => Ok(()),
+                    Some(path) => Err(Failure::new(
+                        format!("{} has appeared since the source was listed", from.join(path).display()),
+                        "run the command again",
+                    )
+                    .exit(Exit::Partly)),
+                }
+            }
+        }
+    }
+
+    /// Prints what is left out, unless the patterns exclude it and all that it may hold.
+    fn print_left_out(&mut self, source: &DirectoryListing, target: &FileMap) -> Result<(), Failure> {
+        let Direction::Up { from, .. } = &self.ends.direction else {
+            return Ok(());
+        };
+        for path in source.left_out.iter().filter(|_| !self.quiet) {
+            let may_hold_included = !self.patterns.include.is_empty() && from.join(path).is_dir();
+            let has_copies = || target.keys().any(|copy| is_within(copy, path));
+            if self.patterns.includes(path) || may_hold_included || has_copies() {
+                self.out.line(
+                    format!("left out {path}: {NO_FILE}"),
+                    || json!({ "action": "left out", "path": path }),
+                )?;
+            }
         }
         Ok(())
     }
 
     /// Decides what to copy and to delete. Files of equal length are compared one by one, several
     /// at a time.
-    async fn compare(&mut self, source: FileMap, target: &FileMap) -> Result<SyncPlan, Failure> {
-        let mut plan = SyncPlan {
-            delete: target
-                .keys()
-                .filter(|path| !source.contains_key(*path))
-                .cloned()
-                .collect(),
-            ..SyncPlan::default()
-        };
-        let mut alike = Vec::new();
-        for (path, entry) in &source {
-            match target.get(path) {
-                Some(other) if other.size == entry.size => alike.push((path.clone(), entry.clone(), other.clone())),
-                _ => plan.copy.push((path.clone(), entry.clone())),
+    async fn compare(&self, mut source: DirectoryListing, mut target: FileMap) -> Result<SyncPlan, Failure> {
+        let (mut plan, mut alike) = (SyncPlan::default(), Vec::new());
+        for (path, source) in std::mem::take(&mut source.entries) {
+            match target.remove(&path) {
+                Some(target) if target.size == source.size => alike.push((path, source, target)),
+                target => plan.copy.push(ListedPath { path, source, target }),
             }
         }
-        let (direction, by, stores) = (self.direction.clone(), self.by, self.stores.clone());
-        let compare = move |(path, source, target): (String, FileInfo, FileInfo)| {
-            let (direction, stores) = (direction.clone(), stores.clone());
+        // A link to a disk that is not mounted must not delete the copies of that disk's files.
+        target.retain(|path, _| !source.hides(path));
+        plan.delete = target;
+        let compare = |(path, source, target): (String, FileInfo, FileInfo)| {
+            let (ends, by) = (Arc::clone(&self.ends), self.by);
             async move {
-                let same = match &direction {
-                    Direction::Up { from, to } => {
-                        let (file, object) = (from.join(&path), object_at(to, &path));
-                        are_same(stores.target(), &file, &source, &object, &target, SyncSide::Target, by).await?
-                    }
-                    Direction::Down { from, to } => {
-                        let (file, object) = (to.join(&path), object_at(from, &path));
-                        are_same(stores.source(), &file, &target, &object, &source, SyncSide::Source, by).await?
-                    }
-                    Direction::Within { from, to } => {
-                        let (from, to) = (object_at(from, &path), object_at(to, &path));
-                        is_copy(&stores, &from, &source, &to, &target, by).await?
-                    }
-                };
-                Ok((path, source, same))
+                let is_same = ends.is_same(&path, &source, &target, by).await?;
+                let target = Some(target);
+                Ok((!is_same).then_some(ListedPath { path, source, target }))
             }
         };
-        let mut differ = Vec::new();
-        let mut unchanged = 0;
-        let on_done = |(path, entry, same)| {
-            if same {
-                unchanged += 1;
-            } else {
-                differ.push((path, entry));
-            }
+        let on_done = |different: Option<ListedPath>| {
+            plan.unchanged += u64::from(different.is_none());
+            plan.copy.extend(different);
             Ok(())
         };
-        transfers::run_all(alike, self.stores.transfer.parallel, compare, on_done)
+        transfers::run_all(alike, self.ends.stores.transfer.parallel, compare, on_done)
             .await
             .map_err(|failure| failure.changes(Changes::None))?;
-        plan.unchanged = unchanged;
-        plan.copy.extend(differ);
-        plan.copy.sort_by(|one, other| one.0.cmp(&other.0));
+        plan.copy.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(plan)
     }
 
     async fn copy(&mut self, plan: &SyncPlan) -> Result<TransferStats, Failure> {
-        let total = plan.copy.iter().map(|(_, entry)| entry.size).sum();
+        let total = plan.copy.iter().map(|listed| listed.source.size).sum();
         let hidden = self.quiet || self.out.is_json();
         let bars = ProgressBars::new(&format!("{} files", plan.copy.len()), total, hidden);
-        let (stores, direction, shown) = (self.stores.clone(), self.direction.clone(), bars.clone());
-        let copy = move |(path, entry): (String, FileInfo)| {
-            let (stores, direction) = (stores.clone(), direction.clone());
-            let bar = shown.file(&path, entry.size);
+        let (ends, shown) = (Arc::clone(&self.ends), bars.clone());
+        let copy = move |listed: ListedPath| {
+            let (ends, bar) = (Arc::clone(&ends), shown.file(&listed.path, listed.source.size));
             SkippedObjects::isolate(async move {
-                let moved = direction.copy(&stores, &path, &entry, &bar).await;
+                let moved = ends.copy(&listed, &bar).await;
                 bar.finish();
-                moved.map(|moved| (path, moved))
+                moved.map(|moved| (listed.path, moved))
             })
         };
         let mut sum = TransferStats::default();
@@ -289,69 +341,70 @@ impl Syncer {
             };
             bars.suspend(|| out.line(text, value))
         };
-        let done = transfers::run_all(plan.copy.clone(), self.stores.transfer.parallel, copy, on_done).await;
+        let done = transfers::run_all(plan.copy.clone(), self.ends.stores.transfer.parallel, copy, on_done).await;
         bars.finish();
+        if !plan.copy.is_empty() {
+            self.ends.pairs.save();
+        }
         done?;
         skipped.require_none()?;
         Ok(sum)
     }
 
-    /// Prints all paths before it deletes the first.
-    async fn delete(&mut self, paths: &[String]) -> Result<u64, Failure> {
-        for path in paths {
+    /// Prints all paths before it deletes the first. Returns how many it has deleted; the others have changed.
+    async fn delete(&mut self, paths: &FileMap) -> Result<u64, Failure> {
+        for path in paths.keys() {
             self.out.line(
                 format!("deleting {path}"),
                 || json!({ "action": "deleting", "path": path }),
             )?;
         }
         self.out.flush()?;
-        let mut deleted = 0;
-        let partly = |failure: Failure, deleted: u64| {
-            failure.changes(Changes::Partial(format!(
-                "everything was copied, and {deleted} of {} files were deleted",
-                paths.len()
-            )))
+        let ends = Arc::clone(&self.ends);
+        let delete = move |(path, seen): (String, FileInfo)| {
+            let ends = Arc::clone(&ends);
+            async move {
+                match ends.delete(&path, &seen).await {
+                    Err(error) if !error.has_code(CHANGED_MEANWHILE) => Err(error.into()),
+                    outcome => Ok(outcome),
+                }
+            }
         };
-        match &self.direction {
-            Direction::Up { to, .. } | Direction::Within { to, .. } => {
-                // S3's limit for one request.
-                for page in paths.chunks(1_000) {
-                    let keys: Vec<String> = page.iter().map(|path| join_key(&to.key, path)).collect();
-                    let removed = self.stores.target().delete_objects(&to.bucket, &keys).await;
-                    removed.map_err(|failure| partly(failure.into(), deleted))?;
-                    deleted += page.len() as u64;
-                }
+        let mut deleted = 0;
+        let on_done = |outcome: Result<(), Error>| {
+            match outcome {
+                Ok(()) => deleted += 1,
+                Err(changed) => note(escape_control(&format!("not deleted: {changed}"))),
             }
-            Direction::Down { to, .. } => {
-                for path in paths {
-                    let file = to.join(path);
-                    std::fs::remove_file(&file).map_err(|error| {
-                        partly(
-                            Failure::io(format!("{} cannot be deleted", file.display()), &error),
-                            deleted,
-                        )
-                    })?;
-                    deleted += 1;
-                }
-            }
-        }
+            Ok(())
+        };
+        let jobs = paths.clone().into_iter().collect();
+        let done = transfers::run_all(jobs, self.ends.stores.transfer.parallel, delete, on_done).await;
+        let state = format!(
+            "everything was copied, and {deleted} of {} files were deleted",
+            paths.len()
+        );
+        done.map_err(|failure| failure.changes(Changes::Partial(state)))?;
         Ok(deleted)
     }
 
     fn print_plan(&mut self, plan: &SyncPlan) -> Result<(), Failure> {
-        for (path, entry) in &plan.copy {
+        for ListedPath {
+            path, source: entry, ..
+        } in &plan.copy
+        {
             let text = format!("would copy    {path}  {}", show_bytes(entry.size));
             self.out.line(
                 text,
                 || json!({ "action": "would copy", "path": path, "bytes": entry.size }),
             )?;
         }
-        for path in &plan.delete {
+        for path in plan.delete.keys() {
             let text = format!("would delete  {path}");
             self.out
                 .line(text, || json!({ "action": "would delete", "path": path }))?;
         }
-        let bytes: u64 = plan.copy.iter().map(|(_, entry)| entry.size).sum();
+        let bytes: u64 = plan.copy.iter().map(|listed| listed.source.size).sum();
         let text = format!(
             "would copy {} files, {}; would delete {}; {} are the same",
             plan.copy.len(),

@@ -1,0 +1,112 @@
+//! Remembers which sources and targets were found equal by their content, so that the next `sync` need not read them.
+//!
+//! **Invariant**: a pair names both sides by something that each write changes: the ETag of an object, and the inode and
+//! `ctime` of a file. The file of pairs is only a cache: without it, both sides are read again.
+//!
+//! **Weak**: bytes that rot on a local disk change no `ctime`, and FAT has none. `--checksum` ignores this cache.
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use holdfast_client::checksum::crc_of;
+use holdfast_client::transfer::state_directory;
+
+use crate::commands::objects::sync::listing::FileInfo;
+
+/// File systems round times. A file that is younger than this could be written again without a new `ctime`.
+const SETTLED_AFTER_S: u64 = 2;
+
+/// A hash of a path, and of the states of its two sides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PairId(u64);
+
+impl PairId {
+    pub fn of_objects(path: &str, source_etag: &str, target_etag: &str) -> Option<Self> {
+        let has_etags = !source_etag.is_empty() && !target_etag.is_empty();
+        has_etags.then(|| Self(crc_of(format!("{path}\0{source_etag}\0{target_etag}").as_bytes())))
+    }
+
+    /// `now` must be taken before the file is read.
+    pub fn of_file(path: &str, file: &FileInfo, etag: &str, now: SystemTime) -> Option<Self> {
+        let (seconds, nanoseconds) = file.status_changed;
+        let settled_s = u64::try_from(seconds).ok()? + SETTLED_AFTER_S;
+        let state = format!("{} {} {seconds}.{nanoseconds}", file.inode, file.size);
+        Self::of_objects(path, &state, etag).filter(|_| {
+            now.duration_since(UNIX_EPOCH)
+                .is_ok_and(|now| now.as_secs() >= settled_s)
+        })
+    }
+}
+
+pub struct EqualPairs {
+    file: Option<PathBuf>,
+    earlier: HashSet<u64>,
+    /// Only these are saved, so the pairs of replaced and deleted files drop out.
+    current: Mutex<HashSet<u64>>,
+}
+
+impl EqualPairs {
+    /// `name` tells this sync from the user's others.
+    pub fn load(name: &str) -> Self {
+        let file = state_directory().map(|state| state.join(format!("sync/{:016x}.json", crc_of(name.as_bytes()))));
+        let saved = file.as_ref().and_then(|file| std::fs::read(file).ok());
+        Self {
+            file,
+            earlier: saved
+                .and_then(|saved| serde_json::from_slice(&saved).ok())
+                .unwrap_or_default(),
+            current: Mutex::default(),
+        }
+    }
+
+    pub fn has(&self, pair: Option<PairId>) -> bool {
+        pair.is_some_and(|PairId(id)| self.earlier.contains(&id))
+    }
+
+    pub fn add(&self, pair: Option<PairId>) {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.extend(pair.map(|PairId(id)| id));
+    }
+
+    /// A failure is ignored, and a torn file is no valid JSON. Either only costs the next run its reads.
+    pub fn save(&self) {
+        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(file) = self.file.as_ref().filter(|_| *current != self.earlier)
+            && let (Some(directory), Ok(text)) = (file.parent(), serde_json::to_vec(&*current))
+        {
+            let _ = std::fs::create_dir_all(directory).and_then(|()| std::fs::write(file, text));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_pair_ends_with_any_write_and_needs_a_settled_file() {
+        let pair = |path, inode, status_changed, etag| {
+            let file = FileInfo {
+                inode,
+                status_changed,
+                ..FileInfo::default()
+            };
+            PairId::of_file(path, &file, etag, UNIX_EPOCH + Duration::from_secs(100))
+        };
+        let known = pair("a", 7, (90, 0), "e");
+        assert!(known.is_some() && known == pair("a", 7, (90, 0), "e"));
+        for other in [
+            pair("b", 7, (90, 0), "e"),
+            pair("a", 8, (90, 0), "e"),
+            pair("a", 7, (90, 1), "e"),
+            pair("a", 7, (90, 0), "f"),
+        ] {
+            assert_ne!(other, known);
+        }
+        assert_eq!([pair("a", 7, (99, 0), "e"), pair("a", 7, (90, 0), "")], [None, None]);
+    }
+}
