@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_core::node::Input;
-use holdfast_core::registry::{IDENTITY_TOMBSTONE, NAMED_POLICIES_MARK, ROLE_PREFIX, RegistryEntry, system_settings};
+use holdfast_core::registry::{IDENTITY_TOMBSTONE, ROLE_PREFIX, RegistryEntry, system_settings};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::IDENTITY_LEVEL;
@@ -20,6 +20,7 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::request::{
     Answer, ClientRequest, Put, PutValue, ReadFault, Request, StateChange, WriteError, WriteFault,
 };
+use holdfast_s3::encoding::json::has_member;
 use tracing::warn;
 
 use crate::clock::unix_s;
@@ -184,7 +185,8 @@ impl RunningNode {
                 if role.name.starts_with(ROLE_PREFIX) && role.value.as_deref() != Some(IDENTITY_TOMBSTONE) =>
             {
                 let stored = self.client.confirmed_setting(&role.name).await?;
-                Ok(stored.is_some_and(|json| json.contains(NAMED_POLICIES_MARK)))
+                // A role that cannot be read may have named policies, too.
+                Ok(stored.is_some_and(|role| has_member(&role, "policies").unwrap_or(true)))
             }
             RegistryEntry::Setting(_) | RegistryEntry::Bucket(_) => Ok(false),
         }

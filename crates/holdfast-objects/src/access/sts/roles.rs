@@ -132,24 +132,24 @@ pub async fn delete(backend: &Backend, _: Operator, name: &str) -> RequestResult
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::registry::NAMED_POLICIES_MARK;
+    use holdfast_s3::encoding::json::has_member;
 
     use super::*;
 
-    /// Nodes do not parse JSON, so they rely on the mark and the tombstone.
+    /// Nodes do not know this type, so they rely on the name of the field and on the tombstone.
     #[test]
     fn a_node_can_tell_a_role_with_named_policies() {
         let mut role = StoredRole {
             policy: r#"{"policies":[]}"#.to_owned(),
             policies: BTreeMap::new(),
-            trusted: [("key:policies".to_owned(), "1".to_owned())].into(),
+            trusted: [(r#"group:corp:a"policies"#.to_owned(), "1".to_owned())].into(),
             trusted_lives: BTreeMap::new(),
             duration_s_max: 900,
             until_s: None,
         };
-        assert!(!json!(role).to_string().contains(NAMED_POLICIES_MARK));
+        assert_eq!(has_member(&json!(role).to_string(), "policies"), Some(false));
         role.policies.insert("readonly".to_owned(), 0);
-        assert!(json!(role).to_string().contains(NAMED_POLICIES_MARK));
+        assert_eq!(has_member(&json!(role).to_string(), "policies"), Some(true));
         assert_eq!(json!(None::<StoredRole>).to_string(), IDENTITY_TOMBSTONE);
     }
 }
