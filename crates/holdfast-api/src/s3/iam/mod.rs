@@ -1,7 +1,7 @@
 //! AWS's IAM API on the S3 port. It only translates: every rule lives in [`holdfast_objects::admin::identity`].
 //!
-//! **Invariant**: nothing is read or changed unless the cluster default `admin_apis` is on, and an operator has signed
-//! the request together with its body.
+//! **Invariant**: no body is read unless the cluster default `admin_apis` is on. Nothing is read or changed unless an
+//! operator has signed the request together with its body.
 //!
 //! **Weak**: IAM's own conditions, such as that a deleted user has no keys, are checked by a read before the change, so
 //! a concurrent change can pass between the two.
@@ -29,9 +29,12 @@ use super::sts::read_form;
 use crate::http::{AccessLogEntry, RequestBody};
 use call::{IamCall, IamError, IamResult};
 
+/// The operation in the logs while the action is not known.
+const ANY_ACTION: &str = "Iam";
 const SWITCHED_OFF: &str = "The IAM API is turned off in this cluster. An operator turns it on with `holdfast cluster \
                             defaults --admin-apis on`.";
-const NOT_OPERATOR: &str = "Only operators may use the IAM API. Sign with the root key, or with an operator's own key.";
+const NOT_OPERATOR: &str = "Only operators may use the IAM API. Sign with the root key, or with the own key of an \
+                            operator to whom no policy denies an action of IAM.";
 
 impl S3App {
     pub(super) async fn iam(
@@ -59,10 +62,14 @@ impl S3App {
         body: RequestBody,
         log: &AccessLogEntry,
     ) -> IamResult<S3Response> {
+        if !self.backend.cluster_defaults().await?.admin_apis {
+            log.note().identify(ANY_ACTION, None);
+            return Err(AccessDenied.because(SWITCHED_OFF).into());
+        }
         let body = read_form(body).await?;
         // An error in the request is reported last, so that a client first learns whether it may use IAM at all.
         let request = IamRequest::parse(head, &body);
-        let name = request.as_ref().map_or("Iam", |request| request.action_name);
+        let name = request.as_ref().map_or(ANY_ACTION, |request| request.action_name);
         log.note().identify(name, None);
         if let Ok(request) = &request {
             audit_names(request, &source);
@@ -72,9 +79,6 @@ impl S3App {
         log.note().identify(name, Some(caller.principal().to_owned()));
         let slot = log.note().take_slot(&self.backend.fairness, &caller);
         slot.map_err(OperationError::Read)?;
-        if !self.backend.cluster_defaults().await?.admin_apis {
-            return Err(AccessDenied.because(SWITCHED_OFF).into());
-        }
         let operator = caller
             .require_operator()
             .map_err(|_| AccessDenied.because(NOT_OPERATOR))?;
