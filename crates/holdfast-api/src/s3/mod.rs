@@ -309,7 +309,13 @@ impl S3App {
 
 /// S3 itself has no `POST /` and no `OPTIONS /`, and its `GET /` has no `Action`.
 fn is_sts_or_iam(request: &S3Head) -> bool {
-    request.bucket.is_empty()
+    // MinIO serves STS on every path, and some applications add one to the endpoint.
+    let is_signed_for_sts = || {
+        request
+            .header("authorization")
+            .is_some_and(|it| it.contains("/sts/aws4_request"))
+    };
+    (request.bucket.is_empty() || (request.head.method == Method::POST && is_signed_for_sts()))
         && match request.head.method {
             Method::POST | Method::OPTIONS => true,
             Method::GET => request.parameter("Action").is_some(),
