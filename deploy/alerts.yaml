@@ -271,6 +271,13 @@ groups:
         annotations:
           summary: "the target of a replicated bucket lacks writes, which a disaster would lose"
           do: "`holdfast replication status` has the bucket, the lag and the cause"
+      - alert: HoldfastPolicyUnenforced
+        expr: max by (job) (holdfast_health_finding{kind="policy_unenforced"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "a stored policy has a statement that cannot be enforced"
+          do: "`holdfast cluster status` names the policy; set it again without that statement"
       - alert: HoldfastImportStalled
         expr: max by (job) (holdfast_health_finding{kind="import_stalled"}) == 1
         for: 15m

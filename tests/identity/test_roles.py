@@ -148,7 +148,9 @@ def test_groups_name_policies_only_while_the_provider_says_so(site, provider):
         web(site, provider.token({"groups": ["unknown"]}))
 
     site.rest("PUT", "/v1/roles/job", {"trusts": ["subject:corp:ada"], "policies": ["read-access"]})
-    assert [rights(site, web(site, token, role)) for role in ("job", None)] == ["get secret", "get put"]
+    # Asking for a role was a way around the Deny that a group names.
+    assert [rights(site, web(site, token, role)) for role in ("job", None)] == ["get", "get put"]
+    assert rights(site, web(site, provider.token({"groups": ["full-access"]}), "job")) == "get secret"
     set_provider(site, provider)
     set_provider(site, provider, groups_name_policies=True)
     assert rights(site, key) == ""

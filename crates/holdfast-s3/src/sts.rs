@@ -16,6 +16,7 @@ use crate::error::ErrorCode::{
     InvalidAction, MalformedPolicyDocument, MissingAuthenticationToken, PackedPolicyTooLarge, ValidationError,
 };
 use crate::error::{S3Error, S3Result};
+use crate::policy::dialect::{Dialect, translate_denials, translate_for_key, without_unserved_actions};
 use crate::policy::{AccessPolicy, PolicyHolder};
 use crate::signature::{CONTENT_SHA256, SECURITY_TOKEN, Signature, v4};
 
@@ -59,6 +60,7 @@ pub struct StsRequest {
     /// `None`: `RoleArn` is absent, or a placeholder such as MinIO's `arn:xxx:xxx:xxx:xxxx`.
     pub role: Option<String>,
     pub session_name: String,
+    /// As it was sent. [`session_policy`] checks it once the client is known.
     pub policy: Option<String>,
     pub web_token: String,
 }
@@ -109,7 +111,7 @@ impl StsRequest {
             duration_s,
             role: given.get("RoleArn").map_or(Ok(None), role_in)?,
             session_name: session_name.to_owned(),
-            policy: given.get("Policy").map(session_policy).transpose()?,
+            policy: given.get("Policy").map(str::to_owned),
             web_token: web_token.to_owned(),
         })
     }
@@ -156,11 +158,34 @@ fn role_in(arn: &str) -> S3Result<Option<String>> {
     }
 }
 
-fn session_policy(text: &str) -> S3Result<String> {
-    let text = AccessPolicy::text_of(text.as_bytes())?;
-    AccessPolicy::parse(text, PolicyHolder::AccessKey)
-        .map_err(|error| MalformedPolicyDocument.because(error.message))?;
-    let packed = serde_json::from_str::<Value>(text).unwrap_or_default().to_string();
+/// The policy that a temporary key carries, in AWS's dialect. `dialects` are those of its client's policies (rule I5).
+///
+/// With both dialects, or if the translation fails or does not fit, the policy allows what AWS would allow, and denies
+/// what either would deny.
+pub fn session_policy(text: &str, dialects: &[Dialect]) -> S3Result<String> {
+    let malformed = |error: S3Error| MalformedPolicyDocument.because(error.message);
+    let (text, has_minio) = (
+        AccessPolicy::text_of(text.as_bytes())?,
+        dialects.contains(&Dialect::Minio),
+    );
+    let text = &*without_unserved_actions(text);
+    if has_minio
+        && !dialects.contains(&Dialect::Aws)
+        && let Ok(translation) = translate_for_key(text)
+        && translation.len() <= SESSION_POLICY_BYTES_MAX
+    {
+        return Ok(translation);
+    }
+    let parsed = AccessPolicy::parse(text, PolicyHolder::AccessKey).map_err(malformed)?;
+    parsed.require_enforceable(text, None).map_err(malformed)?;
+    let mut policy: Value = serde_json::from_str(text).unwrap_or_default();
+    if has_minio && denials_in(text).is_some() {
+        let denials = translate_denials(text).map_err(malformed)?;
+        policy["Statement"] = [take_statements(&mut policy).unwrap_or_default(), denials]
+            .concat()
+            .into();
+    }
+    let packed = policy.to_string();
     if packed.len() > SESSION_POLICY_BYTES_MAX {
         return Err(PackedPolicyTooLarge.because("A session policy may have 2048 bytes. Put a longer one into a role."));
     }
@@ -170,12 +195,16 @@ fn session_policy(text: &str) -> S3Result<String> {
 /// The `Deny` statements of a valid policy, as a policy. `None` if it has none.
 pub fn denials_in(policy: &str) -> Option<String> {
     let mut policy: Value = serde_json::from_str(policy).ok()?;
-    let mut statements = match policy.get_mut("Statement")?.take() {
-        Value::Array(statements) => statements,
-        one => vec![one],
-    };
+    let mut statements = take_statements(&mut policy)?;
     statements.retain(|statement| statement["Effect"] == "Deny");
     statements.first()?;
     policy["Statement"] = statements.into();
     Some(policy.to_string())
+}
+
+fn take_statements(policy: &mut Value) -> Option<Vec<Value>> {
+    Some(match policy.get_mut("Statement")?.take() {
+        Value::Array(statements) => statements,
+        one => vec![one],
+    })
 }

@@ -170,6 +170,7 @@ pub(crate) async fn finish(State(app): App, Path(name): Path<String>, head: Part
         .find_map(|claim| who.claims[claim].as_str());
     let name = name.unwrap_or(&who.subject);
     let wanted = WantedKey {
+        is_assume_role: false,
         role: None,
         name: &name[..name.floor_char_boundary(NAME_BYTES_MAX)],
         duration_s: SESSION_S,

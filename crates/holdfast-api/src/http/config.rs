@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use holdfast_objects::backend::BackendConfig;
+use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::website::WebsiteHosts;
 use holdfast_status::host_disks::HostDisks;
 
@@ -27,6 +28,8 @@ pub struct ApiConfig {
     pub website_hosts: WebsiteHosts,
     /// Region of this cluster.
     pub region: String,
+    /// MinIO's in MinIO mode. See [`BackendConfig::default_dialect`].
+    pub default_dialect: Dialect,
     /// Domains under which `bucket.domain` names a bucket. Empty: path style only.
     pub base_domains: Vec<String>,
     /// The origins whose pages may use the buckets that have no CORS rules.
@@ -100,6 +103,7 @@ impl ApiConfig {
     pub(crate) fn for_backend(&self) -> BackendConfig {
         BackendConfig {
             region: self.region.clone(),
+            default_dialect: self.default_dialect,
             admin_token: self.admin_token.clone(),
             secrets_without_tls: self.secrets_without_tls,
             root_key_id: self.root_key_id.clone(),
@@ -144,6 +148,7 @@ impl Default for ApiConfig {
             rest_addresses: vec![any_port(9001)],
             website_hosts: WebsiteHosts::default(),
             region: backend.region,
+            default_dialect: backend.default_dialect,
             base_domains: Vec::new(),
             cors_origins: Vec::new(),
             cors_allows_credentials: false,

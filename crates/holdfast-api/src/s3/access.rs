@@ -6,6 +6,7 @@ use holdfast_objects::buckets::policy::set_bucket_policy;
 use holdfast_s3::error::{ErrorCode, S3Result};
 use holdfast_s3::operation::Unset;
 use holdfast_s3::operation::access::AccessOperation;
+use holdfast_s3::policy::dialect::without_unserved_actions;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::response::{S3Response, buckets, empty};
@@ -27,6 +28,7 @@ impl Call {
             (AccessOperation::GetPolicy, Some(text)) => Ok(buckets::policy(text)),
             (AccessOperation::GetPolicyStatus, Some(_)) => Ok(buckets::policy_status(false)),
             (AccessOperation::SetPolicy(text), _) => {
+                let text = text.as_deref().map(without_unserved_actions);
                 let parse = |text| AccessPolicy::parse(text, PolicyHolder::Bucket(&bucket.name));
                 let parsed = text.as_deref().map(parse).transpose()?;
                 let policy = text.as_deref().zip(parsed.as_ref());

@@ -2,7 +2,6 @@
 
 use axum::body::{Body, Bytes, to_bytes};
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::access::policy_review::require_readable;
 use holdfast_objects::access::sts::id_token::WebIdentity;
 use holdfast_objects::access::sts::issue::WantedKey;
 use holdfast_objects::access::{Caller, RequestSource};
@@ -10,7 +9,6 @@ use holdfast_objects::error::OperationError;
 use holdfast_s3::error::ErrorCode::{AccessDenied, ValidationError};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::names::ACCOUNT;
-use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::response::sts::CallerIdentity;
 use holdfast_s3::response::{S3Response, sts as response};
 use holdfast_s3::sts::{REQUEST_BYTES_MAX, StsAction, StsRequest};
@@ -57,6 +55,7 @@ impl S3App {
         log.note().identify(request.action_name, None);
         source.audit(|record| record.subject = format!("{:.256}", request.role.as_deref().unwrap_or_default()));
         let wanted = WantedKey {
+            is_assume_role: request.action == StsAction::AssumeRole,
             role: request.role.as_deref(),
             name: &request.session_name,
             duration_s: request.duration_s,
@@ -86,10 +85,6 @@ impl S3App {
             }
             (wanted.for_key(&self.authenticator, &caller).await?, None)
         };
-        if let Some(text) = request.policy.as_deref() {
-            let policy = AccessPolicy::stored(text, PolicyHolder::AccessKey)?;
-            require_readable(&self.backend, &policy)?;
-        }
         let (key, holder) = self.authenticator.issue(token).await?;
         log.note()
             .identify(request.action_name, Some(holder.principal().to_owned()));

@@ -62,6 +62,7 @@ pub fn finding_kinds() -> Object {
         "audit_failing",
         "audit_dropped",
         "replication_behind",
+        "policy_unenforced",
         "import_stalled",
         "import_outdated",
         "restore_unfinished",

@@ -11,6 +11,7 @@ use holdfast_s3::admin::chosen_keys::{ADMIN, TEMPORARY_ID_PREFIX};
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, ROOT_KEY};
 use holdfast_s3::encoding::url::Parameters;
 use holdfast_s3::error::{ErrorCode, ErrorReason, S3Error};
+use holdfast_s3::policy::IdentityAction;
 use holdfast_s3::signature::{Signature, SignedPayload, v4};
 use http::StatusCode;
 use http::header::AUTHORIZATION;
@@ -108,8 +109,7 @@ impl Authenticator {
         let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
         let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
         let Some(key) = key else { return Ok(None) };
-        // No policy applies to signing in, so the source of the request does not matter.
-        Ok(self.key_holder(&key, RequestSource::default()).await?.ok())
+        Ok(self.key_holder(&key, audited.cloned().unwrap_or_default()).await?.ok())
     }
 
     /// The client that has this key, unless the key's user, or one of its groups or policies, locks it out (rule I3).
@@ -124,6 +124,8 @@ impl Authenticator {
         Ok(rights.map(|rights| {
             let mut caller = Caller::of_key(key, rights, source);
             caller.makers = makers;
+            caller.manages_keys =
+                caller.manages_keys && (caller.require_undenied(&self.backend, IdentityAction::Operate, "")).is_ok();
             caller.manages_keys |= self.root_key_id.as_ref() == Some(&key.id);
             caller
         }))

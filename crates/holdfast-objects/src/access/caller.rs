@@ -55,8 +55,8 @@ pub struct Caller {
     pub(crate) user: Option<Arc<str>>,
     /// What the row of that user gives. `None`: there is no user, or it is a tenant without a row.
     pub(crate) user_rights: Option<Arc<UserRights>>,
-    /// The rights of the user whose key has assumed its roles. Only their denials and their boundary count.
-    pub(crate) parent_rights: Option<Arc<UserRights>>,
+    /// `None` unless it acts as roles.
+    pub(super) parent: Option<Arc<RoleParent>>,
     /// Tells its access key from earlier ones with that id (rule I4).
     pub(crate) key_stamp: u64,
     /// The principals of the keys that made its key, separated by spaces. `None`: an operator made it.
@@ -81,6 +81,18 @@ pub struct Caller {
     /// `None` unless an operator has asked why a request is refused.
     pub(crate) recorder: Option<Arc<Recorder>>,
     pub source: RequestSource,
+}
+
+/// What still binds a client after it has assumed roles.
+#[derive(Debug)]
+pub(super) struct RoleParent {
+    pub(super) user: Option<Arc<str>>,
+    /// Only their denials and their boundary count.
+    pub(super) rights: Option<Arc<UserRights>>,
+    /// The ids of its key and of that key's makers, with and without `role/`, separated by spaces.
+    pub(super) ids: String,
+    /// The `Deny` statements of its own policies. The end of a key is one of them.
+    pub(super) denials: Vec<Arc<str>>,
 }
 
 /// Where a request came from and how it was signed, for the conditions of policies.
@@ -408,15 +420,25 @@ impl Caller {
     pub(crate) fn assume_roles(
         self,
         roles: Vec<Arc<str>>,
-        mut policies: Vec<Arc<str>>,
+        policies: Vec<Arc<str>>,
         role_policies: Vec<Arc<NamedPolicy>>,
         has_access_key: bool,
     ) -> Self {
         let has_only_named_policies = policies.is_empty() && !role_policies.is_empty();
-        // A key's expiry is a `Deny` in its policy, and must also apply to the roles that it has assumed.
+        let makers = self.makers.iter().flat_map(|makers| makers.split(' '));
+        let ids = [self.principal.as_str()]
+            .into_iter()
+            .chain(makers)
+            .filter(|_| has_access_key);
         let own = self.policies.iter().flatten();
-        policies.extend(own.filter_map(|policy| denials_in(policy).map(Arc::from)));
+        let parent = RoleParent {
+            ids: Vec::from_iter(ids.map(|id| format!("role/{id} {id}"))).join(" "),
+            denials: own.filter_map(|policy| denials_in(policy).map(Arc::from)).collect(),
+            user: self.user,
+            rights: self.user_rights,
+        };
         Self {
+            parent: Some(Arc::new(parent)),
             // The role must not inherit what bucket policies allow to the parent key.
             principal: if has_access_key {
                 format!("role/{}", self.principal)
@@ -428,7 +450,6 @@ impl Caller {
             policies: Some(policies),
             role_policies,
             has_only_named_policies,
-            parent_rights: self.user_rights,
             boundary: self.boundary,
             source: self.source,
             ..Self::default()
@@ -448,6 +469,7 @@ impl Caller {
                 .filter(|_| !self.roles.is_empty())
                 .unwrap_or_default(),
             user: self.user.as_deref(),
+            user_stamp: self.user_stamp(),
             role: self.roles.first().map(|role| &**role),
             roles: &self.roles,
             session_name: self.temporary.as_ref().map(|key| key.token.name.as_str()),

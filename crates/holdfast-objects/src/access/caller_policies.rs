@@ -132,7 +132,10 @@ impl Caller {
         request: &PolicyRequest<'_>,
         ask: &Ask<'_>,
     ) -> BackendResult<CallerPermissions> {
-        let ask_text = |source: PolicySource<'static>, text: &Arc<str>| -> BackendResult<Permission> {
+        let ask_text = |source: PolicySource<'static>,
+                        text: &Arc<str>,
+                        request: &PolicyRequest<'_>|
+         -> BackendResult<Permission> {
             let parsed = &*cache.get(text, PolicyHolder::AccessKey)?;
             Ok(ask(AskedPolicy { source, text, parsed }, request))
         };
@@ -146,7 +149,7 @@ impl Caller {
             limits: Permission::Allowed,
         };
         for text in self.policies.iter().flatten() {
-            answers.own = answers.own.max(ask_text(PolicySource::Own, text)?);
+            answers.own = answers.own.max(ask_text(PolicySource::Own, text, request)?);
         }
         for policy in &self.role_policies {
             let asked = AskedPolicy::named(PolicySource::OfRole(policy), policy);
@@ -155,24 +158,31 @@ impl Caller {
         if self.has_only_named_policies {
             answers.narrow(answers.named);
         }
+        let of_user = self.request_of_user(request);
         if let Some(rights) = &self.user_rights {
-            answers.narrow(self.ask_user(rights, request, ask));
+            answers.narrow(self.ask_user(rights, &of_user, ask));
         }
-        if (self.parent_rights.as_ref()).is_some_and(|rights| self.ask_user(rights, request, ask) == Permission::Denied)
-        {
-            answers.narrow(Permission::Denied);
+        // The policies of a key were written for that key, so they see its makers only in a role.
+        let (mut rights, mut of_key) = (self.user_rights.as_ref(), request);
+        if let Some(parent) = &self.parent {
+            (rights, of_key) = (parent.rights.as_ref(), &of_user);
+            for text in &parent.denials {
+                if ask_text(PolicySource::Own, text, of_key)? == Permission::Denied {
+                    answers.own = Permission::Denied;
+                }
+            }
+            if rights.is_some_and(|rights| self.ask_user(rights, &of_user, ask) == Permission::Denied) {
+                answers.narrow(Permission::Denied);
+            }
         }
-        let user = self.user_rights.as_ref().or(self.parent_rights.as_ref());
-        for (source, text) in [
-            (
-                PolicySource::UserBoundary,
-                user.and_then(|rights| rights.boundary.as_ref()),
-            ),
-            (PolicySource::KeyBoundary, self.boundary.as_ref()),
-            (PolicySource::Session, self.session_policy.as_ref()),
+        let users_boundary = rights.and_then(|rights| rights.boundary.as_ref());
+        for (source, text, request) in [
+            (PolicySource::UserBoundary, users_boundary, &of_user),
+            (PolicySource::KeyBoundary, self.boundary.as_ref(), of_key),
+            (PolicySource::Session, self.session_policy.as_ref(), request),
         ] {
             if let Some(text) = text {
-                answers.narrow(ask_text(source, text)?);
+                answers.narrow(ask_text(source, text, request)?);
             }
         }
         Ok(answers)
@@ -197,19 +207,30 @@ impl Caller {
             .is_ok_and(|answers| answers.granted(false) == Permission::Allowed && answers.limits == Permission::Allowed)
     }
 
+    /// The request as the policies of a user see it. A denial that names the user or one of its keys also binds the keys
+    /// that this key makes, and the roles that it assumes.
+    fn request_of_user<'a>(&'a self, request: &PolicyRequest<'a>) -> PolicyRequest<'a> {
+        match &self.parent {
+            Some(parent) => PolicyRequest {
+                user: parent.user.as_deref(),
+                user_stamp: parent.rights.as_ref().map_or(0, |rights| rights.stamp),
+                makers: &parent.ids,
+                ..*request
+            },
+            None => PolicyRequest {
+                makers: self.makers.as_deref().unwrap_or_default(),
+                ..*request
+            },
+        }
+    }
+
     fn ask_user(&self, rights: &UserRights, request: &PolicyRequest<'_>, ask: &Ask<'_>) -> Permission {
-        // A role has no user, but its parent's denials may have `aws:username`. They also bind the keys that a key makes.
-        let request = PolicyRequest {
-            user: Some(&rights.name),
-            makers: self.makers.as_deref().unwrap_or_default(),
-            ..*request
-        };
         let answers = rights.policies.iter().map(|held| {
             // That policy must restrict nothing, even where the steps of a long batch have run out.
             if held.is_full_access() && self.recorder.is_none() {
                 return Permission::Allowed;
             }
-            ask(AskedPolicy::named(PolicySource::OfUser(held), &held.policy), &request)
+            ask(AskedPolicy::named(PolicySource::OfUser(held), &held.policy), request)
         });
         answers.max().unwrap_or(Permission::Unstated)
     }

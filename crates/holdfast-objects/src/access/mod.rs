@@ -6,8 +6,8 @@
 //! `audited.rs` tells the audit log who the client is, and which keys it has touched. [`keys`] stores access keys.
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored. `sign_in.rs` has what a
 //! front end reads before its client is authenticated. [`identity`] names users, groups and named policies,
-//! `caller_policies.rs` combines a caller's policies, and [`explain`] says why a request is refused, from the notes of
-//! `recorder.rs`.
+//! `caller_policies.rs` combines a caller's policies, `identity_denials.rs` applies their denials outside buckets, and
+//! [`explain`] says why a request is refused, from the notes of `recorder.rs`.
 
 mod admin_token;
 mod admission;
@@ -19,6 +19,7 @@ mod caller_policies;
 pub mod explain;
 mod filled_buckets;
 pub mod identity;
+mod identity_denials;
 pub(crate) mod key_makers;
 mod key_signatures;
 pub mod keys;
@@ -48,5 +49,5 @@ pub use rights::{
     ownership_of, visible_buckets,
 };
 pub(crate) use rights::{authorize, is_in_scope, rule, unjudged_bucket};
-pub use strangers::{set_unsigned_writes, takes_unsigned_writes, unsigned_writes_warning};
+pub use strangers::{set_unsigned_writes, takes_unsigned_writes};
 pub(crate) use write_facts::write_facts;

@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
 use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_s3::error::S3Result;
 use holdfast_s3::model::acl::AclPermission;
-use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::policy::dialect::Dialect;
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
 use super::key_makers::made_by;
 use super::rights::acl_of;
@@ -15,8 +18,8 @@ use super::{Caller, RequestSource, WantedAction};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
-/// Each bucket that is checked may cost a read of the registry.
-const BUCKETS_CHECKED_MAX: usize = 16;
+/// Each bucket or user that is checked may cost a read of the registry.
+const NAMES_CHECKED_MAX: usize = 16;
 
 /// Refuses a policy that an older member cannot parse. That member would fail every request of its holder.
 pub fn require_readable(backend: &Backend, policy: &AccessPolicy) -> BackendResult<()> {
@@ -28,7 +31,52 @@ pub fn require_readable(backend: &Backend, policy: &AccessPolicy) -> BackendResu
     Ok(())
 }
 
-pub fn bucket_policy_warnings(backend: &Backend, bucket: &Bucket) -> Vec<String> {
+/// [`AccessPolicy::require_enforceable`] for the policy of a key, user, group or role. Its grammar is checked elsewhere.
+pub(crate) fn require_enforceable(text: Option<&str>, stored: Option<&str>) -> S3Result<()> {
+    let Some(text) = text.filter(|text| Some(*text) != stored) else {
+        return Ok(());
+    };
+    AccessPolicy::stored(text, PolicyHolder::AccessKey)
+        .map_or(Ok(()), |policy| policy.require_enforceable(text, stored))
+}
+
+/// Where a bucket's policy means something else than it would in AWS or in MinIO.
+pub(crate) async fn meaning_warnings(backend: &Backend, bucket: &str, policy: &AccessPolicy) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if backend.default_dialect == Dialect::Minio && policy.denies_to_every_key() {
+        let text = "a Deny for \"*\" binds all keys here, whereas MinIO applies it only to unsigned requests; to spare \
+                    the keys, add the condition StringEquals aws:PrincipalType Anonymous";
+        warnings.push(text.to_owned());
+    }
+    let grants = policy
+        .grants()
+        .into_iter()
+        .filter(|(name, _)| check_user_name(name).is_ok());
+    for (user, actions) in Vec::from_iter(grants.take(NAMES_CHECKED_MAX)) {
+        // A read that fails only costs a warning.
+        let Ok(Some(rights)) = backend.identities.rights_of_user(&backend.client, user).await else {
+            continue;
+        };
+        let could_allow = |action| {
+            let request = PolicyRequest {
+                action,
+                resource: bucket,
+                ..PolicyRequest::default()
+            };
+            (rights.policies.iter()).any(|held| held.policy.translation.policy.could_allow(&request))
+        };
+        if !actions.into_iter().any(could_allow) {
+            warnings.push(format!(
+                "an Allow for {user} grants nothing: unlike in AWS, a policy of that user must allow the request, too; \
+                 attach one to {user}"
+            ));
+        }
+    }
+    warnings.dedup();
+    warnings
+}
+
+pub async fn bucket_policy_warnings(backend: &Backend, bucket: &Bucket) -> Vec<String> {
     let policy = parsed_policy(
         backend,
         bucket.access.policy.as_ref(),
@@ -37,6 +85,7 @@ pub fn bucket_policy_warnings(backend: &Backend, bucket: &Bucket) -> Vec<String>
     let Some(policy) = policy else { return Vec::new() };
     let mut warnings = policy.warnings();
     warnings.extend(unsigned_writes_warning(bucket, &policy));
+    warnings.extend(meaning_warnings(backend, &bucket.name, &policy).await);
     warnings
 }
 
@@ -106,7 +155,7 @@ pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     } else {
         ""
     };
-    for name in policy.named_buckets().into_iter().take(BUCKETS_CHECKED_MAX) {
+    for name in policy.named_buckets().into_iter().take(NAMES_CHECKED_MAX) {
         // The key is stored by now, so a read that fails only costs a warning.
         if let Ok(Some(bucket)) = backend.client.bucket(name).await
             && !could_admit(backend, &caller, &bucket)

@@ -33,7 +33,7 @@ pub const fn takes_unsigned_writes(access: &BucketAccess) -> bool {
 
 /// For a policy that lets everybody write, says whether that includes unsigned requests. The policy's text does not
 /// show that.
-pub fn unsigned_writes_warning(bucket: &Bucket, policy: &AccessPolicy) -> Option<String> {
+pub(super) fn unsigned_writes_warning(bucket: &Bucket, policy: &AccessPolicy) -> Option<String> {
     policy.lets_every_key_write().then(|| {
         if takes_unsigned_writes(&bucket.access) {
             return "unsigned writes are on, so anybody who reaches the cluster may write here without a key"

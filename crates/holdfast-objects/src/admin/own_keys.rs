@@ -5,6 +5,7 @@
 //! which a key without a policy lacks, and the policies of buckets and roles judge it as its creator, too
 //! (`access/key_makers.rs`). Its id was never used, and nothing names it. A change lifts a limit or replaces a secret
 //! only where the client could have created the resulting key. A key of another user is treated as absent.
+//! Each call is refused if a policy of the user denies its action (rule I8).
 //!
 //! **Weak**: a new key keeps its rights when its creator is disabled or gets a policy. Servers do not coordinate, so
 //! each can create one key too many if all do so at the same moment. A shared user can find out whether an id is taken.
@@ -12,6 +13,7 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
+use holdfast_s3::policy::IdentityAction::{self, CreateOwnKey, DeleteOwnKey, ListOwnKeys, UpdateOwnKey};
 use holdfast_s3::sts::denials_in;
 use http::StatusCode;
 use serde_json::Value;
@@ -63,19 +65,30 @@ impl<'a> KeyOwner<'a> {
     }
 
     pub async fn list(&self) -> RequestResult<Vec<AccessKey>> {
+        self.require_undenied(ListOwnKeys)?;
         let mut keys = self.stored().await?;
         keys.retain(|key| key.state != KeyState::Deleted);
         Ok(keys)
     }
 
-    /// `None`: the user has no such key.
-    pub async fn get(&self, id: &str) -> RequestResult<Option<AccessKey>> {
+    /// The key on which the client wants to do this. `None`: the user has no such key.
+    pub async fn get(&self, id: &str, wanted: IdentityAction) -> RequestResult<Option<AccessKey>> {
+        self.require_undenied(wanted)?;
+        self.find(id).await
+    }
+
+    fn require_undenied(&self, action: IdentityAction) -> RequestResult<()> {
+        Ok(self.caller.require_undenied(self.backend, action, self.user)?)
+    }
+
+    async fn find(&self, id: &str) -> RequestResult<Option<AccessKey>> {
         let key = live_key(&self.backend.client, id).await?;
         Ok(key.filter(|key| self.owns(key)))
     }
 
     /// Stores a key for the user. Only a shared user may choose its id (rule I6).
     pub async fn create(&self, mut key: AccessKey) -> RequestResult<AccessKey> {
+        self.require_undenied(CreateOwnKey)?;
         if key.user.as_ref().is_some_and(|user| user != self.user) {
             return Err(denied("a user may create only its own keys", "leave out the user"));
         }
@@ -123,7 +136,10 @@ impl<'a> KeyOwner<'a> {
                 && own.policy.is_none()
                 && own.boundary.is_none()
         };
-        self.get(self.key_id).await?.filter(is_unchanged).ok_or_else(revocation)
+        self.find(self.key_id)
+            .await?
+            .filter(is_unchanged)
+            .ok_or_else(revocation)
     }
 
     fn require_no_replication(&self, key: &AccessKey) -> RequestResult<()> {
@@ -193,7 +209,11 @@ impl<'a> KeyOwner<'a> {
     pub async fn change(&self, id: &str, change: &KeyChange) -> AdminResult<AccessKey> {
         self.require_permitted().await?;
         self.require_other_key(id)?;
-        let seen = self.get(id).await?;
+        // A key with a new secret is a new credential.
+        if change.secret.is_some() {
+            self.require_undenied(CreateOwnKey)?;
+        }
+        let seen = self.get(id, UpdateOwnKey).await?;
         let seen = seen.ok_or_else(|| AdminError::NoSuch(Kind::Key, id.to_owned()))?;
         let makers = key_makers::makers_of(&self.backend.client, &seen).await?;
         let own = self.own_key().await?;
@@ -232,7 +252,7 @@ impl<'a> KeyOwner<'a> {
         self.backend.require_versions_level()?;
         self.require_other_key(id)?;
         // Reading first keeps a user from starting Paxos rounds on the keys of others.
-        let Some(seen) = self.get(id).await? else {
+        let Some(seen) = self.get(id, DeleteOwnKey).await? else {
             return Ok(None);
         };
         match key_rows::delete(self.backend, &seen).await {

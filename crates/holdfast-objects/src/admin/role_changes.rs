@@ -12,7 +12,7 @@ use holdfast_s3::model::names::{check_policy_name, check_user_name};
 
 use super::identity::{AdminError, AdminResult, Identities, confirm_policy};
 use crate::access::identity::{Row, named_policy, user_row};
-use crate::access::policy_review::role_warnings;
+use crate::access::policy_review::{require_enforceable, role_warnings};
 use crate::access::sts::roles::{self, StoredRole};
 use crate::backend::Backend;
 use crate::backend::oidc::parse_setting;
@@ -37,6 +37,10 @@ pub async fn set_role(
         )
         .into());
     }
+    let stored = before.as_ref().and_then(|text| parse_setting::<StoredRole>(text).ok());
+    let stored_policy = stored.as_ref().map(|stored| stored.policy.as_str());
+    require_enforceable(Some(&role.policy), stored_policy)
+        .map_err(|error| AdminError::MalformedPolicy(error.message))?;
     role.policies = references_to(backend, operator, policies.unwrap_or_default()).await?;
     role.trusted_lives = trusted_lives(backend, &role).await?;
     roles::set(backend, operator, name, role.clone()).await?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::policy::IdentityAction;
 
 use super::identity::{AdminError, AdminResult, Identities};
 use crate::access::Caller;
@@ -85,6 +86,7 @@ pub async fn report_all(backend: &Backend, operator: Operator) -> AdminResult<Ve
 /// For an operator, and for a key of this user that has no policy of its own.
 pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> AdminResult<UserReport> {
     if !caller.manages_keys() && caller.user() == Some(name) && (caller.manages_own_keys() || !caller.has_policy()) {
+        caller.require_undenied(backend, IdentityAction::GetOwnUser, name)?;
         let row = user_row(&backend.client, name).await?;
         let mut user = row.live().unwrap_or_else(StoredUser::implied_tenant);
         // The boundary of an imported user names the buckets of others.

@@ -3,9 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_s3::policy::dialect::Dialect;
+
 #[derive(Clone, Debug)]
 pub struct BackendConfig {
     pub region: String,
+    /// The dialect that clients of this server write, unless their named policies have another (rule I5).
+    pub default_dialect: Dialect,
     /// Token for `Authorization: Bearer`. `None`: only signatures are accepted.
     pub admin_token: Option<String>,
     /// Whether secrets may travel over plain HTTP beyond loopback. `None`: yes, with a warning.
@@ -32,6 +36,7 @@ impl Default for BackendConfig {
     fn default() -> Self {
         Self {
             region: "us-east-1".to_owned(),
+            default_dialect: Dialect::Aws,
             admin_token: None,
             secrets_without_tls: None,
             root_key_id: None,

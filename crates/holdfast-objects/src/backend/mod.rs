@@ -30,6 +30,7 @@ use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::runtime::{OlderMember, RunningNode};
+use holdfast_s3::policy::dialect::Dialect;
 use http::StatusCode;
 
 use crate::encryption::key_report::MasterKeyState;
@@ -73,6 +74,7 @@ pub struct Backend {
     pub(crate) upload_headers: UploadHeaders,
     cluster_id: OnceLock<String>,
     pub region: String,
+    pub(crate) default_dialect: Dialect,
     pub lifecycle_day_ms: u64,
     pub(crate) usage_day_ms: u64,
     pub keyring: Arc<EncryptionKeys>,
@@ -98,6 +100,7 @@ impl Backend {
             body_idle_timeout: config.body_idle_timeout,
             fairness: Fairness::new(config.requests_max),
             region: config.region.clone(),
+            default_dialect: config.default_dialect,
             lifecycle_day_ms: config.lifecycle_day_ms,
             usage_day_ms: config.usage_day_ms,
             encrypted_uploads: EncryptedUploads::default(),

@@ -8,7 +8,7 @@ use holdfast_s3::policy::AccessPolicy;
 use tracing::warn;
 
 use super::ownership::unknown_user;
-use crate::access::policy_review::require_readable;
+use crate::access::policy_review::{meaning_warnings, require_readable};
 use crate::access::strangers::{log_if_closed, log_opened, switch_unsigned_writes};
 use crate::access::{Caller, OpenBucket, block_of};
 use crate::backend::Backend;
@@ -30,7 +30,8 @@ pub async fn set_bucket_policy(
     keeps_unsigned_writes: bool,
 ) -> BackendResult<BucketAccess> {
     let (text, parsed) = policy.unzip();
-    if let Some(policy) = parsed {
+    if let Some((text, policy)) = policy {
+        policy.require_enforceable(text, bucket.access.policy.as_deref())?;
         require_readable(backend, policy)?;
     }
     // A `Deny` for the name of a key, or for a mistyped id, would stop no client.
@@ -69,6 +70,12 @@ pub async fn set_bucket_policy(
             bucket = bucket.name,
             "this bucket has a public policy now; delete the policy if that is not meant"
         );
+    }
+    // S3 has no place for warnings.
+    if let Some(policy) = parsed {
+        for warning in meaning_warnings(backend, &bucket.name, policy).await {
+            warn!(bucket = bucket.name, "in this bucket's policy, {warning}");
+        }
     }
     if let Some(is_on) = unsigned_writes {
         let state = if is_on { "on" } else { "off" };

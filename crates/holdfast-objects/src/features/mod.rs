@@ -11,6 +11,7 @@ pub mod events;
 pub mod lost_objects;
 pub mod quotas;
 pub mod remotes;
+pub mod unenforced_policies;
 pub mod usage_history;
 
 // Layer: the audit log, which goes to webhooks, and into buckets with quotas.
@@ -55,6 +56,7 @@ use quotas::neighbours::receive_measurements;
 use remotes::clients::RemoteClients;
 use replication::activity::ReplicationActivity;
 use replication::job::Replications;
+use unenforced_policies::watch_policies;
 
 /// What the features keep in the memory of one server.
 pub struct FeatureState {
@@ -96,6 +98,7 @@ pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
     let Some(node) = backend.server.node() else { return jobs };
     if let Some(running) = backend.running_node() {
         jobs.spawn(backend, AuditAfterRemoval::new(backend, running.layouts()));
+        jobs.spawn_task(watch_policies(Arc::clone(backend), node.registry_changes()));
     }
     if let Some(message_life_ms) = node.message_life_ms() {
         // Every node has a pass for each bucket, which takes only that node's shards.

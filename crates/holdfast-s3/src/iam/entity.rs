@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use sha2::{Digest, Sha256};
-
 use super::answer::{Elements, Value};
-use crate::encoding::binary::hex;
 use crate::error::ErrorCode::{InvalidInput, NoSuchEntity};
 use crate::error::S3Result;
-use crate::model::names::ACCOUNT;
+use crate::model::names::{ACCOUNT, USER_ID_PREFIX, entity_id};
 use crate::policy::built_in::{FULL_ACCESS, READ_ACCESS, built_in};
 
 /// The built-in policies that AWS has under another name.
@@ -28,7 +25,7 @@ impl EntityKind {
     /// The word in an ARN, the prefix of an id, and the elements for the name and the id.
     const fn words(self) -> [&'static str; 4] {
         match self {
-            Self::User => ["user", "AIDA", "UserName", "UserId"],
+            Self::User => ["user", USER_ID_PREFIX, "UserName", "UserId"],
             Self::Group => ["group", "AGPA", "GroupName", "GroupId"],
             Self::Policy => ["policy", "ANPA", "PolicyName", "PolicyId"],
         }
@@ -51,9 +48,7 @@ impl Entity<'_> {
     pub fn elements(&self) -> Elements {
         let (name, arn) = name_and_arn(self.kind, self.name, self.path);
         let [_, prefix, name_element, id_element] = self.kind.words();
-        // A name that returns has another stamp, and so another id.
-        let digest = Sha256::new_with_prefix(self.stamp.to_le_bytes()).chain_update(self.name);
-        let id = format!("{prefix}{:.17}", hex(&digest.finalize()).to_ascii_uppercase());
+        let id = entity_id(prefix, self.name, self.stamp);
         let mut elements = vec![
             (name_element, Value::text(name)),
             (id_element, Value::Text(id)),

@@ -129,3 +129,18 @@ fn answers_escape_text_and_encode_documents() {
     assert!(!xml(Vec::new()).contains("TestResult"));
     assert_eq!(error_answer(&NoSuchEntity.because("Gone."), "1").status(), 404);
 }
+
+/// An operator that kept its rights under such a `Deny` could still do the action.
+#[test]
+fn a_denial_of_any_served_action_unmakes_an_operator() {
+    use crate::policy::{AccessPolicy, IdentityAction, Permission, PolicyHolder, PolicyRequest};
+    let request = PolicyRequest {
+        action: IdentityAction::Operate.name(),
+        ..PolicyRequest::default()
+    };
+    for name in super::actions::ACTIONS.iter().map(|row| row.name) {
+        let text = format!(r#"{{"Statement": {{"Effect": "Deny", "Action": "iam:{name}", "Resource": "*"}}}}"#);
+        let policy = AccessPolicy::parse(&text, PolicyHolder::AccessKey).unwrap();
+        assert_eq!(policy.identity_permission(&request), Permission::Denied, "{name}");
+    }
+}

@@ -2,6 +2,9 @@
 
 use std::net::Ipv4Addr;
 
+use sha2::{Digest, Sha256};
+
+use crate::encoding::binary::hex;
 use crate::error::ErrorCode::{InvalidArgument, InvalidBucketName, KeyTooLongError};
 use crate::error::S3Result;
 use crate::limits::{IDENTITY_NAME_BYTES_MAX, KEY_BYTES_MAX};
@@ -70,6 +73,19 @@ fn check_identity_name(kind: &str, name: &str) -> S3Result<()> {
         "The name of a {kind} has 1 to {IDENTITY_NAME_BYTES_MAX} letters, digits and the characters - _ . @ + =, and \
          is neither . nor .."
     )))
+}
+
+pub(crate) const USER_ID_PREFIX: &str = "AIDA";
+pub(crate) const ENTITY_ID_DIGITS: usize = 17;
+
+/// The id by which IAM knows a user, group or policy. A name that returns has another stamp, and so another id.
+pub(crate) fn entity_id(prefix: &str, name: &str, stamp: u64) -> String {
+    let digest = Sha256::new_with_prefix(stamp.to_le_bytes()).chain_update(name);
+    [
+        prefix,
+        &hex(&digest.finalize()).to_ascii_uppercase()[..ENTITY_ID_DIGITS],
+    ]
+    .concat()
 }
 
 pub(crate) fn is_canonical_id(id: &str) -> bool {

@@ -35,7 +35,7 @@ pub(super) enum Test {
     /// A number, or a date as Unix seconds.
     Compared(fn(Ordering) -> bool, f64),
     Within(IpNet),
-    /// The ARN of one user, key, role or session, which fits however the client's ARN is spelled.
+    /// The ARN or the `UserId` of one user, key, role or session, which fits however the client's own is spelled.
     Names(Principal),
     /// `Null`: whether a key that is there passes.
     Present(bool),
@@ -243,6 +243,15 @@ impl Test {
             };
             Pattern::parse(value, syntax)
         };
+        let user_id = match operator {
+            _ if fact != Fact::UserId => None,
+            "StringEquals" | "StringLike" => Principal::of_user_id(value),
+            "StringEqualsIgnoreCase" => Principal::of_user_id(&value.to_ascii_uppercase()),
+            _ => None,
+        };
+        if let Some(user) = user_id {
+            return Ok(Self::Names(user));
+        }
         let order = match operator {
             // As in AWS, `ArnEquals` has wildcards, too.
             "StringEquals" | "StringLike" | "ArnEquals" | "ArnLike" => {

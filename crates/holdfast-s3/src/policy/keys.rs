@@ -173,6 +173,9 @@ const LATER_KEYS: &[Row] = &[
     ("minio:RequestObjectTag/", Fact::Write(WriteFact::RequestTag), Text, TAG),
 ];
 
+/// Users can have tags, but those only label.
+pub(super) const PRINCIPAL_TAGS: &str = "tags that policies can read on users";
+
 /// Keys that no request has: their names, their actions, and what Holdfast lacks.
 #[rustfmt::skip]
 const ABSENT_KEYS: &[(&str, &str, &str)] = &[
@@ -180,7 +183,8 @@ const ABSENT_KEYS: &[(&str, &str, &str)] = &[
       aws:SourceArn aws:SourceAccount aws:SourceOwner aws:SourceOrgID aws:SourceOrgPaths s3:deliverySourceArn \
       s3:resourceArnBeingAuthorized s3:logType", ALL, "requests by services of AWS"),
     ("aws:MultiFactorAuthAge", ALL, "multi-factor authentication"),
-    ("aws:PrincipalTag/ aws:SourceIdentity", ALL, "tags or source identities on principals"),
+    ("aws:PrincipalTag/", ALL, PRINCIPAL_TAGS),
+    ("aws:SourceIdentity", ALL, "source identities"),
     ("s3:object-lock-event-hold s3:object-lock-event-hold-duration-days", LOCK, "event holds"),
     ("s3:DataAccessPointArn s3:DataAccessPointAccount s3:AccessPointNetworkOrigin s3:AccessPointTag/", ALL,
         "access points"),

@@ -2,7 +2,8 @@
 //!
 //! **Invariant**: a policy that is accepted is understood whole. An element, operator, condition key
 //! or action that is unknown is an error, because a `Deny` that is passed over protects nothing. Only
-//! what belongs to other services of AWS is passed over, because no request here can match it.
+//! what belongs to other services of AWS is passed over, because no request here can match it. IAM and STS are served
+//! here, so `identity_denials.rs` reads each `Deny` of their actions.
 
 mod actions;
 pub mod built_in;
@@ -11,6 +12,7 @@ mod context;
 #[cfg(test)]
 mod context_tests;
 pub mod dialect;
+mod identity_denials;
 mod keys;
 mod makers;
 mod parse;
@@ -48,6 +50,7 @@ use crate::policy::review::Findings;
 use crate::signature::SignatureFacts;
 
 pub use actions::{action_named, action_of, all as action_names, is_on_object, judged_action, plain_action};
+pub use identity_denials::IdentityAction;
 pub use pattern::RequestSteps;
 
 /// A policy is public if its networks together have more IPv4 addresses than four of the size /8.
@@ -68,6 +71,8 @@ pub struct PolicyRequest<'a> {
     /// The key that made this one, then its maker and so on, separated by spaces. Empty: an operator made it.
     pub makers: &'a str,
     pub user: Option<&'a str>,
+    /// Tells the user from earlier ones of its name (rule I4).
+    pub user_stamp: u64,
     pub role: Option<&'a str>,
     /// All roles of the client. A bucket's policy is asked for each of them as `role`.
     pub roles: &'a [Arc<str>],
@@ -157,6 +162,8 @@ pub enum Permission {
 #[derive(Debug)]
 pub struct AccessPolicy {
     statements: Vec<Statement>,
+    /// What its statements deny outside buckets.
+    identity_denials: Vec<Statement>,
     findings: Findings,
     judges_new_objects: bool,
     is_public: bool,
@@ -206,11 +213,14 @@ impl Statement {
                 && !self.actions.is_negated
                 && self.has_action(plain_action(request.action))
         };
+        // An operator acts on all users and roles, so a `Deny` on any of them applies.
+        let has_resource = || {
+            (self.resources).has(|pattern| pattern.matches(request.resource, request, budget))
+                || request.action == IdentityAction::Operate.name()
+        };
         (self.has_action(request.action) || denies_plain_action())
             && self.is_about(request)
-            && self
-                .resources
-                .has(|pattern| pattern.matches(request.resource, request, budget))
+            && has_resource()
             && (self.conditions.iter()).all(|condition| condition.holds(request, self.effect, budget))
     }
 
@@ -263,9 +273,17 @@ impl AccessPolicy {
     /// The permission, and the index in the text's `Statement` of the first statement that gives it. A denial without
     /// an index means that the judgement ran out of steps.
     pub fn deciding_statement(&self, request: &PolicyRequest<'_>) -> (Permission, Option<usize>) {
+        Self::decide(&self.statements, request)
+    }
+
+    /// Like [`Self::permission`], for the name and the resource of an [`IdentityAction`]. It never allows.
+    pub fn identity_permission(&self, request: &PolicyRequest<'_>) -> Permission {
+        Self::decide(&self.identity_denials, request).0
+    }
+
+    fn decide(statements: &[Statement], request: &PolicyRequest<'_>) -> (Permission, Option<usize>) {
         let budget = request.steps.map_or_else(Budget::default, RequestSteps::budget);
-        let applying = self
-            .statements
+        let applying = statements
             .iter()
             .filter(|statement| statement.applies_with_makers(request, &budget));
         let deciding = applying.min_by_key(|statement| Reverse(statement.effect));
@@ -333,7 +351,41 @@ impl AccessPolicy {
 
     /// Where it does not do what it seems to say, in sentences for people.
     pub fn warnings(&self) -> Vec<String> {
-        [&self.findings.faults[..], &self.findings.warnings[..]].concat()
+        let findings = &self.findings;
+        [
+            &findings.faults[..],
+            &findings.unenforceable[..],
+            &findings.warnings[..],
+        ]
+        .concat()
+    }
+
+    /// Whether it would be refused as a new policy.
+    pub const fn has_flaws(&self) -> bool {
+        !self.findings.faults.is_empty() || !self.findings.unenforceable.is_empty()
+    }
+
+    /// Whether it denies something to `"*"`, and no condition limits that to unsigned requests.
+    pub fn denies_to_every_key(&self) -> bool {
+        self.statements.iter().any(|statement| {
+            statement.effect == Permission::Denied
+                && !statement.principals.is_negated
+                && statement.principals.listed.contains(&Principal::Everybody)
+                && !statement.conditions.iter().any(Condition::excludes_keys)
+        })
+    }
+
+    /// The users and key ids that an `Allow` names, each with the actions of that statement.
+    pub fn grants(&self) -> Vec<(&str, Vec<&'static str>)> {
+        let mut grants = Vec::new();
+        for statement in self.statements.iter().filter(|it| it.effect == Permission::Allowed) {
+            for principal in &statement.principals.listed {
+                if let Principal::User(name) | Principal::Canonical(name) = principal {
+                    grants.push((name.as_str(), statement.possible_actions().collect()));
+                }
+            }
+        }
+        grants
     }
 
     /// Whether release 0.2.0 cannot parse it, and would fail every request that it judges.

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::POLICY_BYTES_MAX;
 use crate::policy::condition::Condition;
+use crate::policy::identity_denials::{self, is_identity_action};
 use crate::policy::keys::{ConditionKey, Fact};
 use crate::policy::pattern::{Budget, Pattern, Syntax};
 use crate::policy::principal::{FORMS, Principal, is_partition};
@@ -12,7 +13,7 @@ use crate::policy::review::Findings;
 use crate::policy::{AccessPolicy, Element, Permission, PolicyHolder, PolicyRequest, Statement, actions};
 
 type Members = Map<String, Value>;
-type Parsed<T> = Result<T, String>;
+pub(super) type Parsed<T> = Result<T, String>;
 
 /// How the ARNs of S3's access points, jobs and the like go on after the account.
 const CONTROL_RESOURCES: [&str; 5] = [
@@ -33,15 +34,26 @@ impl AccessPolicy {
         }
     }
 
+    /// Refuses a restriction that cannot be enforced, unless the policy only repeats the `stored` text that it replaces.
+    /// Earlier releases have accepted those, and scripts set their policies again on every run.
+    pub fn require_enforceable(&self, text: &str, stored: Option<&str>) -> S3Result<()> {
+        let json = |text: &str| serde_json::from_str::<Value>(text).ok();
+        match self.findings.unenforceable.first() {
+            Some(why) if stored.is_none_or(|stored| json(stored) != json(text)) => Err(malformed(why)),
+            _ => Ok(()),
+        }
+    }
+
     /// A policy that was accepted before, perhaps by an earlier release.
     pub fn stored(text: &str, holder: PolicyHolder<'_>) -> S3Result<Self> {
         let mut findings = Findings::default();
-        let statements = statements(text, holder, &mut findings).map_err(|why| malformed(&why))?;
+        let [statements, identity_denials] = statements(text, holder, &mut findings).map_err(|why| malformed(&why))?;
         findings.review_policy(&statements);
         let describes_object = |key: &ConditionKey| matches!(key.fact, Fact::Write(fact) if fact.describes_object());
         let judges_new_objects = statements.iter().flat_map(Statement::keys).any(describes_object);
         let mut policy = Self {
             statements,
+            identity_denials,
             findings,
             judges_new_objects,
             is_public: false,
@@ -62,7 +74,8 @@ pub(super) fn malformed(why: &str) -> S3Error {
     ErrorCode::MalformedPolicy.because(format!("The policy is not valid: {why:.400}."))
 }
 
-fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> Parsed<Vec<Statement>> {
+/// The statements about buckets, and the denials of identity actions.
+fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> Parsed<[Vec<Statement>; 2]> {
     if text.len() > POLICY_BYTES_MAX {
         return Err(format!("it is longer than {POLICY_BYTES_MAX} bytes"));
     }
@@ -80,13 +93,15 @@ fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> 
     findings.is_new |= root.remove("ID").is_some();
     let listed = one_or_more(root.remove("Statement").ok_or("it has no Statement")?)?;
     refuse_rest(&root)?;
-    let mut statements = Vec::new();
+    let (mut statements, mut denials) = (Vec::new(), Vec::new());
     for (value, number) in listed.into_iter().zip(1..) {
         findings.statement = number;
+        let deny = (holder == PolicyHolder::AccessKey && value["Effect"] == "Deny").then(|| value.clone());
         let read = StatementReader::read(value, holder, has_variables, findings);
         statements.extend(read.map_err(|why| format!("in statement {number}, {why}"))?);
+        denials.extend(deny.and_then(|deny| identity_denials::read(&deny, has_variables, findings)));
     }
-    Ok(statements)
+    Ok([statements, denials])
 }
 
 struct StatementReader<'a> {
@@ -242,12 +257,16 @@ impl<'a> StatementReader<'a> {
         }
         let service = text.split_once(':').map(|(service, _)| service.to_ascii_lowercase());
         match service.filter(|service| service != "s3" && is_service(service)) {
+            Some(_) if is_of_key && self.denies && is_identity_action(&text.to_ascii_lowercase()) => Ok(()),
             Some(service) if is_of_key => {
-                let mut why = format!("the actions of {service} match nothing here, so they neither allow nor deny");
-                if service == "admin" {
-                    why.push_str("; they count only in a named policy that is set with --dialect minio");
-                }
-                self.findings.warn(&why);
+                self.findings.warn(&match service.as_str() {
+                    "iam" | "sts" if self.denies => format!("{text:.128} matches nothing here"),
+                    "iam" | "sts" => format!("the actions of {service} allow nothing here; only a Deny of them counts"),
+                    "admin" => "the actions of admin allow something only in a named policy that is set with \
+                                --dialect minio"
+                        .to_owned(),
+                    _ => format!("the actions of {service} match nothing here, so they neither allow nor deny"),
+                });
                 Ok(())
             }
             Some(_) => Err(format!(
@@ -287,34 +306,47 @@ impl<'a> StatementReader<'a> {
     }
 
     fn conditions(&mut self, is_only_s3: bool) -> Parsed<Vec<Condition>> {
-        let mut conditions = Vec::new();
         let Some(value) = self.given.remove("Condition") else {
-            return Ok(conditions);
+            return Ok(Vec::new());
         };
-        for (operator, keys) in members(value, "Condition")? {
-            for (name, values) in members(keys, &operator)? {
-                let key = if is_only_s3 || self.holder != PolicyHolder::AccessKey {
-                    ConditionKey::parse(&name)?
-                } else {
-                    ConditionKey::parse_among_services(&name)?
-                };
-                let values = texts(values)?;
-                let condition = Condition::parse(&operator, key, &values, self.has_variables)?;
-                self.findings.review_values(&operator, &condition, &values, self.denies);
-                conditions.push(condition);
-            }
-        }
-        Ok(conditions)
+        let key_of = if is_only_s3 || self.holder != PolicyHolder::AccessKey {
+            ConditionKey::parse
+        } else {
+            ConditionKey::parse_among_services
+        };
+        conditions_in(value, key_of, self.has_variables, self.denies, self.findings)
     }
+}
+
+pub(super) fn conditions_in(
+    element: Value,
+    key_of: fn(&str) -> Parsed<ConditionKey>,
+    has_variables: bool,
+    denies: bool,
+    findings: &mut Findings,
+) -> Parsed<Vec<Condition>> {
+    let mut conditions = Vec::new();
+    for (operator, keys) in members(element, "Condition")? {
+        for (name, values) in members(keys, &operator)? {
+            let (key, values) = (key_of(&name)?, texts(values)?);
+            let condition = Condition::parse(&operator, key, &values, has_variables)?;
+            findings.review_values(&operator, &condition, &values, denies);
+            conditions.push(condition);
+        }
+    }
+    Ok(conditions)
+}
+
+/// Whether a field of an ARN, which may have wildcards, matches this value. A short ARN leaves its last fields open.
+pub(super) fn arn_field_fits(fields: &[&str], at: usize, actual: &str) -> bool {
+    let matches = |pattern: Pattern| pattern.matches(actual, &PolicyRequest::default(), &Budget::default());
+    fields.get(at).is_none_or(|field| wildcards(field).is_ok_and(matches))
 }
 
 /// `BUCKET` or `BUCKET/KEY` in the ARN of a resource. `None` if it is neither a bucket nor an object.
 fn path_in(arn: &str, is_only_s3: bool) -> Parsed<Option<&str>> {
     let fields: Vec<_> = arn.splitn(6, ':').collect();
-    let fits = |at: usize, actual: &str| {
-        let matches = |pattern: Pattern| pattern.matches(actual, &PolicyRequest::default(), &Budget::default());
-        fields.get(at).is_none_or(|field| wildcards(field).is_ok_and(matches))
-    };
+    let fits = |at, actual| arn_field_fits(&fields, at, actual);
     let is_aws = fields[0] == "arn" && (fits(1, "aws") || is_partition(fields[1]));
     let is_bucket = is_aws && fits(2, "s3") && fits(3, "") && fits(4, "");
     match fields[..] {
@@ -343,7 +375,7 @@ fn is_service(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(is_legal)
 }
 
-fn wildcards(text: &str) -> Parsed<Pattern> {
+pub(super) fn wildcards(text: &str) -> Parsed<Pattern> {
     let syntax = Syntax {
         has_wildcards: true,
         has_variables: false,
@@ -367,7 +399,7 @@ fn one_or_more(value: Value) -> Parsed<Vec<Value>> {
     }
 }
 
-fn texts(value: Value) -> Parsed<Vec<String>> {
+pub(super) fn texts(value: Value) -> Parsed<Vec<String>> {
     let text = |value| match value {
         Value::String(text) => Ok(text),
         Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),

@@ -163,6 +163,10 @@ impl Pattern {
         self.0.iter().all(|piece| matches!(piece, Piece::Text(_)))
     }
 
+    pub(super) fn is_everything(&self) -> bool {
+        matches!(self.0[..], [Piece::Anything])
+    }
+
     pub(super) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Variable(variable) => Some(&variable.key),

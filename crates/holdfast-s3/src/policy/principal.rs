@@ -2,6 +2,7 @@
 //!
 //! A cluster is one account, so the number of an account is ignored.
 
+use crate::model::names::{ENTITY_ID_DIGITS, USER_ID_PREFIX, entity_id};
 use crate::policy::PolicyRequest;
 
 pub(super) const FORMS: &str =
@@ -16,6 +17,8 @@ pub(super) enum Principal {
     User(String),
     /// An id as ACLs have it: the name of a user, or the id of the cluster for the keys without one.
     Canonical(String),
+    /// The `UserId` that IAM shows, which belongs to one life of a user's name.
+    UserId(String),
     Role(String),
     Session {
         role: String,
@@ -71,6 +74,12 @@ impl Principal {
         })
     }
 
+    pub(super) fn of_user_id(text: &str) -> Option<Self> {
+        let digits = text.strip_prefix(USER_ID_PREFIX)?;
+        let is_id = digits.len() == ENTITY_ID_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_id.then(|| Self::UserId(text.to_owned()))
+    }
+
     /// Whether this is the client of a request. An account counts only where it takes rights away.
     pub(super) fn is(&self, request: &PolicyRequest<'_>, counts_account: bool) -> bool {
         let is_account = counts_account && request.principal.is_some();
@@ -81,6 +90,8 @@ impl Principal {
             Self::Canonical(id) => request
                 .user
                 .map_or(is_account && id == request.cluster_id, |user| id == user),
+            Self::UserId(id) => (request.user.or(request.principal))
+                .is_some_and(|name| entity_id(USER_ID_PREFIX, name, request.user_stamp) == *id),
             Self::Role(name) => request.role == Some(name),
             // The ARN of a session with several roles has them all, joined by commas.
             Self::Session { role, name } => {

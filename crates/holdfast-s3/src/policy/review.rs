@@ -3,11 +3,14 @@
 //! A *fault* refuses a policy that is being set. A stored policy with a fault still loads and means
 //! what it meant, and the fault becomes one of its warnings. Mostly a flaw is a fault if it leaves
 //! something unprotected, and a warning if it only grants less than it seems to.
+//!
+//! An *unenforceable* restriction is a fault that release 0.4.0 has accepted. Only a server refuses it, because only a
+//! server knows whether the text is already stored (rule I8).
 
 use crate::model::names::{ACCOUNT, check_bucket_name};
 use crate::policy::condition::{Condition, Test, whole_number_or_day};
 use crate::policy::context::ANONYMOUS;
-use crate::policy::keys::{ConditionKey, Fact, ValueKind, WriteFact};
+use crate::policy::keys::{ConditionKey, Fact, PRINCIPAL_TAGS, ValueKind, WriteFact};
 use crate::policy::pattern::{Budget, Pattern};
 use crate::policy::principal::Principal;
 use crate::policy::{Permission, PolicyHolder, PolicyRequest, Statement, actions};
@@ -22,6 +25,7 @@ pub(super) struct Findings {
     /// The number of the statement that is being read.
     pub(super) statement: u32,
     pub(super) faults: Vec<String>,
+    pub(super) unenforceable: Vec<String>,
     pub(super) warnings: Vec<String>,
     /// Release 0.2.0 cannot parse the policy.
     pub(super) is_new: bool,
@@ -33,10 +37,44 @@ impl Findings {
     }
 
     pub(super) fn note(&mut self, is_fault: bool, text: &str) {
-        let text = format!("in statement {}, {text:.380}", self.statement).replace(char::is_control, "\u{FFFD}");
-        let list = if is_fault { &mut self.faults } else { &mut self.warnings };
-        if list.len() < FINDINGS_MAX && !list.contains(&text) {
-            list.push(text);
+        let text = self.located(text);
+        push_once(if is_fault { &mut self.faults } else { &mut self.warnings }, text);
+    }
+
+    pub(super) fn note_unenforceable(&mut self, text: &str) {
+        let text = self.located(text);
+        push_once(&mut self.unenforceable, text);
+    }
+
+    /// Takes over the flaws that a review of the same statement has found for its identity actions.
+    pub(super) fn adopt_as_unenforceable(&mut self, other: Self) {
+        for text in other.faults.into_iter().chain(other.unenforceable) {
+            if !self.faults.contains(&text) {
+                push_once(&mut self.unenforceable, text);
+            }
+        }
+    }
+
+    fn located(&self, text: &str) -> String {
+        format!("in statement {}, {text:.380}", self.statement).replace(char::is_control, "\u{FFFD}")
+    }
+
+    /// No request has the tags of its user, so a statement that restricts by one spares the users that it means.
+    pub(super) fn review_principal_tags(&mut self, statement: &Statement) {
+        let denies = statement.effect == Permission::Denied;
+        let resources = (statement.resources.listed.iter()).filter(|_| denies != statement.resources.is_negated);
+        let mut restricting: Vec<_> = resources.flat_map(Pattern::variables).collect();
+        for condition in &statement.conditions {
+            restricting.extend((denies != condition.if_missing).then_some(&condition.key));
+            let values = condition.patterns().filter(|_| denies != condition.is_negated);
+            restricting.extend(values.flat_map(Pattern::variables));
+        }
+        if let Some(key) = restricting.iter().find(|key| key.fact == Fact::Absent(PRINCIPAL_TAGS)) {
+            self.note_unenforceable(&format!(
+                "{:.128} restricts nobody, because policies cannot read the tags of users; attach the policy to a \
+                 group, or use aws:username",
+                key.name
+            ));
         }
     }
 
@@ -118,6 +156,18 @@ impl Findings {
             let forms = "arn:aws:iam:::user/NAME, or arn:aws:iam:::role/ROLE for all sessions of a role";
             self.note(is_void, &format!("a value of {name} never occurs; write {forms}"));
         }
+        let is_foreign_id = |value: &&String| {
+            let rest = value.strip_prefix("AIDA").or_else(|| value.strip_prefix("AROA"));
+            rest.is_some_and(|rest| rest.starts_with(['*', '?']) || rest.contains(':'))
+        };
+        if let Some(value) = values.iter().find(is_foreign_id)
+            && *fact == Fact::UserId
+            && denies != condition.is_negated
+        {
+            self.note_unenforceable(&format!(
+                "{name} never matches {value:.64}; name a whole UserId or the id of a key, or use aws:PrincipalArn"
+            ));
+        }
         let is_ours = |value: &String| value == ACCOUNT || value == ANONYMOUS || value.contains(['*', '$']);
         if matches!(fact, Fact::PrincipalAccount | Fact::ResourceAccount) && is_plain && !values.iter().any(is_ours) {
             self.warn(&format!(
@@ -144,6 +194,7 @@ impl Findings {
                 _ => {}
             }
         }
+        self.review_principal_tags(statement);
         self.is_new |= statement.patterns().any(Pattern::has_new_variables);
         if denies && let Some(action) = actions::unasked_variant(&actions) {
             self.warn(&format!(
@@ -196,5 +247,11 @@ impl Findings {
                 "s3:signatureAge is 0 for every URL that is signed with SigV2; deny s3:signatureversion AWS, too";
             self.warnings.push(text.to_owned());
         }
+    }
+}
+
+fn push_once(list: &mut Vec<String>, text: String) {
+    if list.len() < FINDINGS_MAX && !list.contains(&text) {
+        list.push(text);
     }
 }

@@ -118,6 +118,32 @@ fn what_grants_less_or_more_than_it_seems_is_warned_about() {
 }
 
 #[test]
+fn a_restriction_by_what_no_client_has_is_unenforceable() {
+    let tag = "aws:PrincipalTag/kind";
+    let allow_when = |operator: &str| json!({"Condition": {operator: {tag: "a"}}});
+    let on_tag = |effect: &str| json!({"Effect": effect, "Resource": "arn:aws:s3:::photos/${aws:PrincipalTag/kind}/*"});
+    for (change, is_enforceable) in [
+        (when("s3:*", "StringEquals", tag, "a"), false),
+        (when("s3:*", "StringNotEquals", tag, "a"), true),
+        (allow_when("StringEquals"), true),
+        (allow_when("StringNotEquals"), false),
+        (on_tag("Allow"), true),
+        (on_tag("Deny"), false),
+        (when("s3:*", "StringLike", "aws:userid", "AROAEXAMPLE:*"), false),
+        (when("s3:*", "StringLike", "aws:userid", "AIDA*"), false),
+        (when("s3:*", "StringLike", "aws:userid", "AIDAN"), true),
+    ] {
+        let text = of_key(change);
+        let policy = AccessPolicy::parse(&text, KEY).unwrap();
+        assert_eq!(
+            policy.require_enforceable(&text, None).is_ok(),
+            is_enforceable,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn ready_made_policies_have_no_warning_and_suit_every_release() {
     for (rights, prefix) in [
         (vec![KeyRight::Read, KeyRight::Write], "a*/"),

@@ -32,6 +32,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.refused_deletions());
         findings.extend(self.outdated_import());
         findings.extend(self.stalled_imports());
+        findings.extend(self.unenforced_policies());
         findings.extend(self.lagging_replications());
         findings
     }

@@ -199,6 +199,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::EventQueueFull | Kind::EventsWaiting => "No event is lost, but a full queue refuses writes.",
         Kind::AuditFailing | Kind::AuditDropped => "The log may miss requests.",
         Kind::ReplicationBehind => "Losing this cluster would lose the writes that were not sent.",
+        Kind::PolicyUnenforced => "Clients may do what a policy seems to forbid.",
         Kind::ImportStalled => "Objects that are not copied yet depend on the source.",
         Kind::ImportOutdated => "What MinIO has stored since is only in its own files.",
         Kind::RestoreUnfinished => "Objects that are not restored yet are only in the archive.",

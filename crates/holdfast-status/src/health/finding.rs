@@ -5,6 +5,7 @@ use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
 use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
 use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
 use holdfast_objects::features::replication::REPLICATION_BEHIND;
+use holdfast_objects::features::unenforced_policies::POLICY_UNENFORCED;
 use holdfast_objects::server::conditions::CLOCK_JUMPED;
 
 /// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
@@ -77,6 +78,7 @@ pub enum FindingKind {
     AuditFailing,
     AuditDropped,
     ReplicationBehind,
+    PolicyUnenforced,
     ImportStalled,
     ImportOutdated,
     RestoreUnfinished,
@@ -129,6 +131,7 @@ impl FindingKind {
         Self::AuditFailing,
         Self::AuditDropped,
         Self::ReplicationBehind,
+        Self::PolicyUnenforced,
         Self::ImportStalled,
         Self::ImportOutdated,
         Self::RestoreUnfinished,
@@ -194,6 +197,7 @@ impl FindingKind {
             Self::AuditFailing => AUDIT_FAILING,
             Self::AuditDropped => AUDIT_DROPPED,
             Self::ReplicationBehind => REPLICATION_BEHIND,
+            Self::PolicyUnenforced => POLICY_UNENFORCED,
             Self::ImportStalled => IMPORT_STALLED,
             Self::ImportOutdated => IMPORT_OUTDATED,
             Self::ChunkShort => "chunk_short",
@@ -240,6 +244,7 @@ impl FindingKind {
             Self::AuditFailing => "The audit log is behind.",
             Self::AuditDropped => "A log has gaps.",
             Self::ReplicationBehind => "A replication is behind.",
+            Self::PolicyUnenforced => "A policy is not fully enforced.",
             Self::ImportStalled => "An import is stalled.",
             Self::ImportOutdated => "An import is outdated.",
             Self::RestoreUnfinished => "A restore is unfinished.",
@@ -267,6 +272,7 @@ impl FindingKind {
             self,
             Self::BackupOld
                 | Self::AuditDropped
+                | Self::PolicyUnenforced
                 | Self::Converting
                 | Self::DiskLow
                 | Self::DiskUnused
@@ -363,6 +369,7 @@ impl FindingKind {
             Self::AuditFailing => "audit records wait for their target",
             Self::AuditDropped => "records of a log were dropped lately",
             Self::ReplicationBehind => "a bucket is not fully replicated",
+            Self::PolicyUnenforced => "a stored policy has a statement that cannot do what it says",
             Self::ImportStalled => "an import makes no progress",
             Self::ImportOutdated => {
                 "MinIO has [used its volume after the import](../reference/minio.md#if-minio-runs-again)"
@@ -461,6 +468,10 @@ impl FindingKind {
             }
             Self::ReplicationBehind => {
                 "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
+            }
+            Self::PolicyUnenforced => {
+                "set that policy again without the statement; `holdfast policy show`, `bucket policy`, `user show` and \
+                 their like print it"
             }
             Self::ImportStalled => {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"

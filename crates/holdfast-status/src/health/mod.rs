@@ -30,6 +30,7 @@ mod metadata;
 mod moves;
 mod outage;
 mod pieces;
+mod policies;
 mod protection;
 mod recovery;
 mod refill;

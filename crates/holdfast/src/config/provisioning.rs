@@ -7,10 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use holdfast_objects::backend::ClusterDefaults;
+use holdfast_s3::policy::dialect::Dialect;
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize, Debug, Clone, Default, PartialEq, Eq)]
 pub struct Provisioning {
+    /// The dialect in which the clients of the other server write their policies.
+    pub default_dialect: Dialect,
     /// A configured secret of the root key replaces the cluster's whenever it differs from that of the last start,
     /// unless the cluster has other servers.
     pub follows_root_secret: bool,

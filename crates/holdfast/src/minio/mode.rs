@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use holdfast_api::http::TlsReloader;
 use holdfast_node::cluster::RootKey;
 use holdfast_objects::backend::ClusterDefaults;
+use holdfast_s3::policy::dialect::Dialect;
 use holdfast_terminal::failure::Failure;
 use serde_json::json;
 
@@ -69,6 +70,7 @@ pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<S
     let mut wanted = provisioning::translate(&mut variables, &mut settings, &mut warnings)?;
     let seeded = provisioning::seeded_policies(&volumes, &mut settings, &mut warnings);
     wanted.public_buckets.extend(seeded);
+    wanted.default_dialect = Dialect::Minio;
     wanted.follows_root_secret = root.is_some();
     (wanted.import, wanted.receipt) = (import, import::receipt(&volumes));
     let has_minio = volumes.contents.iter().any(|content| content.has_minio);

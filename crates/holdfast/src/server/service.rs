@@ -100,6 +100,7 @@ pub fn api_config(
         links_follow_request: config.advertises_private_name(),
         rest_advertise: config.rest_advertise.clone(),
         region: config.region.clone(),
+        default_dialect: config.provisioning.default_dialect,
         website_hosts: config.website_hosts.clone(),
         base_domains: config.base_domains.clone(),
         cors_origins: config.cors_origins.clone(),

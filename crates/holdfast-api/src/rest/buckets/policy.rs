@@ -6,7 +6,7 @@ use holdfast_client::types::buckets::{BucketPolicyJson, NewBucketPolicy};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_objects::access::policy_review::bucket_policy_warnings;
-use holdfast_objects::access::{self, WantedAction, unsigned_writes_warning};
+use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::buckets::policy::{set_bucket_policy, switches_unsigned_writes};
 use holdfast_s3::policy::ready_made::public_read;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -51,7 +51,7 @@ pub(crate) async fn read(
     let wanted = WantedAction::on_bucket("GetBucketPolicy");
     let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     let is_public = access::has_public_policy(&app.backend, &bucket);
-    let warnings = bucket_policy_warnings(&app.backend, &bucket);
+    let warnings = bucket_policy_warnings(&app.backend, &bucket).await;
     Ok(policy_json(bucket.access.policy.as_deref(), is_public, warnings))
 }
 
@@ -115,8 +115,7 @@ pub(crate) async fn replace(
         access,
         ..Bucket::clone(&bucket)
     };
-    let mut warnings = parsed.warnings();
-    warnings.extend(unsigned_writes_warning(&changed, &parsed));
+    let warnings = bucket_policy_warnings(&app.backend, &changed).await;
     Ok(policy_json(Some(text), is_public, warnings))
 }
 

@@ -1,5 +1,5 @@
-//! IAM's actions on managed policies, which are Holdfast's named policies. A policy has one version, `v1`, and a new
-//! default version replaces it.
+//! IAM's actions on managed policies, which are Holdfast's named policies. A policy has one version, and a new
+//! default version replaces it under a greater id.
 
 use holdfast_objects::access::identity::{Labels, StoredPolicy};
 use holdfast_objects::admin::identity::{IfExists, PolicyUses};
@@ -11,7 +11,9 @@ use holdfast_s3::policy::dialect::Dialect;
 use super::call::{IamCall, IamResult};
 use super::{groups, users};
 
-const VERSION: &str = "v1";
+fn version_id(policy: &StoredPolicy) -> String {
+    format!("v{}", policy.version())
+}
 
 fn attachment_count(uses: Option<&PolicyUses>) -> usize {
     uses.map_or(0, |uses| uses.users.len() + uses.groups.len() + uses.roles.len())
@@ -28,7 +30,7 @@ fn describe(name: &str, policy: &StoredPolicy, uses: Option<&PolicyUses>) -> Val
     };
     let mut elements = entity.elements();
     elements.extend([
-        ("DefaultVersionId", Value::text(VERSION)),
+        ("DefaultVersionId", Value::Text(version_id(policy))),
         ("AttachmentCount", Value::Text(attachment_count(uses).to_string())),
         ("PermissionsBoundaryUsageCount", Value::text("0")),
         ("IsAttachable", Value::text("true")),
@@ -42,7 +44,7 @@ fn describe(name: &str, policy: &StoredPolicy, uses: Option<&PolicyUses>) -> Val
 
 fn version(policy: &StoredPolicy) -> Elements {
     vec![
-        ("VersionId", Value::text(VERSION)),
+        ("VersionId", Value::Text(version_id(policy))),
         ("IsDefaultVersion", Value::text("true")),
         ("CreateDate", Value::Date(policy.updated_ms)),
     ]
@@ -200,8 +202,12 @@ pub(super) async fn create_version(call: &IamCall<'_>) -> IamResult<Elements> {
 /// Serves the actions that have a `VersionId`. None of them has anything to change.
 pub(super) async fn use_version(call: &IamCall<'_>) -> IamResult<Elements> {
     let (name, policy) = named_policy(call).await?;
-    if call.request.text("VersionId") != VERSION {
-        let message = format!("The policy {name} has no such version. Its only version is {VERSION}.");
+    let id = version_id(&policy);
+    if call.request.text("VersionId") != id {
+        let message = format!(
+            "The policy {name} has only the version {id}, because this server keeps no replaced text. To return to \
+             one, send it with CreatePolicyVersion."
+        );
         return Err(NoSuchEntity.because(message).into());
     }
     match call.request.action {
@@ -220,6 +226,6 @@ pub(super) async fn use_version(call: &IamCall<'_>) -> IamResult<Elements> {
 
 pub(super) async fn list_versions(call: &IamCall<'_>) -> IamResult<Elements> {
     let (_, policy) = named_policy(call).await?;
-    let versions = [(VERSION.to_owned(), policy)];
+    let versions = [(version_id(&policy), policy)];
     Ok((call.request).page("Versions", &versions, &|_, policy| Value::Structure(version(policy))))
 }

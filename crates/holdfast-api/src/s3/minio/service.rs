@@ -3,6 +3,7 @@
 //!
 //! **Invariant**: the client is authorized again after each wait, so a delayed request ends with its key's rights.
 
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
@@ -33,6 +34,10 @@ pub(super) struct AdminRequest {
     pub(super) query: String,
     /// Identifies the client. It becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
+    /// This and the next field are for the conditions of policies. A gateway of release 0.4.0 sends neither.
+    pub(super) address: Option<IpAddr>,
+    #[serde(default)]
+    pub(super) is_tls: bool,
     #[serde(skip)]
     pub(super) body: Vec<u8>,
 }
@@ -173,7 +178,8 @@ impl MinioAdmin {
             let message = "A gateway cannot forward this call. Send it to a node.";
             return Err(NotImplemented.because(message).into());
         };
-        let (request, source) = (AdminRequest { body, ..request }, RequestSource::default());
+        let (request, mut source) = (AdminRequest { body, ..request }, RequestSource::default());
+        (source.address, source.is_tls) = (request.address, request.is_tls);
         Ok(self.execute(call, &request, &source).await)
     }
 }

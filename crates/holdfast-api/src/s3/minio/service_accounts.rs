@@ -12,6 +12,7 @@ use holdfast_objects::admin::identity::{AdminError, Identities, KeyChange, new_k
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::error::ErrorCode::AccessDenied;
+use holdfast_s3::policy::IdentityAction;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -92,10 +93,10 @@ impl<'a> ManagedKeys<'a> {
         Ok(keys)
     }
 
-    async fn get(&self, id: &str) -> MinioResult<AccessKey> {
+    async fn get(&self, id: &str, wanted: IdentityAction) -> MinioResult<AccessKey> {
         let key = match self {
             Self::All { identities, .. } => Some(identities.key(id).await?),
-            Self::Own(owner) => owner.get(id).await?,
+            Self::Own(owner) => owner.get(id, wanted).await?,
         };
         key.filter(is_service_account)
             .ok_or_else(MinioError::no_such_service_account)
@@ -168,7 +169,9 @@ pub(super) async fn add(input: &CallInput<'_>) -> Reply {
 
 pub(super) async fn info(input: &CallInput<'_>) -> Reply {
     let keys = ManagedKeys::of(input).await?;
-    let key = keys.get(input.required("accessKey")?).await?;
+    let key = keys
+        .get(input.required("accessKey")?, IdentityAction::ListOwnKeys)
+        .await?;
     let (mut account, as_sent) = (keys.describe(&key), KeyDetails::of(&key).minio_policy);
     account["policy"] = as_sent.as_deref().or(key.policy.as_deref()).unwrap_or_default().into();
     account["userProvider"] = "builtin".into();
@@ -239,7 +242,7 @@ pub(super) async fn update(input: &CallInput<'_>) -> Reply {
         change.expires_s.map(|_| "expiry"),
     ];
     input.audit(id, &Vec::from_iter(changed.into_iter().flatten()).join(", "));
-    keys.get(id).await?;
+    keys.get(id, IdentityAction::UpdateOwnKey).await?;
     match &keys {
         ManagedKeys::All { identities, .. } => identities.change_key(id, &change).await?,
         ManagedKeys::Own(owner) => owner.change(id, &change).await?,
@@ -250,7 +253,7 @@ pub(super) async fn update(input: &CallInput<'_>) -> Reply {
 pub(super) async fn delete(input: &CallInput<'_>) -> Reply {
     let (keys, id) = (ManagedKeys::of(input).await?, input.required("accessKey")?);
     input.audit(id, "");
-    keys.get(id).await?;
+    keys.get(id, IdentityAction::DeleteOwnKey).await?;
     match &keys {
         ManagedKeys::All { identities, .. } => identities.delete_key(id).await?,
         ManagedKeys::Own(owner) => owner

@@ -1,6 +1,6 @@
 //! Decides who gets a temporary key, with which roles and policies, and for how long.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdfast_node::clock::unix_ms;
@@ -10,6 +10,9 @@ use holdfast_s3::error::ErrorCode::AccessDenied;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::limits::ATTACHED_POLICIES_MAX;
 use holdfast_s3::model::names::check_policy_name;
+use holdfast_s3::policy::dialect::Dialect;
+use holdfast_s3::policy::{AccessPolicy, IdentityAction, PolicyHolder};
+use holdfast_s3::sts::{denials_in, session_policy};
 
 use super::claims::CarriedClaims;
 use super::id_token::WebIdentity;
@@ -17,6 +20,7 @@ use super::rights::PARENT_TICKETS;
 use super::roles::{self, StoredRole};
 use super::token::{KeyOrigin, SessionToken, TokenDetails};
 use crate::access::identity::{NamedPolicy, named_policy};
+use crate::access::policy_review::require_readable;
 use crate::access::{Authenticator, Caller};
 use crate::backend::Backend;
 use crate::backend::oidc::new_stamp;
@@ -29,6 +33,8 @@ const GROUPS_LOOKED_UP_MAX: usize = 1_000;
 
 /// What a client asks for.
 pub struct WantedKey<'a> {
+    /// Whether the request is `AssumeRole`, which may name no role.
+    pub is_assume_role: bool,
     pub role: Option<&'a str>,
     pub name: &'a str,
     pub duration_s: u64,
@@ -47,25 +53,49 @@ impl WantedKey<'_> {
         if parent.temporary.is_some() {
             return Err(AccessDenied.because("A temporary key cannot get another one. Ask with an access key."));
         }
-        let client = &verifier.backend().client;
+        let (backend, client) = (verifier.backend(), &verifier.backend().client);
+        if self.is_assume_role {
+            parent.require_undenied(backend, IdentityAction::AssumeRole, self.role.unwrap_or_default())?;
+        }
         let ticket = verifier.ticket(parent, PARENT_TICKETS).await;
         let origin = KeyOrigin::Parent(ticket.map_err(OperationError::Read)?);
-        let Some(role) = self.role else {
-            return Ok(self.token(origin, &[], &[]));
+        let mut token = match self.role {
+            Some(role) => self.token(origin, &stored(client, role).await?, &names_of(parent)),
+            None => self.token(origin, &[], &[]),
         };
-        let token = self.token(origin, &stored(client, role).await?, &names_of(parent));
         // Tools written for MinIO invent an ARN. Where no role was ever stored, none can be meant.
-        if token.roles.is_empty() && !stored(client, "").await?.is_empty() {
+        if let Some(role) = self.role.filter(|_| token.roles.is_empty())
+            && !stored(client, "").await?.is_empty()
+        {
             return Err(AccessDenied.because(format!(
                 "{} may not assume the role {role}. See `holdfast role list`, or ask for the key's own rights with the \
                  RoleArn arn:xxx:xxx:xxx:xxxx.",
                 parent.principal
             )));
         }
+        // Without a role, `AssumeRole` gives what `GetSessionToken` gives.
+        if token.roles.is_empty() {
+            let name = parent.user().unwrap_or(parent.principal());
+            parent.require_undenied(backend, IdentityAction::GetSessionToken, name)?;
+        }
+        let held = parent.user_rights.iter().flat_map(|rights| &rights.policies);
+        token.policy = self.session_policy(backend, held.map(|held| held.policy.dialect).collect())?;
         Ok(token)
     }
 
-    /// Without a role, the key gets all roles that trust the identity, and the policies that its groups name.
+    /// Reads the session's policy in the dialects of the client's named policies, or without any in the server's.
+    fn session_policy(&self, backend: &Backend, mut dialects: Vec<Dialect>) -> S3Result<Option<String>> {
+        let Some(text) = self.policy else { return Ok(None) };
+        if dialects.is_empty() {
+            dialects.push(backend.default_dialect);
+        }
+        let text = session_policy(text, &dialects)?;
+        require_readable(backend, &AccessPolicy::stored(&text, PolicyHolder::AccessKey)?)?;
+        Ok(Some(text))
+    }
+
+    /// Without a role, the key gets all roles that trust the identity, and the policies that its groups name. With one,
+    /// it gets that role, and only the denials of those policies.
     pub async fn for_web(&self, verifier: &Authenticator, who: &WebIdentity) -> S3Result<SessionToken> {
         let (backend, provider) = (verifier.backend(), &who.provider_name);
         let groups = who
@@ -86,20 +116,24 @@ impl WantedKey<'_> {
             return Err(AccessDenied.because("More than 10 roles trust you. Ask for one of them, or have some merged."));
         }
         let mut named = Vec::new();
-        if self.takes_policies_of_groups(who) {
-            named = policies_of_groups(backend, who).await?;
+        if who.provider.config.groups_name_policies {
+            named = policies_of_groups(backend, who, self.role.is_some()).await?;
         }
-        if token.roles.is_empty() && named.is_empty() {
+        if token.roles.is_empty() && (named.is_empty() || self.role.is_some()) {
             return Err(AccessDenied.because(self.why_untrusted(who, &names)));
         }
-        token.named_policies = (named.iter().map(|policy| (policy.name.to_string(), policy.stamp))).collect();
+        let stamps = (named.iter().map(|policy| (policy.name.to_string(), policy.stamp))).collect();
+        match token.details.as_mut().filter(|_| self.role.is_some()) {
+            Some(details) => details.denials_of = stamps,
+            None => token.named_policies = stamps,
+        }
         if token.room_for_claims() == 0 {
             return Err(AccessDenied.because(
                 "The names of your roles and policies do not fit into a temporary key. Ask for one role, or have some \
                  policies merged.",
             ));
         }
-        let mut texts: Vec<&str> = self.policy.into_iter().collect();
+        let mut texts: Vec<&str> = Vec::new();
         for (name, role) in &roles {
             if let Some(role) = role
                 && token.roles.iter().any(|[held, _]| held == name)
@@ -110,11 +144,13 @@ impl WantedKey<'_> {
                 named.extend(of_role.map_err(OperationError::Read)?.into_iter().flatten());
             }
         }
+        let policy = self.session_policy(backend, named.iter().map(|policy| policy.dialect).collect())?;
+        token.policy.clone_from(&policy);
         texts.extend(named.iter().map(|policy| policy.translation.text.as_str()));
+        texts.extend(policy.as_deref());
         with_claims(token, who, &texts)
     }
 
-    /// A client that asks for a role gets that role alone.
     fn takes_policies_of_groups(&self, who: &WebIdentity) -> bool {
         self.role.is_none() && who.provider.config.groups_name_policies
     }
@@ -158,17 +194,22 @@ impl WantedKey<'_> {
             origin,
             roles,
             named_policies: [].into(),
-            policy: self.policy.map(str::to_owned),
+            policy: None,
             details: Some(TokenDetails {
                 issued_s: now_s,
                 claims: None,
+                denials_of: BTreeMap::new(),
             }),
         }
     }
 }
 
 /// The policies that are named like groups of the token. None is left out for lack of room, because it may have a `Deny`.
-async fn policies_of_groups(backend: &Backend, who: &WebIdentity) -> S3Result<Vec<Arc<NamedPolicy>>> {
+async fn policies_of_groups(
+    backend: &Backend,
+    who: &WebIdentity,
+    only_denying: bool,
+) -> S3Result<Vec<Arc<NamedPolicy>>> {
     let mut names = BTreeSet::from_iter(who.groups());
     names.retain(|name| check_policy_name(name).is_ok());
     if names.len() > GROUPS_LOOKED_UP_MAX {
@@ -180,6 +221,7 @@ async fn policies_of_groups(backend: &Backend, who: &WebIdentity) -> S3Result<Ve
     for name in names {
         policies.extend(named_policy(backend, name, None).await.map_err(OperationError::Read)?);
     }
+    policies.retain(|policy| !only_denying || denials_in(&policy.translation.text).is_some());
     if policies.len() > ATTACHED_POLICIES_MAX {
         return Err(AccessDenied.because(format!(
             "Your groups name more than {ATTACHED_POLICIES_MAX} policies. Ask for a role, or have some merged."

@@ -1,5 +1,6 @@
 //! Turns a session token into a client, with the rights that its parent and its roles have now.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -8,7 +9,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_s3::error::ErrorCode::{AccessDenied, ExpiredToken, InvalidToken};
 use holdfast_s3::response::sts::IssuedKey;
 use holdfast_s3::signature::{Signature, SignedPayload};
-use holdfast_s3::sts::DURATION_S_MAX;
+use holdfast_s3::sts::{DURATION_S_MAX, denials_in};
 
 use super::claims::CarriedClaims;
 use super::issue::names_of;
@@ -108,14 +109,20 @@ impl Authenticator {
                 {
                     return Ok(None);
                 }
-                let Some(role_policies) = Box::pin(named_by_groups(self.backend(), &token, claims)).await? else {
+                let named = |names| Box::pin(named_by_groups(self.backend(), names, claims));
+                let denying = match details {
+                    Some(details) => named(&details.denials_of).await?,
+                    None => Some(Vec::new()),
+                };
+                let Some((role_policies, denying)) = named(&token.named_policies).await?.zip(denying) else {
                     return Ok(None);
                 };
+                let denials = denying.iter().filter_map(|policy| denials_in(&policy.translation.text));
                 let principal = format!("{name}:{subject}");
                 (
                     Caller {
                         principal,
-                        policies: Some(Vec::new()),
+                        policies: Some(denials.map(Arc::from).collect()),
                         has_only_named_policies: !role_policies.is_empty(),
                         role_policies,
                         source,
@@ -200,10 +207,10 @@ impl HeldRoles {
 /// key does not carry. Without that policy, the key might miss a `Deny`.
 async fn named_by_groups(
     backend: &Backend,
-    token: &SessionToken,
+    names: &BTreeMap<String, u64>,
     claims: &CarriedClaims,
 ) -> Result<Option<Vec<Arc<NamedPolicy>>>, ReadFault> {
-    let named = roles::resolve(backend, &token.named_policies).await?;
+    let named = roles::resolve(backend, names).await?;
     Ok(named.filter(|named| suffice_for_all(claims, named)))
 }
 

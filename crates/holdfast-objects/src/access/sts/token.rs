@@ -61,14 +61,19 @@ pub(crate) struct TokenDetails {
     pub(crate) issued_s: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claims: Option<CarriedClaims>,
+    /// For a key that has asked for one role: the policies with a `Deny` that its groups name, each with its stamp.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) denials_of: BTreeMap<String, u64>,
 }
 
 impl SessionToken {
     /// How many bytes of JSON are left for claims. 0: the token is too large even without them.
     pub(crate) fn room_for_claims(&self) -> usize {
         let used = self.encode(None).len() - self.policy.as_ref().map_or(0, String::len);
+        let denials = (self.details.as_ref().map(|details| &details.denials_of)).filter(|names| !names.is_empty());
+        let denials_bytes = denials.map_or(0, |names| json!({ "denials_of": names }).to_string().len());
         // The details are in base64.
-        (BYTES_MAX.saturating_sub(used) / 4 * 3).saturating_sub(DETAILS_OVERHEAD_BYTES)
+        (BYTES_MAX.saturating_sub(used) / 4 * 3).saturating_sub(DETAILS_OVERHEAD_BYTES + denials_bytes)
     }
 
     pub fn seal(&self, key: &[u8; 32]) -> IssuedKey {
@@ -244,6 +249,7 @@ mod tests {
         let details = Some(TokenDetails {
             issued_s: 1_767_323_045,
             claims: CarriedClaims::select(&claims.into(), &[], token.room_for_claims()).ok(),
+            denials_of: BTreeMap::new(),
         });
         let full = SessionToken {
             details,

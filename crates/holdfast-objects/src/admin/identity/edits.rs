@@ -10,6 +10,7 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
 use super::error::{AdminError, AdminResult};
 use crate::access::identity::{Grants, Labels, StoredGroup, StoredUser};
+use crate::access::policy_review::require_enforceable;
 
 // The limits of labels are those of AWS's IAM API. All but the first count characters.
 const TAGS_MAX: usize = 50;
@@ -104,6 +105,7 @@ impl IdentityChange {
         check_counts(0, user.groups.len())?;
         user.is_enabled = self.is_enabled.unwrap_or(user.is_enabled);
         user.boundary = self.boundary.clone().unwrap_or(user.boundary);
+        require_enforceable(user.boundary.as_deref(), old.boundary.as_deref()).map_err(AdminError::malformed)?;
         user.labels = self.labels.clone().unwrap_or(user.labels);
         if user != *old {
             user.updated_ms = now_ms;
@@ -129,6 +131,8 @@ impl IdentityChange {
     fn edit_grants(&self, grants: &mut Grants, targets: &Targets) -> AdminResult<()> {
         self.policies.apply(&mut grants.policies, &targets.policies);
         for (name, text) in &self.inline {
+            let stored = grants.inline.get(name).map(String::as_str);
+            require_enforceable(text.as_deref(), stored).map_err(AdminError::malformed)?;
             match text {
                 Some(text) => grants.inline.insert(name.clone(), text.clone()),
                 None => grants.inline.remove(name),

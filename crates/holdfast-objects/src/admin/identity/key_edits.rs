@@ -11,6 +11,7 @@ use super::edits::{check_description, check_text};
 use super::error::{AdminError, AdminResult};
 use crate::access::identity::KeyDetails;
 use crate::access::keys::{KEY_TEXTS_BYTES_MAX, new_secret};
+use crate::access::policy_review::require_enforceable;
 
 const NAME_CHARS_MAX: usize = 256;
 
@@ -50,8 +51,11 @@ pub(super) fn check_credentials(key: &AccessKey, secret: &str) -> AdminResult<()
         .map_err(|why| AdminError::Invalid(why.to_owned()))
 }
 
-/// Refuses a key whose texts do not fit its row. An `old` key that is too large can still be disabled or shortened.
-pub(super) fn require_fit(key: &AccessKey, old: Option<&AccessKey>) -> AdminResult<()> {
+/// Refuses a key whose texts cannot be enforced, or do not fit its row. Such an `old` key can still be changed otherwise.
+pub(super) fn check_texts(key: &AccessKey, old: Option<&AccessKey>) -> AdminResult<()> {
+    require_enforceable(key.policy.as_deref(), old.and_then(|old| old.policy.as_deref()))
+        .and_then(|()| require_enforceable(key.boundary.as_deref(), old.and_then(|old| old.boundary.as_deref())))
+        .map_err(AdminError::malformed)?;
     let texts_bytes = |key: &AccessKey| -> usize {
         let details = key.identity.as_ref().and_then(|identity| identity.details.as_ref());
         let texts = key.policy.iter().chain(&key.boundary).chain(details);

@@ -12,7 +12,7 @@ use holdfast_node::cluster::is_secret_of;
 use parking_lot::Mutex;
 
 use super::error::{AdminError, AdminResult, Kind, unfinished};
-use super::key_edits::require_fit;
+use super::key_edits::check_texts;
 use super::rows;
 use crate::access::identity::{Row, StoredUser, user_row};
 use crate::access::keys::{belongs_to, is_alive, is_user, keys_where};
@@ -42,7 +42,7 @@ pub(in crate::admin) async fn insert(
 ) -> AdminResult<AccessKey> {
     let (client, id) = (&backend.client, key.id.as_str());
     let taken = || AdminError::Exists(Kind::Key, id.to_owned());
-    require_fit(&key, None)?;
+    check_texts(&key, None)?;
     let is_plain = is_key_id(id) && !key.needs_versions_level() && key.identity.is_none();
     if key.identity.is_some() {
         backend.require_level(IDENTITY_LEVEL)?;
@@ -158,7 +158,7 @@ pub(in crate::admin) async fn edit(
         let old = stored.ok_or_else(missing)?;
         let mut key = old.clone();
         edit(&mut key)?;
-        require_fit(&key, Some(old))?;
+        check_texts(&key, Some(old))?;
         if key.identity.is_some() && old.identity.is_none() {
             backend.require_level(IDENTITY_LEVEL)?;
         } else if key.needs_versions_level() && !seen.needs_versions_level() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::limits::POLICY_BYTES_MAX;
 use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
-use holdfast_s3::policy::dialect::{Dialect, translate};
+use holdfast_s3::policy::dialect::{Dialect, Translation, translate};
 
 use super::edits::check_labels;
 use super::error::{AdminError, AdminResult, Kind};
@@ -48,7 +48,7 @@ impl Identities<'_> {
         if_exists: IfExists,
     ) -> AdminResult<StoredPolicy> {
         require_changeable(name)?;
-        check_text(text, dialect)?;
+        let translation = check_text(text, dialect)?;
         labels.as_ref().map_or(Ok(()), check_labels)?;
         match self.policy(name).await {
             Err(AdminError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,
@@ -73,9 +73,7 @@ impl Identities<'_> {
             });
             (new.text, new.dialect) = (text.to_owned(), dialect);
             new.labels = labels.clone().unwrap_or(new.labels);
-            if old.as_ref() != Some(&new) {
-                new.updated_ms = now_ms;
-            }
+            admit_text(&mut new, &translation, old.as_ref(), now_ms)?;
             Ok(Row::Live(new))
         };
         rows::live(
@@ -100,11 +98,9 @@ impl Identities<'_> {
             let old = old.ok_or_else(|| rows::missing::<StoredPolicy>(name))?;
             let mut new = old.clone();
             edit(&mut new);
-            check_text(&new.text, new.dialect)?;
+            let translation = check_text(&new.text, new.dialect)?;
             check_labels(&new.labels)?;
-            if new != old {
-                new.updated_ms = now_ms;
-            }
+            admit_text(&mut new, &translation, Some(&old), now_ms)?;
             Ok(Row::Live(new))
         };
         let changed = rows::change::<StoredPolicy>(self.backend, name, &change).await?;
@@ -187,10 +183,27 @@ fn require_changeable(name: &str) -> AdminResult<()> {
     Ok(())
 }
 
-fn check_text(text: &str, dialect: Dialect) -> AdminResult<()> {
+/// Refuses a new text that cannot be enforced, and gives any other the next [`StoredPolicy::version`].
+fn admit_text(
+    new: &mut StoredPolicy,
+    meaning: &Translation,
+    old: Option<&StoredPolicy>,
+    now_ms: u64,
+) -> AdminResult<()> {
+    let stored = old
+        .filter(|old| old.dialect == new.dialect)
+        .map(|old| old.text.as_str());
+    (meaning.policy.require_enforceable(&new.text, stored)).map_err(AdminError::malformed)?;
+    if let Some(old) = old.filter(|_| stored != Some(new.text.as_str())) {
+        new.updated_ms = now_ms.max(old.updated_ms.max(old.created_ms).saturating_add(1));
+    }
+    Ok(())
+}
+
+fn check_text(text: &str, dialect: Dialect) -> AdminResult<Translation> {
     if text.len() > POLICY_BYTES_MAX {
         let why = format!("a policy may have at most {POLICY_BYTES_MAX} bytes");
         return Err(AdminError::LimitExceeded(why));
     }
-    translate(text, dialect).map(drop).map_err(AdminError::malformed)
+    translate(text, dialect).map_err(AdminError::malformed)
 }

@@ -16,7 +16,7 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use parking_lot::RwLock;
 
-use super::resolution::{NamedPolicy, ParsedRow, References, ResolvedUser, RightsOfKey};
+use super::resolution::{NamedPolicy, ParsedRow, References, ResolvedUser, RightsOfKey, UserRights};
 use super::rows::{GROUP_PREFIX, POLICY_PREFIX, Row, StoredGroup, StoredPolicy, StoredUser, USER_PREFIX};
 
 /// Enough for the greatest number of users, unless many have inline policies.
@@ -66,6 +66,16 @@ impl IdentityCache {
             self.0.write().keep_user(name, version, user);
         }
         Ok(rights)
+    }
+
+    /// `None` unless the user has a row, and is not locked out. The result is not cached.
+    pub(crate) async fn rights_of_user(
+        &self,
+        client: &ClusterClient,
+        name: &str,
+    ) -> Result<Option<Arc<UserRights>>, ReadFault> {
+        let user = RowReader::new(self, client).resolve(name).await?;
+        Ok(user.rights.ok().flatten())
     }
 
     /// The live or built-in policy of this name.
@@ -164,15 +174,15 @@ impl<'a> RowReader<'a> {
         Ok(parsed?.live())
     }
 
-    async fn resolve(&mut self, name: &Arc<str>) -> Result<ResolvedUser, ReadFault> {
-        let setting = [USER_PREFIX, &**name].concat();
+    async fn resolve(&mut self, name: &str) -> Result<ResolvedUser, ReadFault> {
+        let setting = [USER_PREFIX, name].concat();
         let value = self.value(&setting).await?;
         let user = self.cache.parsed(setting, value, parse_user)?;
         let found = match &user {
             Row::Live(user) if user.row.is_enabled => self.references(&user.row).await?,
             _ => References::default(),
         };
-        Ok(ResolvedUser::new(name, &user, &found))
+        Ok(ResolvedUser::new(&user, &found))
     }
 
     async fn references(&mut self, user: &StoredUser) -> Result<References, ReadFault> {
@@ -256,7 +266,7 @@ mod tests {
     fn resolving_a_user_again_takes_no_more_room() {
         let (mut kept, name) = (Kept::default(), Arc::from("ann"));
         for version in 0..3 {
-            let user = ResolvedUser::new(&name, &Row::Unwritten, &References::default());
+            let user = ResolvedUser::new(&Row::Unwritten, &References::default());
             kept.keep_user(&name, version, user);
             assert_eq!(kept.bytes, ENTRY_BYTES);
         }

@@ -89,7 +89,6 @@ impl HeldPolicy {
 /// What the row of an enabled user gives to all its keys.
 #[derive(Debug)]
 pub(crate) struct UserRights {
-    pub(crate) name: Arc<str>,
     pub(crate) stamp: u64,
     pub(crate) kind: UserKind,
     /// Its own and those of its groups, each once. One must allow a request, and none deny it (rule I1).
@@ -99,7 +98,7 @@ pub(crate) struct UserRights {
 }
 
 impl UserRights {
-    /// Rule I6.
+    /// Rule I6. A `Deny` in AWS's dialect may have conditions, so it is judged for each request (rule I8).
     pub(crate) fn is_operator(&self) -> bool {
         self.admin == AdminRights::All && self.boundary.is_none()
     }
@@ -197,15 +196,15 @@ pub(crate) type RightsOfKey = Result<Option<Arc<UserRights>>, Lockout>;
 pub(super) struct ResolvedUser {
     stamp: u64,
     kind: UserKind,
-    rights: RightsOfKey,
+    pub(super) rights: RightsOfKey,
 }
 
 impl ResolvedUser {
-    pub(super) fn new(name: &Arc<str>, user: &Row<Arc<ParsedRow<StoredUser>>>, found: &References) -> Self {
+    pub(super) fn new(user: &Row<Arc<ParsedRow<StoredUser>>>, found: &References) -> Self {
         let (stamp, kind, rights) = match user {
             Row::Unwritten => (0, UserKind::Tenant, Ok(None)),
             Row::Deleted => (0, UserKind::Tenant, Err(Lockout::DeletedUser)),
-            Row::Live(user) => (user.row.stamp, user.row.kind, rights_of(name, user, found)),
+            Row::Live(user) => (user.row.stamp, user.row.kind, rights_of(user, found)),
         };
         Self { stamp, kind, rights }
     }
@@ -223,13 +222,12 @@ impl ResolvedUser {
     }
 }
 
-fn rights_of(name: &Arc<str>, user: &ParsedRow<StoredUser>, found: &References) -> RightsOfKey {
+fn rights_of(user: &ParsedRow<StoredUser>, found: &References) -> RightsOfKey {
     let row = &user.row;
     if !row.is_enabled {
         return Err(Lockout::DisabledUser);
     }
     let mut rights = UserRights {
-        name: name.clone(),
         stamp: row.stamp,
         kind: row.kind,
         policies: Vec::new(),

@@ -57,6 +57,7 @@ pub struct StoredPolicy {
     pub dialect: Dialect,
     pub labels: Labels,
     pub created_ms: u64,
+    /// When its text was last replaced. It grows with every replacement, whatever the clock says.
     pub updated_ms: u64,
     /// The token of a deletion that is looking for references. It does not affect rights.
     pub deletion: Option<u64>,
@@ -113,6 +114,12 @@ impl StoredUser {
 }
 
 impl StoredPolicy {
+    /// 1 for the first text, and greater for each later one. Release 0.4.0 could not read a row with a counter.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.updated_ms.saturating_sub(self.created_ms).saturating_add(1)
+    }
+
     /// The policy that this name has without a row.
     #[must_use]
     pub fn built_in(name: &str) -> Option<Self> {

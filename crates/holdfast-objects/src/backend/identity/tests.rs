@@ -76,7 +76,7 @@ fn references() -> References {
 }
 
 fn resolved(row: &Row<Arc<ParsedRow<StoredUser>>>, key: &AccessKey) -> RightsOfKey {
-    ResolvedUser::new(&"ann".into(), row, &references()).rights_of_key(key)
+    ResolvedUser::new(row, &references()).rights_of_key(key)
 }
 
 pub(crate) fn rights(user: StoredUser, key: &AccessKey) -> RightsOfKey {

@@ -2,6 +2,12 @@
 //!
 //! The table follows the handlers of MinIO 2025-01-20. For example, MinIO reads a version with `s3:GetObject`.
 
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use crate::encoding::json;
+
 /// One of Holdfast's actions, and MinIO's actions of which any one allows its requests.
 pub(super) struct ActionPair {
     pub ours: &'static str,
@@ -38,6 +44,11 @@ const ONLY_IN_MINIO: &str = "\
     GetObjectVersionForReplication GetObjectVersionTagging HeadBucket ListenBucketNotification ListenNotification \
     PutBucketQOS PutInventoryConfiguration PutObjectFanOut PutObjectVersionTagging ReplicateDelete ReplicateObject \
     ReplicateTags ResetBucketReplicationState RestoreObject";
+
+/// The actions that MinIO takes in a bucket's policy, that AWS lacks, and whose requests are not served here.
+const UNSERVED: &str = "\
+    s3:ForceDeleteBucket s3:GetBucketQOS s3:ListBucketNotification s3:ListenBucketNotification s3:ListenNotification \
+    s3:PutBucketQOS s3:PutObjectFanOut s3:ResetBucketReplicationState";
 
 const OTHER_SERVICES: [&str; 6] = ["admin:", "kms:", "sts:", "s3express:", "s3tables:", "s3vectors:"];
 /// No action is half as long, and matching costs time for each character.
@@ -80,6 +91,30 @@ pub(super) fn has_counterpart(entry: &str) -> bool {
     let is_covered = |pair: ActionPair| covers(entry, pair.ours) || pair.theirs.iter().any(|name| covers(entry, name));
     // `s3:GetObject` decides requests for attributes, and MinIO demands it for them as well.
     on_objects().chain(on_buckets()).any(is_covered) || entry.ends_with("Attributes")
+}
+
+/// A policy without the actions of MinIO that decide no request here, and without the statements that have no others.
+/// They are removed from the text, because release 0.4.0 cannot parse a policy that has them.
+pub fn without_unserved_actions(text: &str) -> Cow<'_, str> {
+    let is_unserved = |entry: &Value| UNSERVED.split_ascii_whitespace().any(|action| entry == action);
+    let list = |element: &Value| element.as_array().cloned().unwrap_or_else(|| vec![element.clone()]);
+    let mut policy = json::parse(text).unwrap_or_default();
+    let (mut statements, mut is_changed) = (list(&policy["Statement"]), false);
+    statements.retain_mut(|statement| {
+        let (unserved, kept): (Vec<_>, Vec<_>) = list(&statement["Action"]).into_iter().partition(is_unserved);
+        if unserved.is_empty() {
+            return true;
+        }
+        is_changed = true;
+        let has_others = !kept.is_empty();
+        statement["Action"] = kept.into();
+        has_others
+    });
+    if !is_changed || statements.is_empty() {
+        return text.into();
+    }
+    policy["Statement"] = statements.into();
+    policy.to_string().into()
 }
 
 /// Matches a text against a pattern with `*` and `?`.

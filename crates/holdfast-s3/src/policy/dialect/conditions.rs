@@ -10,6 +10,12 @@ use crate::policy::plain_action;
 
 const LISTINGS: &[&str] = &["ListBucket", "ListBucketVersions", "ListBucketMultipartUploads"];
 const PUTS: &[&str] = &["PutObject"];
+#[rustfmt::skip]
+const OF_VERSIONS: &[&str] = &[
+    "GetObjectVersion", "DeleteObjectVersion", "GetObjectVersionTagging", "PutObjectVersionTagging",
+    "DeleteObjectVersionTagging", "GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold", "PutObjectLegalHold",
+];
+const LOCKING: &[&str] = &["PutObject", "PutObjectRetention", "BypassGovernanceRetention"];
 const STRINGS: &str = "StringEquals StringNotEquals StringEqualsIgnoreCase StringNotEqualsIgnoreCase StringLike \
     StringNotLike";
 const STRINGS_OR_NULL: &str = "StringEquals StringNotEquals StringLike StringNotLike Null";
@@ -33,7 +39,14 @@ const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
     ("s3:max-keys", NUMBERS, LISTINGS),
     ("s3:x-amz-server-side-encryption", STRINGS_OR_NULL, PUTS),
     ("s3:x-amz-server-side-encryption-aws-kms-key-id", STRINGS_OR_NULL, PUTS),
+    (VERSION_ID, STRINGS_OR_NULL, OF_VERSIONS),
+    ("s3:object-lock-mode", STRINGS, LOCKING),
+    ("s3:object-lock-remaining-retention-days", NUMBERS, LOCKING),
 ];
+
+const VERSION_ID: &str = "s3:versionid";
+/// MinIO gives these keys the empty value where Holdfast has none.
+const NEVER_MISSING: [&str; 4] = ["aws:Referer", "aws:UserAgent", VERSION_ID, "s3:object-lock-mode"];
 
 const READS_OF_TAGS: &str = "GetObject GetObjectTagging DeleteObjectTagging";
 const WRITES_OF_TAGS: &str = "PutObject PutObjectTagging";
@@ -125,6 +138,13 @@ pub(super) fn translate(
             let mut values = values.collect::<Result<Vec<_>, _>>()?;
             // Imports compare translations, and the order of values means nothing.
             values.sort_unstable();
+            // In MinIO, a request without a version has the empty id.
+            let (operator, values) = match operator {
+                "StringEquals" | "StringNotEquals" if key.eq_ignore_ascii_case(VERSION_ID) && values == [""] => {
+                    ("Null", vec![(operator == "StringEquals").to_string()])
+                }
+                _ => (operator, values),
+            };
             let if_missing = for_all || operator.contains("Not") || (operator == "Null" && values == ["true"]);
             let of_tag = tag_key(key, operator, actions);
             let name = match subject {
@@ -149,8 +169,7 @@ pub(super) fn translate(
                     name
                 }
             };
-            // MinIO gives a missing header the empty value, and Holdfast none.
-            if matches!(name, "aws:Referer" | "aws:UserAgent") && values.iter().any(|value| fits(operator, value, "")) {
+            if NEVER_MISSING.contains(&name) && values.iter().any(|value| fits(operator, value, "")) {
                 return Err(inexpressible());
             }
             let slot = &mut translated.entry(operator).or_insert(Value::Null)[name];

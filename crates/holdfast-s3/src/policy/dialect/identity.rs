@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::actions::has_counterpart;
-use super::conditions::{Subject, admits_empty_prefix, texts};
+use super::actions::{has_counterpart, matches};
+use super::conditions::{self, Subject, admits_empty_prefix, texts};
 use super::document::{AdminRights, admin_rights, check_statement};
 use super::statement::{SourceStatement, Statement, policy_text};
+use crate::policy::IdentityAction;
 
 /// The actions by which MinIO decides whether a bucket is in a client's list of buckets.
 const SHOWING_ACTIONS: [&str; 4] = ["*", "ListAllMyBuckets", "ListBucket", "GetBucketLocation"];
@@ -19,6 +20,8 @@ pub(super) const ADDRESS_NOTE: &str = "condition on aws:SourceIp sees the addres
 #[derive(Default)]
 pub(super) struct JoinedPolicy {
     statements: Vec<Statement>,
+    /// The denials of STS's actions, in AWS's dialect.
+    pub sts_denials: Vec<Value>,
 }
 
 impl JoinedPolicy {
@@ -27,6 +30,7 @@ impl JoinedPolicy {
         check_statement(json)?;
         let translated = SourceStatement { json, subject }.translate()?;
         translated.into_iter().for_each(|statement| self.merge(statement));
+        self.sts_denials.extend(sts_denial(json, subject));
         Ok(())
     }
 
@@ -47,19 +51,27 @@ impl JoinedPolicy {
         self.statements.iter().any(shows_buckets)
     }
 
+    pub fn statements(&self) -> impl Iterator<Item = Value> {
+        self.statements.iter().map(Statement::to_json)
+    }
+
     /// The text of a policy that counts together with others.
     pub fn named_text(&self) -> String {
         if self.statements.is_empty() {
             // The grammar demands a statement, and this one matches no request.
             return policy_text([json!({ "Effect": "Allow", "NotAction": "s3:*", "NotResource": "*" })]);
         }
-        policy_text(self.statements.iter().map(Statement::to_json))
+        policy_text(self.statements())
     }
 
     /// The text of a key's policy, which alone must refuse all that MinIO refuses.
     pub fn key_text(mut self) -> String {
         if self.statements.iter().all(|statement| statement.denies) {
-            return policy_text([Statement::everywhere(true, "*").to_json()]);
+            return policy_text(
+                [Statement::everywhere(true, "*").to_json()]
+                    .into_iter()
+                    .chain(self.sts_denials),
+            );
         }
         // A key without a user has no name, and would pass the statement.
         if (self.statements.iter()).any(|statement| statement.restricts_by("aws:username")) {
@@ -73,8 +85,26 @@ impl JoinedPolicy {
         if !self.lists_buckets() {
             self.statements.push(Statement::everywhere(true, "ListAllMyBuckets"));
         }
-        self.named_text()
+        policy_text(self.statements().chain(self.sts_denials.iter().cloned()))
     }
+}
+
+/// What a statement denies of STS. MinIO has no roles that resources could name. A condition that cannot be translated
+/// stays as it is, so that a stored policy still loads and the review of AWS's dialect reports it.
+pub(super) fn sts_denial(json: &Value, subject: Subject<'_>) -> Option<Value> {
+    let entries = texts(&json["Action"]);
+    let mut actions = [IdentityAction::AssumeRole, IdentityAction::GetSessionToken]
+        .map(IdentityAction::name)
+        .to_vec();
+    actions.retain(|action| entries.iter().any(|entry| matches(entry, action)));
+    if json["Effect"] != "Deny" || actions.is_empty() {
+        return None;
+    }
+    let conditions = match conditions::translate(&json["Condition"], &actions, subject) {
+        Ok(conditions) => Value::from(conditions?),
+        Err(_) => json["Condition"].clone(),
+    };
+    Some(json!({ "Effect": "Deny", "Action": actions, "Resource": "*", "Condition": conditions }))
 }
 
 /// Whether a statement can put a bucket into a client's list of buckets in MinIO.
@@ -117,6 +147,12 @@ pub(super) fn differences(label: &str, statements: &[Value]) -> BTreeSet<String>
                     .into_iter()
                     .filter(|entry| !has_counterpart(entry)),
             );
+        }
+        if !json["Condition"]["Null"]["s3:versionid"].is_null() {
+            notes.insert(format!(
+                "in {label}, Null on s3:versionid tells requests without a version from others; MinIO 2025-01-20 never \
+                 finds that key missing"
+            ));
         }
         let mut operators = json["Condition"].as_object().into_iter().flatten();
         if operators.any(|(_, keys)| !keys["aws:SourceIp"].is_null()) {

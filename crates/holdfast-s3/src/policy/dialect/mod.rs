@@ -23,11 +23,13 @@ use serde_json::Value;
 use self::conditions::Subject;
 use self::document::{Document, admin_rights};
 use self::identity::{JoinedPolicy, differences};
+use self::statement::policy_text;
 use crate::error::S3Result;
 use crate::limits::POLICY_BYTES_MAX;
 use crate::policy::parse::malformed;
 use crate::policy::{AccessPolicy, PolicyHolder};
 
+pub use actions::without_unserved_actions;
 pub use bucket::{NarrowedBucketPolicy, narrow_bucket_policy};
 pub use document::AdminRights;
 pub use narrowing::{NarrowedPolicy, boundary_without, narrow_policy};
@@ -102,15 +104,41 @@ fn translate_with(text: &str, dialect: Dialect, parse: Parser) -> S3Result<Trans
         notes.insert(format!("as in MinIO, these elements have no effect: {names}"));
     }
     let text = joined.named_text();
+    let mut policy = parse_translated(&text, parse)?;
+    // They are parsed apart, so that they cannot make the translation of a stored policy too long.
+    if let Some(denials) = parsed_sts_denials(&joined.sts_denials) {
+        policy.identity_denials = denials.identity_denials;
+        notes.extend(
+            denials
+                .findings
+                .unenforceable
+                .iter()
+                .map(|why| format!("among its denials of STS, {why}")),
+        );
+        policy.findings.unenforceable.extend(denials.findings.unenforceable);
+    }
     let printable = |note: &String| format!("{note:.400}").replace(char::is_control, "\u{FFFD}");
     Ok(Translation {
         dialect,
-        policy: parse_translated(&text, parse)?,
+        policy,
         text,
         admin: statements.iter().map(admin_rights).max().unwrap_or_default(),
         lists_buckets: joined.lists_buckets(),
         notes: notes.iter().map(printable).collect(),
     })
+}
+
+fn parsed_sts_denials(denials: &[Value]) -> Option<AccessPolicy> {
+    AccessPolicy::stored(&policy_text(denials.iter().cloned()), PolicyHolder::AccessKey).ok()
+}
+
+/// The statements in AWS's dialect that deny in buckets what this policy denies in MinIO's.
+pub(crate) fn translate_denials(text: &str) -> S3Result<Vec<Value>> {
+    let mut statements = Document::parse(text).map_err(|why| malformed(&why))?.statements;
+    statements.retain(|statement| statement["Effect"] != "Allow");
+    let mut joined = JoinedPolicy::default();
+    add_all(&mut joined, &statements, Subject::AnyUser)?;
+    Ok(joined.statements().collect())
 }
 
 /// The policy of a key in AWS's dialect, from that of a service account in MinIO's.

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::actions::is_known;
 use super::conditions::{Subject, entries, texts};
 use super::document::Document;
-use super::identity::{JoinedPolicy, differences};
+use super::identity::{JoinedPolicy, differences, sts_denial};
 use super::statement::{Statement, policy_text};
-use super::{Dialect, parse_translated, translate};
+use super::{Dialect, parse_translated, parsed_sts_denials, translate};
 use crate::error::S3Result;
 use crate::policy::{AccessPolicy, PolicyHolder};
 
@@ -49,6 +49,16 @@ pub fn narrow_policy(label: &str, policy: &Value, awaits_upgrade: bool) -> Narro
                 continue;
             }
             statement["Action"] = known.into();
+        }
+        let of_sts = parsed_sts_denials(sts_denial(&statement, Subject::AnyUser).as_slice());
+        if of_sts.is_some_and(|denial| denial.has_flaws())
+            && check(&statement).is_ok()
+            && let Some(elements) = statement.as_object_mut()
+        {
+            elements.remove("Condition");
+            notes.push(format!(
+                "{label} has a Deny of sts:AssumeRole, which holds here without its condition"
+            ));
         }
         match check(&statement) {
             Ok(()) => kept.push(statement),

@@ -404,6 +404,32 @@ fn only_an_unconditional_allow_of_all_admin_actions_makes_an_operator() {
     );
 }
 
+#[test]
+fn a_denial_of_sts_with_an_unknown_condition_is_unenforceable_and_an_import_widens_it() {
+    let long = json!({ "NumericGreaterThan": { "sts:DurationSeconds": "900" } });
+    let denial = with(statement("Deny", "sts:AssumeRole", "*"), "Condition", long);
+    let text = text_of(&[statement("Allow", "s3:*", "*"), denial]);
+    let narrowed = narrow_policy("p", &serde_json::from_str(&text).unwrap(), false);
+    assert!(narrowed.flaw.is_none() && narrowed.notes[0].contains("without its condition"));
+    let request = PolicyRequest {
+        action: "sts:AssumeRole",
+        resource: "role/",
+        ..PolicyRequest::default()
+    };
+    for (text, has_flaws, permission) in [
+        (text, true, Permission::Unstated),
+        (narrowed.text, false, Permission::Denied),
+    ] {
+        let of_key = AccessPolicy::parse(&translate_for_key(&text).unwrap(), PolicyHolder::AccessKey).unwrap();
+        for policy in [translate(&text, Dialect::Minio).unwrap().policy, of_key] {
+            assert_eq!(
+                (policy.has_flaws(), policy.identity_permission(&request)),
+                (has_flaws, permission)
+            );
+        }
+    }
+}
+
 /// MinIO ignores the resources of a statement with the action `*`.
 #[test]
 fn the_action_star_denies_everywhere_and_allows_only_its_resources() {

@@ -1,8 +1,9 @@
 //! Changed requests of the Security Token Service.
 
+use holdfast_s3::policy::dialect::Dialect::{Aws, Minio};
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::response;
-use holdfast_s3::sts::{DURATION_S_MAX, StsRequest, denials_in, is_name};
+use holdfast_s3::sts::{DURATION_S_MAX, StsRequest, denials_in, is_name, session_policy};
 
 use super::assert_well_formed;
 use super::mutate::run;
@@ -21,8 +22,14 @@ fn requests() {
             Ok(request) => {
                 assert!((1..=DURATION_S_MAX).contains(&request.duration_s));
                 assert!(request.role.as_deref().is_none_or(is_name));
-                if let Some(policy) = &request.policy {
-                    AccessPolicy::parse(&denials_in(policy).unwrap(), PolicyHolder::AccessKey).unwrap();
+                for dialects in [&[Aws][..], &[Minio], &[Aws, Minio]] {
+                    match request.policy.as_deref().map(|text| session_policy(text, dialects)) {
+                        Some(Ok(policy)) => {
+                            AccessPolicy::parse(&denials_in(&policy).unwrap(), PolicyHolder::AccessKey).unwrap();
+                        }
+                        Some(Err(error)) => assert_well_formed(&response::sts::error(&error, "0")),
+                        None => {}
+                    }
                 }
             }
             Err(error) => assert_well_formed(&response::sts::error(error, "0")),
