@@ -24,6 +24,10 @@ impl Announcements {
         *announced_ms = now_ms.max(*announced_ms + 1);
     }
 
+    pub(super) fn latest_ms(&self) -> Option<u64> {
+        self.0.values().max().copied()
+    }
+
     /// The announcements that `known` lacks, each with its time.
     pub(super) fn newer_than<'a>(&'a self, known: &'a Self) -> impl Iterator<Item = (NodeId, u64)> + 'a {
         let newer = self.0.iter().filter(|(node, ms)| known.0.get(node) < Some(ms));

@@ -481,8 +481,7 @@ impl ReplicationRun {
 impl Drop for ReplicationRun {
     fn drop(&mut self) {
         self.show(None);
-        let now_ms = self.backend.agreed_ms();
-        let unsaved_ms = self.progress.lock().unsaved_pass_ms(self.saved.get_mut(), now_ms);
+        let unsaved_ms = self.progress.lock().unsaved_pass_ms(self.saved.get_mut());
         let unsaved_passes = &FeatureState::of(&self.backend).replication.unsaved_passes;
         unsaved_passes.lock().extend(unsaved_ms.map(|ms| (self.id, ms)));
     }

@@ -278,17 +278,23 @@ impl ReplicationProgress {
     }
 
     /// The time after which a pass must begin because of what this progress knows and `saved` does not.
-    pub(super) fn unsaved_pass_ms(&self, saved: &Self, now_ms: u64) -> Option<u64> {
+    pub(super) fn unsaved_pass_ms(&self, saved: &Self) -> Option<u64> {
         let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > saved.unqueued_until_ms);
         // Another job cannot notice announcements that were never stored.
         let is_unnoticed = self.is_isolated && (self.senders != saved.senders || !saved.is_isolated);
-        let has_sent = self.senders != Announcements::default();
-        owed_ms.max((is_unnoticed && has_sent).then(|| now_ms + LEASE_SETTLES_WITHIN.as_millis() as u64))
+        let announced_ms = self.senders.latest_ms().filter(|_| is_unnoticed);
+        let settled_ms = announced_ms.map(|ms| ms + LEASE_SETTLES_WITHIN.as_millis() as u64);
+        owed_ms.max(settled_ms.filter(|ms| !self.is_covered_by_pass(*ms)))
     }
 
-    /// Whether a whole pass has sent, or named as differing, whatever was queued at this time. If not, one is now owed.
+    /// Whether a whole pass has sent, or named as differing, whatever was queued at this time.
+    fn is_covered_by_pass(&self, queued_ms: u64) -> bool {
+        (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps)
+    }
+
+    /// Like [`Self::is_covered_by_pass`], but demands such a pass if there was none.
     pub(super) fn cover_by_pass(&mut self, queued_ms: u64) -> bool {
-        let is_covered = (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps);
+        let is_covered = self.is_covered_by_pass(queued_ms);
         if !is_covered {
             self.unqueued_until_ms = self.unqueued_until_ms.max(queued_ms);
         }
@@ -368,10 +374,10 @@ mod tests {
     fn a_job_that_ends_while_it_is_isolated_leaves_a_pass_owing() {
         let (mut own, mut saved) = (ReplicationProgress::default(), ReplicationProgress::default());
         own.senders.renew(NodeId(1), 1_000);
-        assert_eq!(own.unsaved_pass_ms(&saved, 2_000), None);
+        assert_eq!(own.unsaved_pass_ms(&saved), None);
         own.is_isolated = true;
-        assert!(own.unsaved_pass_ms(&saved, 2_000) > Some(2_000));
+        assert!(own.unsaved_pass_ms(&saved) > Some(1_000));
         saved.clone_from(&own);
-        assert_eq!(own.unsaved_pass_ms(&saved, 2_000), None);
+        assert_eq!(own.unsaved_pass_ms(&saved), None);
     }
 }
