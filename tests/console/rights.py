@@ -76,6 +76,7 @@ def users(page: Page) -> None:
     page.goto("/console/keys")
     page.get_by_label("Name of the new key").fill("laptop")
     page.get_by_label("User", exact=True).fill("alice")
+    page.get_by_label("Rights", exact=True).select_option("all")
     page.get_by_role("button", name="New key").click()
     page.get_by_role("button", name="Rights of laptop: as its user").wait_for()
     page.goto("/console/buckets/team/access")

@@ -609,6 +609,7 @@ def keys(opened):
             sign_in(page, ACCESS_KEY, SECRET_KEY)
             page.goto("/console/keys")
             page.get_by_label("Name of the new key").fill("camera")
+            page.get_by_label("Rights", exact=True).select_option("all")
             page.get_by_role("button", name="New key").click()
             shown = page.locator(".command code").filter(has_text="AWS_SECRET").inner_text()
             key, secret = re.findall(r"=(\S+)", shown)

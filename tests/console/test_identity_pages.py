@@ -6,6 +6,7 @@ Each test checks through S3 or REST what a page has done. Descriptions and key n
 import json
 import re
 
+import browser
 import pytest
 import requests
 import test_forms
@@ -35,6 +36,11 @@ def row(page, name):
     return page.get_by_role("row").filter(has=page.get_by_role("rowheader", name=name, exact=True))
 
 
+def tick(page, *names):
+    for name in names:
+        page.get_by_role("checkbox", name=name, exact=True).check()
+
+
 def save(page, noun, name):
     press(page, f"Save the {noun}")
     notice(page, f"{name} is saved")
@@ -62,7 +68,8 @@ def test_a_team_gets_its_rights_from_a_group_and_loses_them_again(site, s3, page
 
     navigate(page, "Groups")
     press(page, "New group")
-    fill(page, {"Name": "staff", "Policies": "readers", "Add members": "ada"})
+    fill(page, {"Name": "staff", "Add members": "ada"})
+    tick(page, "readers")
     press(page, "Save the group")
     expect(page.locator(".form .problem")).to_contain_text("There is no user ada")
     assert site.rest("GET", "/v1/groups")["groups"] == []
@@ -72,9 +79,8 @@ def test_a_team_gets_its_rights_from_a_group_and_loses_them_again(site, s3, page
     navigate(page, "Users")
     press(page, "New user")
     expect(page.get_by_label("Size", exact=True)).to_be_hidden()
-    fill(page, {"Name": "ada", "Groups": "sta"})
-    expect(page.locator("datalist option[value=staff]")).to_have_count(1)
-    fill(page, {"Groups": "staff"})
+    fill(page, {"Name": "ada"})
+    tick(page, "staff")
     save(page, "user", "ada")
     key = shown_key(page)
     expect(row(page, "ada")).to_contain_text(re.compile("shared.*on.*Groups: staff.*1 key"))
@@ -97,6 +103,8 @@ def test_a_team_gets_its_rights_from_a_group_and_loses_them_again(site, s3, page
     follow(page, "staff")
     expect(row(page, "staff")).to_contain_text("ada")
     press(page, "Edit staff")
+    fill(page, {"Remove members": "ad"})
+    expect(page.locator("datalist option[value=ada]")).to_have_count(1)
     fill(page, {"Remove members": "ada"})
     inspect(page, "groups")
     save(page, "group", "staff")
@@ -110,11 +118,86 @@ def test_a_team_gets_its_rights_from_a_group_and_loses_them_again(site, s3, page
         assert name not in [one["name"] for one in site.rest("GET", f"/v1/{entry.lower()}")[entry.lower()]]
 
 
+def test_a_new_key_has_no_rights_that_nobody_chose(site, s3, page):
+    """One click on "New key" made a key with all rights."""
+    navigate(page, "Security", "Keys")
+    press(page, "New key")
+    expect(page.get_by_label("Buckets, with commas")).to_be_focused()
+    fill(page, {"Buckets, with commas": "photos"})
+    press(page, "New key")
+    key = shown_key(page)
+    s3.put_object(Bucket="photos", Key="cat.jpg", Body=b"kelp")
+    assert may_read(site, key, "cat.jpg") and len(site.rest("GET", "/v1/keys")["keys"]) == 2
+    with pytest.raises(s3.exceptions.ClientError, match="AccessDenied"):
+        site.store().s3(*key).delete_object(Bucket="photos", Key="cat.jpg")
+
+
+def test_a_user_gets_a_password_and_ticked_policies(site, s3, page):
+    first, second = "kelp 8 ü", "sixteen-or-more-letters"
+    s3.put_object(Bucket="photos", Key="cat.jpg", Body=b"kelp")
+    site.rest("POST", "/v1/keys", {"access_key_id": "taken", "secret_access_key": second})
+    navigate(page, "Security", "Users")
+    press(page, "New user")
+    expect(page.get_by_role("checkbox", name="consoleAdmin makes an operator")).not_to_be_checked()
+    tick(page, "read-access")
+    for name, refusal in (("al", "at least 3 characters"), ("taken", "Another key has the ID taken")):
+        fill(page, {"Name": name, "Password": first})
+        press(page, "Save the user")
+        expect(page.locator(".form .problem")).to_contain_text(refusal)
+    assert site.rest("GET", "/v1/users")["users"] == []
+    fill(page, {"Name": "ada"})
+    inspect(page, "user-new")
+    save(page, "user", "ada")
+    expect(row(page, "ada")).to_contain_text(re.compile("Policies: read-access.*1 key"))
+    assert may_read(site, ("ada", first), "cat.jpg")
+
+    press(page, "Edit ada")
+    fill(page, {"New password": second})
+    save(page, "user", "ada")
+    assert may_read(site, ("ada", second), "cat.jpg") and not may_read(site, ("ada", first), "cat.jpg")
+
+    site.rest("DELETE", "/v1/users/ada")
+    press(page, "New user")
+    fill(page, {"Name": "ada", "Password": first})
+    tick(page, "read-access")
+    save(page, "user", "ada")
+    press(page, "Sign out")
+    browser.sign_in(page, "ada", first, lands_on="Buckets")
+    expect(page.locator("tbody th")).to_have_text(["photos"])
+
+
+def test_a_password_never_replaces_a_secret_of_the_cluster(site, page):
+    site.rest("PUT", "/v1/users/admin-token", {})
+    site.rest("POST", "/v1/keys", {"user": "admin-token", "access_key_id": "admin-token", "secret_access_key": "first password"})
+    navigate(page, "Security", "Users")
+    press(page, "Edit admin-token")
+    fill(page, {"New password": "sixteen-or-more-letters"})
+    press(page, "Save the user")
+    expect(page.locator(".form .problem")).to_contain_text("also names a secret of the cluster")
+
+
+def test_a_ticked_policy_outlasts_the_filter_of_a_long_list(site, page):
+    """The browser gets invented policies after the real ones."""
+    listed = site.rest("GET", "/v1/policies")
+    listed["policies"] += [{"name": f"team-{number:04}", "built_in": False} for number in range(1000)]
+    page.route("**/v1/policies", lambda route: route.fulfill(json=listed))
+    navigate(page, "Security", "Users")
+    press(page, "New user")
+    boxes = page.get_by_role("group", name="Policies").get_by_role("checkbox")
+    expect(boxes).to_have_count(24)
+    fill(page, {"Name": "ada", "Find policies": "read-acc"})
+    tick(page, "read-access")
+    fill(page, {"Find policies": "0999"})
+    expect(boxes).to_have_count(2)
+    save(page, "user", "ada")
+    assert site.rest("GET", "/v1/users/ada")["users"][0]["policies"] == ["read-access"]
+
+
 def test_an_outdated_form_brings_no_right_back(site, s3, page):
     staff_with_ada(site)
     navigate(page, "Security", "Users")
     press(page, "Edit ada")
-    fill(page, {"Policies": "no-secrets"})
+    tick(page, "no-secrets")
     site.rest("PATCH", "/v1/users/ada", {"leave": ["staff"]})
     save(page, "user", "ada")
     [ada] = site.rest("GET", "/v1/users/ada")["users"]
@@ -162,7 +245,8 @@ def test_roles_providers_and_the_switch_of_the_admin_apis(site, s3, page):
     navigate(page, "Security", "Roles")
     press(page, "New role")
     page.get_by_label("Rights", exact=True).select_option("none")
-    fill(page, {"Name": "backup", "Its name or ID": "ada", "Named policies": "read-access", "Until (local time)": "2999-01-01T12:00"})
+    fill(page, {"Name": "backup", "Its name or ID": "ada", "Until (local time)": "2999-01-01T12:00"})
+    tick(page, "read-access")
     save(page, "role", "backup")
     [role] = site.rest("GET", "/v1/roles")["roles"]
     assert (role["policy"], role["policies"]) == ("", ["read-access"]) and role["until"]

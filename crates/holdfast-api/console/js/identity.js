@@ -7,7 +7,7 @@
 import { get, send } from "./api.js";
 import { itemPath } from "./collection.js";
 import { h, put, state } from "./dom.js";
-import { checkbox, rowButton, words } from "./form.js";
+import { checkbox, rowButton, text, words } from "./form.js";
 import { count } from "./format.js";
 import { say } from "./notice.js";
 import { inWords } from "./policy.js";
@@ -18,21 +18,61 @@ import { paths } from "./router.js";
  * @typedef {"users" | "groups" | "policies"} Resource
  * @typedef {{ name: string, state: "enabled" | "disabled", policies: string[], inline_policies: Record<string, string> }} Holder
  *   A user or a group.
+ * @typedef {{ name: string, built_in?: boolean, makes_operator?: boolean }} Named
+ * @typedef {Control<string[]> & { set: (names: string[]) => void }} Ticks
  */
 
 export const GROUP_OR_POLICY_RULE = { required: true, pattern: "[A-Za-z0-9_.@+=\\-]{1,128}", title: "1 to 128 letters, digits and _.@+=-" };
 const SUGGESTIONS_MAX = 20;
 const LINKS_MAX = 5;
+/** A longer list of checkboxes shows this many beside the ticked ones, and gets a filter. */
+const TICKS_MAX = 24;
 
-/** @type {(resource: Resource, signal: AbortSignal) => Promise<string[]>} */
-export const namesOf = async (resource, signal) => /** @type {{ name: string }[]} */ ((await get(`/v1/${resource}`, {}, signal))[resource]).map((one) => one.name);
+/** @type {(resource: Resource, signal: AbortSignal) => Promise<Named[]>} */
+export const allOf = async (resource, signal) => (await get(`/v1/${resource}`, {}, signal))[resource];
+
+/**
+ * A checkbox for each of `known`, the operator's own before the built-in ones. A chosen name that is not known stays chosen.
+ * @type {(label: string, chosen: string[] | undefined, known: Named[]) => Ticks}
+ */
+export function ticks(label, chosen = [], known) {
+  let ticked = new Set(chosen);
+  /** @type {Named[]} */
+  const unknown = without(chosen, known.map(({ name }) => name)).map((name) => ({ name }));
+  const all = [...unknown, ...known].sort((a, b) => Number(a.built_in ?? false) - Number(b.built_in ?? false));
+  const [list, rest] = [h("div"), h("small", { role: "status" })];
+  const filter = text(`Find ${label.toLowerCase()}`, { type: "search", on: { input: draw } });
+  /** @type {(item: Named) => HTMLElement} */
+  const box = ({ name, makes_operator: makesOperator }) => {
+    const { node, input, value } = checkbox(name, ticked.has(name));
+    input.addEventListener("change", () => (value() ? ticked.add(name) : ticked.delete(name)));
+    if (makesOperator) node.append(h("span", { class: "tag watch" }, "makes an operator"));
+    return node;
+  };
+  function draw() {
+    const wanted = filter.value().trim().toLowerCase();
+    const others = all.filter(({ name }) => !ticked.has(name) && name.toLowerCase().includes(wanted));
+    const offered = new Set(others.slice(0, TICKS_MAX));
+    put(list, all.filter((item) => ticked.has(item.name) || offered.has(item)).map(box));
+    put(rest, others.length > TICKS_MAX && `The filter finds ${count(others.length - TICKS_MAX)} more.`, wanted && !others.length && "No other name fits.");
+  }
+  draw();
+  const node = h("fieldset", { class: "ticks", hidden: !all.length }, h("legend", {}, label), all.length > TICKS_MAX && filter.node, list, rest);
+  return {
+    node, input: node, value: () => [...ticked],
+    set(names) {
+      ticked = new Set(names);
+      draw();
+    },
+  };
+}
 
 /**
  * Names between commas. The browser completes the last one from `known`.
- * @type {(label: string, chosen: string[] | undefined, known: string[], hint?: string) => Control<string[]>}
+ * @type {(label: string, known: string[]) => Control<string[]>}
  */
-export function namesInput(label, chosen, known, hint = "Names, with commas") {
-  const control = words(label, chosen, { hint });
+export function namesInput(label, known) {
+  const control = words(label, [], { hint: "Names, with commas" });
   const input = /** @type {HTMLInputElement} */ (control.input);
   const suggestions = h("datalist", { id: `${input.id}-names` });
   const suggest = () => {
@@ -53,11 +93,11 @@ export const without = (names, others) => names.filter((name) => !others.include
 /**
  * The policies of a user or a group. `change` gives the fields of a PATCH. Inline policies come from the IAM API or REST, and
  * can only be removed here.
- * @type {(holder: Holder | undefined, noun: string, known: string[]) => { named: Control<string[]>, inline: unknown, change: () => object }}
+ * @type {(holder: Holder | undefined, noun: string, known: Named[]) => { named: Ticks, inline: unknown, change: () => object }}
  */
 export function policyFields(holder, noun, known) {
   const before = holder?.policies ?? [];
-  const named = namesInput("Policies", before, known);
+  const named = ticks("Policies", before, known);
   const inline = Object.entries(holder?.inline_policies ?? {}).map(([name, policy]) => ({ name, policy, keep: checkbox(`Keep the inline policy ${name}`, true) }));
   return {
     named,

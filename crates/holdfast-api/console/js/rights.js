@@ -15,11 +15,11 @@ const CHOICES = [["all", "all rights"], ["read", "read-only"], ["read,write", "r
  * `read()` gives the fields of a request, or null for a key without limits. Roles and named policies always have limits, and the
  * end of a role is no part of its policy. A named policy has no end. `hasNone` is for a role that has only named policies.
  * @param {string} [policy]
- * @param {{ isRole?: boolean, isNamed?: boolean, hasNone?: boolean, until?: string | null }} [options]
+ * @param {{ isRole?: boolean, isNamed?: boolean, isNewKey?: boolean, hasNone?: boolean, until?: string | null }} [options]
  */
-export function rightsFields(policy, { isRole = false, isNamed = false, hasNone = false, until: untilNow } = {}) {
+export function rightsFields(policy, { isRole = false, isNamed = false, isNewKey = false, hasNone = false, until: untilNow } = {}) {
   const choices = isRole ? [...CHOICES.slice(1), ["none", "only its named policies"]] : CHOICES.slice(isNamed ? 1 : 0);
-  const kind = choice("Rights", choices, hasNone ? "none" : policy && "policy");
+  const kind = choice("Rights", choices, hasNone ? "none" : isNewKey ? "read" : policy && "policy");
   const buckets = words("Buckets, with commas", [], { placeholder: "* for all" });
   const prefix = text("Prefix", { placeholder: "all objects" });
   const until = text("Until (local time)", { type: "datetime-local", value: localTime(untilNow), step: untilNow && 1 });

@@ -4,7 +4,7 @@
 import { get, send } from "../api.js";
 import { collectionSheet, itemPath, showSheets } from "../collection.js";
 import { fields, refusal, text } from "../form.js";
-import { GROUP_OR_POLICY_RULE, holderTerms, nameLinks, namesInput, namesOf, policyFields, policyLines, stateButton, stateSign, without } from "../identity.js";
+import { GROUP_OR_POLICY_RULE, allOf, holderTerms, nameLinks, namesInput, policyFields, policyLines, stateButton, stateSign, without } from "../identity.js";
 import { paths } from "../router.js";
 
 /**
@@ -15,12 +15,13 @@ import { paths } from "../router.js";
 
 /** @type {(group: Group | undefined, signal: AbortSignal) => Promise<Editor>} */
 async function editor(group, signal) {
-  const [policyNames, userNames] = await Promise.all([namesOf("policies", signal), namesOf("users", signal)]);
+  const [allPolicies, users] = await Promise.all([allOf("policies", signal), allOf("users", signal)]);
+  const userNames = users.map((user) => user.name);
   const name = text("Name", { ...GROUP_OR_POLICY_RULE, value: group?.name, readonly: Boolean(group) });
-  const policies = policyFields(group, "group", policyNames);
+  const policies = policyFields(group, "group", allPolicies);
   // A group can have thousands of members, so no field holds them all.
-  const joining = namesInput("Add members", [], userNames);
-  const leaving = namesInput("Remove members", [], group?.members ?? []);
+  const joining = namesInput("Add members", userNames);
+  const leaving = namesInput("Remove members", group?.members ?? []);
   /** @type {(name: string) => Promise<void>} */
   async function save(name) {
     // Each member is a request of its own, so a typing error must be found before the first one.
@@ -30,7 +31,7 @@ async function editor(group, signal) {
     for (const user of leaving.value()) await send("PATCH", itemPath("users", user), { leave: [name] });
     for (const user of joining.value()) await send("PATCH", itemPath("users", user), { join: [name] });
   }
-  return { content: [fields(name, policies.named), policies.inline, fields(joining, Boolean(group?.members.length) && leaving)], name: name.value, save };
+  return { content: [fields(name), policies.named.node, policies.inline, fields(joining, Boolean(group?.members.length) && leaving)], name: name.value, save };
 }
 
 /** @type {(main: HTMLElement, route: { signal: AbortSignal }) => Promise<void>} */

@@ -24,7 +24,7 @@ export async function show(main, { query, session, signal }) {
   const name = text("Name of the new key", { placeholder: "Purpose", maxlength: 200 });
   // The page Users links to the keys of one user, and a key that is made there is meant for that user.
   const user = userInput(isOperator && /^user:(\S+)$/.exec(query.get("filter"))?.[1]);
-  const rights = rightsFields();
+  const rights = rightsFields(undefined, { isNewKey: true });
   async function submit() {
     const key = await send("POST", "/v1/keys", { name: name.value(), user: user.value() || undefined, ...rights.read() });
     name.input.value = "";

@@ -6,12 +6,13 @@ import { collectionSheet, itemPath, showSheets } from "../collection.js";
 import { h, put } from "../dom.js";
 import { NAME_RULE, checkbox, choice, fields, lines, moreSettings, rows, secret, text, whole, words } from "../form.js";
 import { when } from "../format.js";
-import { labelled, nameLinks, namesInput, namesOf } from "../identity.js";
+import { allOf, labelled, nameLinks, ticks } from "../identity.js";
 import { inWords, policyWarnings } from "../policy.js";
 import { rightsFields } from "../rights.js";
 
 /**
  * @import { Editor } from "../collection.js"
+ * @import { Named } from "../identity.js"
  * @typedef {{ name: string, policy: string, policies: string[], trusts: string[], duration_s_max: number, until: string | null, warnings?: string[] }} Role
  * @typedef {{ name: string, issuer: string, client_id: string, groups_claim: string | null, console: boolean, scopes: string[],
  *   other_origins: string[], trusted_clients?: string[], ca: string | null, keys?: string, groups_name_policies?: boolean }} Provider
@@ -29,8 +30,8 @@ function kindInWords(kind) {
   return { user: "user", key: "access key", group: `group at ${provider}`, subject: `person at ${provider}` }[word] ?? kind;
 }
 
-/** @type {(role: Role | undefined, providers: string[], policyNames: string[]) => Editor} */
-function roleEditor(role, providers, policyNames) {
+/** @type {(role: Role | undefined, providers: string[], allPolicies: Named[]) => Editor} */
+function roleEditor(role, providers, allPolicies) {
   const name = text("Name", { ...NAME_RULE, value: role?.name, readonly: Boolean(role) });
   const trusted = role?.trusts.map(splitTrust) ?? [[]];
   // A role may still name a provider that was deleted.
@@ -38,12 +39,12 @@ function roleEditor(role, providers, policyNames) {
   const trusts = rows("trusted client", trusted, ([kind, who]) =>
     [choice("Trusts the", [...kinds].map((one) => [one, kindInWords(one)]), kind), text("Its name or ID", { required: true, value: who })]);
   const rights = rightsFields(role?.policy, { isRole: true, hasNone: role && !role.policy, until: role?.until });
-  const policies = namesInput("Named policies", role?.policies, policyNames, "Optional: names, with commas");
+  const policies = ticks("Named policies", role?.policies, allPolicies);
   const secondsNow = role?.duration_s_max ?? 12 * 3600;
   const minutesNow = Math.ceil(secondsNow / 60);
   const minutes = whole("A sign-in or key lasts at most (minutes)", { min: 1, max: 7 * 24 * 60, required: true, value: minutesNow });
   return {
-    content: [fields(name), trusts.node, rights.fields, fields(policies), moreSettings(fields(minutes))],
+    content: [fields(name), trusts.node, rights.fields, policies.node, moreSettings(fields(minutes))],
     name: name.value,
     save: (name) => send("PUT", itemPath("roles", name), {
       allows: rights.read(), policies: policies.value(), trusts: trusts.value().map((pair) => pair.join("")),
@@ -98,7 +99,7 @@ export function show(main, { signal }) {
     cells: (role) => [
       [role.trusts.map(splitTrust).map(([kind, who]) => h("div", {}, `${kindInWords(kind)}: `, h("code", {}, who))), role.until && h("div", { class: "dim" }, `until ${when(role.until)}`)],
       [role.policy && inWords(role.policy), role.policies.length > 0 && labelled("Policies", nameLinks("policies", role.policies)), policyWarnings(role.warnings)]],
-    editor: async (role) => roleEditor(role, (await providers()).map((one) => one.name), await namesOf("policies", signal)),
+    editor: async (role) => roleEditor(role, (await providers()).map((one) => one.name), await allOf("policies", signal)),
     deletion: { detail: () => "Sessions and temporary keys lose its rights at once.", act: (role) => send("DELETE", itemPath("roles", role.name)) },
   }), collectionSheet({
     title: "OpenID Connect", noun: "provider", about: "People and programs prove who they are at a provider, such as Keycloak or Kubernetes. Roles then give them rights.",

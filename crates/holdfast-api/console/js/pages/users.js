@@ -5,9 +5,9 @@ import { get, send } from "../api.js";
 import { collectionSheet, itemPath, showSheets } from "../collection.js";
 import { variables } from "../credentials.js";
 import { h, put } from "../dom.js";
-import { USER_RULE, checkbox, choice, fields, size, text, whole } from "../form.js";
+import { USER_RULE, checkbox, choice, fields, refusal, secret, size, text, whole } from "../form.js";
 import { counted } from "../format.js";
-import { holderTerms, labelled, nameLinks, namesInput, namesOf, policyFields, policyLines, stateButton, stateSign, without } from "../identity.js";
+import { allOf, holderTerms, labelled, nameLinks, policyFields, policyLines, stateButton, stateSign, ticks, without } from "../identity.js";
 import { inWords, policyWarnings } from "../policy.js";
 import { paths } from "../router.js";
 import { countUse, sizeUse } from "../sizes.js";
@@ -17,7 +17,8 @@ import { countUse, sizeUse } from "../sizes.js";
  * @import { Holder } from "../identity.js"
  * @typedef {{ bytes: number | null, objects: number | null, buckets: number | null }} Quota
  * @typedef {Holder & { kind: "tenant" | "shared", groups: string[], boundary?: string | null, warnings?: string[], bytes: number | null,
- *   objects: number | null, buckets: number, buckets_max: number, keys_max: number, quota: Quota, keyCount: number }} User
+ *   objects: number | null, buckets: number, buckets_max: number, keys_max: number, quota: Quota, keyCount: number, hasPassword: boolean }} User
+ * @typedef {{ access_key_id: string, user?: string | null }} Key
  */
 
 const KINDS = [["shared", "shared: works in the common buckets"], ["tenant", "tenant: owns its buckets"]];
@@ -42,15 +43,52 @@ function limitFields(user) {
   };
 }
 
+/**
+ * As in MinIO, a password is the secret of the key whose id is the user's name. `check` refuses what it can before anything is stored.
+ * @type {(user: User | undefined) => import("../form.js").Control<string> & Record<"check" | "save", (name: string) => Promise<void>>}
+ */
+function passwordField(user) {
+  const password = user?.hasPassword
+    ? secret("New password", { pattern: "[!-~]{16,128}", title: "16 to 128 ASCII characters, without spaces", hint: "16 characters or more. It ends the old one's sessions and links" })
+    : secret("Password", { minlength: 8, maxlength: 128, hint: "8 characters or more. Name and password also work as an S3 key" });
+  return {
+    ...password,
+    async check(name) {
+      if (!password.value()) return;
+      if (user?.hasPassword) {
+        // One route replaces the secrets of keys and those of the cluster, and the cluster's go first.
+        const { secrets } = /** @type {{ secrets: { name: string }[] }} */ (await get("/v1/secrets"));
+        if (secrets.some((one) => one.name === name)) throw refusal(`${name} also names a secret of the cluster`, "delete the user's key on the page Keys, and then set a password");
+        return;
+      }
+      if (name.length < 3) throw refusal("a user with a password needs a name of at least 3 characters", "choose a longer name, or leave the password empty");
+      const { keys } = /** @type {{ keys: Key[] }} */ (await get("/v1/keys"));
+      if (keys.some((key) => key.access_key_id === name)) throw refusal(`another key has the ID ${name}`, "choose another name, or leave the password empty");
+    },
+    async save(name) {
+      const value = password.value();
+      if (!value) return;
+      const saved = user?.hasPassword
+        ? send("POST", `${itemPath("secrets", name)}/replace`, { value })
+        : send("POST", "/v1/keys", { name: "password", user: name, access_key_id: name, secret_access_key: value }, { query: { reuse: true, once: true } });
+      await saved.catch((problem) => {
+        throw Object.assign(problem, { message: `the user is saved, but not its password: ${problem.message}`, stateChanged: true, whatToDo: `cancel, and edit ${name} again` });
+      });
+    },
+  };
+}
+
 /** @type {(user: User | undefined, made: HTMLElement, signal: AbortSignal) => Promise<Editor>} */
 async function editor(user, made, signal) {
-  const [policyNames, groupNames] = await Promise.all([namesOf("policies", signal), namesOf("groups", signal)]);
+  const [allPolicies, allGroups] = await Promise.all([allOf("policies", signal), allOf("groups", signal)]);
   const name = text("Name", { ...USER_RULE, required: true, value: user?.name, readonly: Boolean(user) });
   const kind = choice("Kind", KINDS.filter(([value]) => !user || value === user.kind));
-  const groups = namesInput("Groups", user?.groups, groupNames);
-  const policies = policyFields(user, "user", policyNames);
+  const password = passwordField(user);
+  const groups = ticks("Groups", user?.groups, allGroups);
+  const policies = policyFields(user, "user", allPolicies);
   const keepBoundary = checkbox("Keep the boundary, which must allow each request, too", true);
-  const withKey = checkbox("Create a first key", true);
+  const withKey = checkbox("Create a first key, instead of a password", true);
+  password.input.addEventListener("input", () => { withKey.node.hidden = Boolean(password.value()); });
   const limits = limitFields(user);
   const showQuota = () => ["hidden", "disabled"].forEach((attribute) => limits.quota.toggleAttribute(attribute, kind.value() !== "tenant"));
   showQuota();
@@ -58,7 +96,7 @@ async function editor(user, made, signal) {
     showQuota();
     // Full access opens only its own buckets to a tenant, but all common ones to a shared user.
     const others = without(policies.named.value(), [FULL_ACCESS]);
-    /** @type {HTMLInputElement} */ (policies.named.input).value = (kind.value() === "tenant" && !others.length ? [FULL_ACCESS] : others).join(", ");
+    policies.named.set(kind.value() === "tenant" && !others.length ? [FULL_ACCESS] : others);
   });
   const change = () => ({
     ...policies.change(), join: without(groups.value(), user?.groups ?? []), leave: without(user?.groups ?? [], groups.value()),
@@ -68,26 +106,30 @@ async function editor(user, made, signal) {
   /** @type {(name: string) => Promise<void>} */
   async function save(name) {
     const path = itemPath("users", name);
+    await password.check(name);
     if (!user) await send("PUT", path, { kind: kind.value(), policies: policies.named.value(), groups: groups.value() });
     // A needless PATCH would be refused during an upgrade, when the limits can still be changed.
     else if (JSON.stringify(change()) !== unchanged) await send("PATCH", path, change());
     await limits.save(path);
-    if (user || !withKey.value()) return;
+    await password.save(name);
+    if (user || password.value() || !withKey.value()) return;
     const key = await send("POST", "/v1/keys", { name, user: name });
     put(made, h("section", { class: "sheet new" }, h("h2", { class: "break" }, `The first key of ${name}`),
       h("p", {}, "Copy the secret now. It cannot be shown again. It also signs in to this console."), variables(key)));
   }
   const boundary = user?.boundary && h("div", {}, keepBoundary.node, inWords(user.boundary, "this user"));
-  return { content: [fields(name, kind), fields(groups, policies.named, limits.keys), policies.inline, boundary, limits.quota, !user && withKey.node], name: name.value, save };
+  const content = [fields(name, password, kind), !user && withKey.node, policies.named.node, groups.node, policies.inline, boundary, fields(limits.keys), limits.quota];
+  return { content, name: name.value, save };
 }
 
 /** @type {(signal: AbortSignal) => Promise<User[]>} */
 async function load(signal) {
-  /** @type {[{ users: User[] }, { keys: { user?: string | null }[] }]} */
+  /** @type {[{ users: User[] }, { keys: Key[] }]} */
   const [{ users }, { keys }] = await Promise.all([get("/v1/users", {}, signal), get("/v1/keys", {}, signal)]);
   const keyCounts = new Map();
   for (const { user } of keys) keyCounts.set(user, (keyCounts.get(user) ?? 0) + 1);
-  return users.map((user) => ({ ...user, keyCount: keyCounts.get(user.name) ?? 0 }));
+  const withPassword = new Set(keys.filter((key) => key.access_key_id === key.user).map((key) => key.user));
+  return users.map((user) => ({ ...user, keyCount: keyCounts.get(user.name) ?? 0, hasPassword: withPassword.has(user.name) }));
 }
 
 /** @type {(user: User) => unknown[]} */
