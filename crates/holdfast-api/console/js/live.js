@@ -160,7 +160,7 @@ export function sinceOf(one) {
 
 /** Why a directory has no running member, in a word or two. */
 export const IDLE_WORDS = {
-  failed: "failed", hung: "hangs", full: "full", not_mounted: "not mounted", refused: "refused", retired: "retired", removed: "removed", waiting: "waiting",
+  failed: "failed", hung: "hangs", full: "full", not_mounted: "not mounted", refused: "refused", retired: "failed", removed: "removed", waiting: "waiting",
 };
 
 /** What is known of the disk of a member that has ended because of it. */

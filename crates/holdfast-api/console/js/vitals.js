@@ -24,13 +24,24 @@ export const LATE_MS = 60_000;
 /** @type {Vital} */
 const LOADING = ["away", "…", ""];
 
+/** @type {(findings: View["findings"]) => boolean} */
+const isBackupOld = (findings) => findings.some(({ kind }) => kind === "backup_old");
+
 /** @type {(view: View) => Vital} */
-function protectionOf({ protection, members_are_disks: areDisks }) {
+function protectionOf({ protection, members_are_disks: areDisks, members, backup, findings }) {
   if (!protection) return ["away", "Unknown", "A gateway knows no disks."];
   const { disks, hosts, healthy_disks: healthyDisks, healthy_hosts: healthyHosts } = protection;
   const noun = areDisks ? "disk" : "node";
-  if (protection.is_exceeded) return ["alarm", "Exceeded", protection.sentence];
+  if (protection.is_exceeded) {
+    return ["alarm", `Too many ${noun}s are missing`, "Some objects may be unreadable until they are back. The top of this page says what to do."];
+  }
   const isReduced = disks < healthyDisks || hosts < healthyHosts;
+  // One disk is a choice, and only a backup can protect it.
+  if (!isReduced && members.filter(({ role }) => role === "serving").length === 1 && members.every(({ up, role }) => up || role !== "serving")) {
+    const isBackedUp = backup?.last_whole && !isBackupOld(findings);
+    return isBackedUp ? ["good", "One disk and a backup", "Losing the disk would lose what was written since the backup."]
+      : ["away", "One disk", "Only a recent backup would survive its loss."];
+  }
   // The first sentence gives the figures, and the others qualify them.
   const [claim = "", ...limits] = protection.sentence.match(/[^. ][^.]*\./g) ?? [];
   const endsReadOnly = claim.includes("then read-only");
@@ -56,9 +67,8 @@ export function roomLevel({ room, stored, forecast }) {
 function roomOf(overview, view) {
   if (!overview?.room) return ["away", "Unknown", ""];
   const { bytes: room, limited_by: limits } = overview.room;
-  // The estimate counts the members that are down. Without them, writes take more space or fail.
   if (room && view?.members.some((one) => !one.up && one.role === "serving")) {
-    return ["watch", bytes(room), `Less while a ${view.members_are_disks ? "disk" : "node"} is down.`];
+    return ["watch", bytes(room), `There is more when all ${view.members_are_disks ? "disks" : "nodes"} are up.`];
   }
   const first = limits.length === 1 ? limits[0].name : "A shared file system";
   return [roomLevel(overview), room ? bytes(room) : "Full", `${first} ${room ? "fills first" : "has no room left"}.`];
@@ -70,7 +80,7 @@ function backupOf({ backup, findings }) {
   const { last, last_whole: whole } = backup;
   const gaps = last && !last.is_whole ? `The last one, ${ago(last.began_ms)}, has gaps.` : "";
   if (!whole) return gaps ? ["watch", "None is whole", gaps] : ["away", "None", "`holdfast backup create` makes one."];
-  const isOld = findings.some(({ kind }) => kind === "backup_old");
+  const isOld = isBackupOld(findings);
   return [isOld || gaps ? "watch" : "good", ago(whole.began_ms), `${isOld ? "The next is overdue. " : ""}To ${whole.archive}. ${gaps}`];
 }
 

@@ -135,7 +135,7 @@ impl WatchState {
             None => warnings.push("The buckets could not be listed, so the stored bytes are unknown.".to_owned()),
         }
         if last_day.is_none() {
-            warnings.push("The history cannot be read now. `holdfast cluster status` says what is down.".to_owned());
+            warnings.push("The history cannot be read now. The status of the cluster says what is down.".to_owned());
         } else if self.usage.awaits_upgrade() {
             warnings
                 .push("The history is stored once all nodes and gateways are known to run this release.".to_owned());

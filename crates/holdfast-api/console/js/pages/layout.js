@@ -6,7 +6,7 @@ import { codeCell, conversionPicture, explainCode } from "../erasure.js";
 import { button, feedback } from "../form.js";
 import { bytes, counted, when } from "../format.js";
 import { byName, grouped } from "../hosts.js";
-import { on } from "../live.js";
+import { member, on, stateOf } from "../live.js";
 import { problemSheet, say } from "../notice.js";
 
 export async function show(main, { session, signal }) {
@@ -24,7 +24,7 @@ export async function show(main, { session, signal }) {
     now.default_erasure !== "off" && h("p", { class: "dim" }, `The default erasure code is ${now.default_erasure}. ${explainCode(now.default_erasure)}`));
     cancel.hidden = phase !== "filling" && (phase !== "converting" || conversion.is_cancelled);
     // Drawing the table again would close an open menu.
-    const key = now.stamp + now.members.map((one) => one.up) + now.buckets.map((one) => one.name);
+    const key = now.stamp + now.members.map((one) => one.up || downState(one)) + now.buckets.map((one) => one.name);
     if (key === drawn) return;
     drawn = key;
     put(list, now.members_are_disks ? hostTables() : memberTable("Members", now.members, "Node"));
@@ -33,7 +33,7 @@ export async function show(main, { session, signal }) {
   }
 
   function memberTable(caption, all, noun) {
-    return members(caption, noun, all, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)], now.members);
+    return members(caption, noun, all, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state(...downState(one)), menu(one)], now.members);
   }
 
   /** A row for each host, and below them each host's disks. Those that may need a change are open. */
@@ -154,6 +154,12 @@ function joinSheet(noun) {
     button("Make a join token", () => told.run(invite)), told.node, shown);
 }
 
+/** A member that is down has the same word as on the other pages. The stream may know of it later than the layout. */
+function downState({ id }) {
+  const known = member(id);
+  return known && !known.up ? stateOf(known) : ["alarm", "down"];
+}
+
 /** One row for several disks of a host. It is up if one of them is. */
 function summed(disks) {
   const sums = ["capacity_bytes", "share", "share_before", "sends_bytes", "receives_bytes", "free_bytes"]
@@ -167,13 +173,12 @@ function summed(disks) {
 function members(caption, noun, all, columns, cells, everyone = all) {
   // The server counts a share of each copy, so its shares add up to the number of copies.
   const shares = (one) => ["share_before", "share"].map((figure) => one[figure] / (everyone.reduce((sum, other) => sum + other[figure], 0) || 1));
-  const most = Math.min(1, 2 * Math.max(...all.flatMap(shares))) || 1;
-  const bar = (part, colour) => s("rect", { width: `${100 * part / most}%`, height: 12, rx: 2, fill: `var(--${colour})` });
+  const bar = (part, colour) => s("rect", { width: `${100 * part}%`, height: 12, rx: 2, fill: `var(--${colour})` });
   return table(caption, [[noun], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Share of the data"], ...columns], all.map((one) => {
     const both = shares(one);
-    return [one.name, !one.up && one.role === "serving" ? "out of service" : one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
+    return [one.name, !one.up && one.role === "serving" ? "–" : one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
       [...new Set(both.map((part) => `${Math.round(part * 100)} %`))].join(" → "),
-      s("svg", { width: "100%", height: 12, "aria-hidden": "true" }, bar(most, "sunk"),
+      s("svg", { width: "100%", height: 12, "aria-hidden": "true" }, bar(1, "sunk"),
         bar(Math.max(...both), both[1] > both[0] ? "water" : "amber"), bar(Math.min(...both), !one.up ? "red" : one.disks?.some((disk) => !disk.up) ? "amber" : "kelp"))), ...cells(one)];
   }));
 }
