@@ -98,3 +98,28 @@ def test_a_user_lands_on_its_buckets(site):
         expect(own.get_by_role("heading", name="Buckets", exact=True)).to_be_visible()
         expect(own.get_by_role("link", name="Overview")).to_have_count(0)
         opened.assert_no_complaints()
+
+
+@pytest.mark.cluster(nodes=1)
+def test_one_node_is_calm_and_shows_version_and_help(site, page, work):  # noqa: F811
+    """A node that ran alone by design had a warning on every page, also with a fresh backup."""
+    site.s3().create_bucket(Bucket="photos")
+    page.goto("/console/")
+    protection, health = page.get_by_role("region", name="Protection"), page.get_by_role("status", name="Health of the cluster")
+    expect(health).to_contain_text("no recent backup")
+    expect(health).to_have_attribute("data-level", "good")
+    expect(protection).to_have_class("sheet vital away")
+    version = site.rest("GET", "/v1/cluster")["members"][0]["version"]
+    expect(page.locator(".head")).to_contain_text(f"Holdfast {version}")
+    inspect(page, "one-node")
+
+    site.holdfast("backup", "key", work / "backup-key")
+    site.holdfast("backup", "create", work / "archive", "--key-file", work / "backup-key")
+    expect(protection).to_have_class("sheet vital good", timeout=60_000)
+    expect(health).not_to_contain_text("no recent backup")
+    press(page, "Help")
+    expect(page.get_by_role("dialog", name="Help")).to_contain_text(site.cluster.s3_endpoints[0])
+    inspect(page, "help")
+    page.get_by_role("dialog").get_by_role("link", name="Users").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Users")
+    expect(page.get_by_role("dialog")).to_have_count(0)

@@ -117,7 +117,7 @@ def test_two_dead_disks_read_in_three_lines_and_heal(bays, new_machine, new_site
         expect(figure(page, "Protection")).to_have_text("Cannot afford to lose a disk")
         expect(health(page).get_by_role("term")).to_have_text(["Problem", "Risk", "Do"])
         expect(health(page).get_by_role("listitem")).to_have_count(0)
-        expect(page.get_by_role("region", name="Room", exact=True)).to_contain_text("Less while a disk is down")
+        expect(page.get_by_role("region", name="Room", exact=True)).to_contain_text("There is more when all disks are up")
         inspect(page, "two-dead")
         health(page).get_by_text("Details").click()
         expect(health(page).get_by_role("listitem").first).to_be_visible()
@@ -134,7 +134,7 @@ def test_two_dead_disks_read_in_three_lines_and_heal(bays, new_machine, new_site
         assert not any(member["maintenance"] for member in machine.status()["members"])
         page.get_by_role("link", name="Layout").click()
         expect(page.get_by_role("table", name="Hosts")).to_contain_text("100 %")
-        expect(page.get_by_role("cell", name="out of service")).to_have_count(2)
+        expect(page.get_by_role("cell", name="not mounted")).to_have_count(2)
         inspect(page, "two-dead-layout")
         page.goto("/console/buckets/photos?prefix=large/")
         expect(page.get_by_role("rowheader")).to_have_count(10)
@@ -152,6 +152,29 @@ def test_two_dead_disks_read_in_three_lines_and_heal(bays, new_machine, new_site
         inspect(page, "healing")
         machine.holdfast("cluster", "tune", "--throttle", "1GiB", "--yes")
         expect(figure(page, "Protection")).to_have_text("Can lose 2 disks", timeout=180_000)
+
+
+def test_too_many_missing_disks_are_told_in_plain_words(bays, new_machine, opened):  # noqa: F811
+    """Protection read "Exceeded", a share of 17 % was a half-full bar, and three copies of a body were called five."""
+    machine, directories = new_machine("nas"), bays.fill(6)
+    put(with_photos(machine, directories), "photos", "medium", 144 << 10)
+    with opened.page(first_disk(machine, directories)) as page:
+        browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
+        page.goto("/console/buckets/photos/object?key=medium")
+        expect(page.get_by_role("main")).to_contain_text("The data are stored as 3 copies.The record, with name and metadata, has 5 copies")
+        for directory in directories[3:]:
+            bays.pull(machine, directory)
+        open_overview(page)
+        expect(figure(page, "Protection")).to_have_text("Too many disks are missing")
+        expect(page.get_by_role("region", name="Space")).to_be_visible()
+        inspect(page, "three-dead")
+        expect(page.get_by_role("main")).not_to_contain_text("holdfast cluster status")
+        page.goto("/console/layout")
+        disks = page.get_by_role("table", name="Disks of nas")
+        expect(disks.get_by_role("cell", name="not mounted")).to_have_count(3)
+        widths = [bar.get_attribute("width") for bar in disks.locator("tbody tr").first.locator("rect").all()]
+        assert [float(width[:-1]) for width in widths] == pytest.approx([100, 100 / 6, 100 / 6], abs=1)
+        inspect(page, "three-dead-layout")
 
 
 def test_half_of_a_mirror_is_recovered_in_the_dialog(bays, new_machine, opened):  # noqa: F811

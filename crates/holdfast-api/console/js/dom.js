@@ -1,5 +1,5 @@
 // Creates DOM elements. Text is always set as text and never as markup, so stored data cannot inject
-// scripts.
+// scripts. Its control characters are shown as escapes, so a name cannot read backwards.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -21,7 +21,7 @@ function fill(element, props, children) {
     } else if (name === "value" || name === "checked" || name === "indeterminate") {
       element[name] = value;
     } else {
-      element.setAttribute(name, value === true ? "" : value);
+      element.setAttribute(name, value === true ? "" : name === "title" ? escaped(String(value)) : value);
     }
   }
   element.append(...flat(children));
@@ -29,8 +29,18 @@ function fill(element, props, children) {
 }
 
 function flat(children) {
-  return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false);
+  return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false)
+    .map((child) => (typeof child === "string" ? escaped(child) : child));
 }
+
+/** A control character as a visible symbol or escape. */
+export function symbolOf(character) {
+  const code = character.charCodeAt(0);
+  return code < 0x20 ? String.fromCharCode(0x2400 + code) : `\\u${code.toString(16).padStart(4, "0")}`;
+}
+
+/** Keeps tabs and line ends. Characters that reverse text could make `gpj.exe` read as a picture. */
+export const escaped = (text) => text.replace(/(?![\t\n\r])[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, symbolOf);
 
 /** Replaces the children of an element. */
 export function put(element, ...children) {
@@ -121,7 +131,7 @@ export function confirm({ question, detail, word, button, refuse = "Keep", act, 
   const go = h("button", { type: "submit", class: "danger main", disabled: true }, button);
   const input = h("input", {
     "aria-label": `Type ${word} to go on`, autocomplete: "off", spellcheck: "false",
-    on: { input: () => { go.disabled = input.value.trim() !== String(word); } },
+    on: { input: () => { go.disabled = escaped(input.value.trim()) !== escaped(String(word)); } },
   });
   const form = h("form", {
     class: "confirm",

@@ -1,6 +1,6 @@
 // Notices about completed and failed actions, also for screen readers.
 
-import { h, withCode } from "./dom.js";
+import { escaped, h, put, withCode } from "./dom.js";
 
 const list = h("section", { class: "notices", "aria-label": "Notices" });
 const polite = h("div", { class: "hide", role: "status" });
@@ -21,7 +21,7 @@ export function say(text, { bad = false, action, act } = {}) {
     action && h("button", { type: "button", class: "plain", on: { click: () => { close(); act(); } } }, action),
     h("button", { type: "button", class: "plain", "aria-label": "Dismiss", on: { click: close } }, "✕"));
   list.append(notice);
-  if (!bad) polite.textContent = text;
+  if (!bad) put(polite, text);
   setTimeout(close, bad ? 15000 : 6000);
 }
 
@@ -36,7 +36,7 @@ export function explain(problem) {
 }
 
 function sentence(text) {
-  const whole = text.charAt(0).toUpperCase() + text.slice(1);
+  const whole = escaped(text.charAt(0).toUpperCase() + text.slice(1));
   return /[.!?]$/.test(whole) ? whole : `${whole}.`;
 }
 

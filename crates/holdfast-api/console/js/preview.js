@@ -72,5 +72,6 @@ async function text(bucket, key, version, options) {
     }
   }
   const more = version.size > TEXT_MAX && h("p", { class: "dim small" }, `The first ${bytes(TEXT_MAX)} of ${bytes(version.size)}.`);
-  return [h("pre", { tabindex: 0, "aria-label": "Text of the object" }, shown), more];
+  // A text node is not escaped. Documents in Arabic or Hebrew need their marks of direction.
+  return [h("pre", { tabindex: 0, "aria-label": "Text of the object" }, new Text(shown)), more];
 }

@@ -1,29 +1,38 @@
 // Shares an object: a link that expires, and commands that read the object.
 
 import { at, send } from "./api.js";
-import { command, h, put } from "./dom.js";
+import { command, copy, h, put } from "./dom.js";
 import { when } from "./format.js";
 import { live } from "./live.js";
 import { explain } from "./notice.js";
 
 const EXPIRIES = [[3600, "an hour"], [86400, "a day"], [604800, "seven days"]];
 
-/** A form to create a link. */
-export function shareForm(bucket, key) {
-  const result = h("div", { "aria-live": "polite" });
+/** The controls that make a link for each key. */
+export function linkControls(bucket, keys) {
+  const result = h("div", { class: "stack", "aria-live": "polite" });
+  const isOne = keys.length === 1;
   const expiry = h("select", { "aria-label": "Good for" }, EXPIRIES.map(([seconds, title]) => h("option", { value: seconds }, `Good for ${title}`)));
   const make = async () => {
-    try {
-      const link = await send("POST", at(bucket, "share", key), undefined, { query: { expires_s: expiry.value } });
-      put(result, command(link.url), h("p", { class: "dim small" },
-        `Everybody with this link can read the object until ${when(link.until)}. It ends sooner if you lose that right, or the secret share-links is replaced.`));
-    } catch (problem) {
-      put(result, h("p", {}, explain(problem).join(" ")));
-    }
+    const query = { expires_s: expiry.value };
+    const answers = await Promise.allSettled(keys.map(async (key) => send("POST", at(bucket, "share", key), undefined, { query })));
+    if (query.expires_s !== expiry.value) return;
+    const links = answers.flatMap(({ value }) => value ?? []);
+    const shown = answers.map(({ value, reason }, index) => h("div", { class: "link" }, !isOne && h("strong", {}, keys[index]),
+      value ? command(value.url) : h("p", {}, explain(reason).join(" "))));
+    const copyAll = h("button", { type: "button", on: { click: () => copy(links.map(({ url }) => url).join("\n"), copyAll) } }, `Copy all ${links.length}`);
+    put(result, links.length > 1 && h("div", {}, copyAll, h("code", { class: "hide", "aria-hidden": "true" }, links.map(({ url }) => h("div", {}, url)))),
+      links.length > 0 && h("p", { class: "dim small" },
+        `Everybody with ${isOne ? "this link can read the" : "a link can read its"} object until ${when(links[0].until)}. It ends sooner if you lose that right, or the secret share-links is replaced.`),
+      shown);
   };
-  return h("section", { class: "sheet" }, h("h2", {}, "Share"),
-    h("div", { class: "row" }, expiry, h("button", { type: "button", on: { click: make } }, "Make a link")), result);
+  // A link must not stand below another lifetime than its own.
+  expiry.addEventListener("change", () => put(result));
+  return [h("div", { class: "row" }, expiry, h("button", { type: "button", on: { click: make } }, isOne ? "Make a link" : `Make ${keys.length} links`)), result];
 }
+
+/** A form to create a link. */
+export const shareForm = (bucket, key) => h("section", { class: "sheet" }, h("h2", {}, "Share"), linkControls(bucket, [key]));
 
 export const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 

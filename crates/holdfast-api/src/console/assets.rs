@@ -65,6 +65,8 @@ files![
     "js/replication.js",
     "js/sizes.js",
     "js/tags.js",
+    "js/tally.js",
+    "js/help.js",
     "js/upkeep.js",
     "js/pages/remotes.js",
     "js/pages/roles.js",
@@ -88,6 +90,7 @@ files![
     "js/files/remove.js",
     "js/files/scan.js",
     "js/files/selection.js",
+    "js/files/share.js",
     "js/files/task.js",
     "js/files/views.js",
     "js/pages/deleted.js",
@@ -114,7 +117,7 @@ files![
     "js/pages/keys.js",
 ];
 
-/// The page. `{assets}` in it stands for the path of the other files.
+/// The page. `{assets}` in it stands for the path of the other files, and `{root-user}` chooses the words of the sign-in.
 const PAGE: &str = include_str!("../../console/index.html");
 
 /// The pages may load and run only the console's own files.
@@ -137,19 +140,20 @@ fn version() -> &'static str {
     })
 }
 
-fn page_text() -> &'static str {
-    static TEXT: OnceLock<String> = OnceLock::new();
-    TEXT.get_or_init(|| PAGE.replace("{assets}", &format!("/console/assets/{}", version())))
+fn page_text(root_user: &str) -> String {
+    PAGE.replace("{assets}", &format!("/console/assets/{}", version()))
+        .replace("{root-user}", root_user)
 }
 
 /// The page. Every path of the console returns the same one; its scripts read the path.
-pub(super) fn page(request_headers: &HeaderMap) -> Response<Body> {
-    let tag = format!("\"{}\"", version());
+pub(super) fn page(request_headers: &HeaderMap, has_minio_root: bool) -> Response<Body> {
+    let root_user = if has_minio_root { "minio" } else { "key" };
+    let tag = format!("\"{}-{root_user}\"", version());
     let is_known = request_headers
         .get(header::IF_NONE_MATCH)
         .is_some_and(|known| known == tag.as_str());
-    let body = if is_known { "" } else { page_text() };
-    let mut response = Response::new(Body::from(Bytes::from_static(body.as_bytes())));
+    let body = if is_known { String::new() } else { page_text(root_user) };
+    let mut response = Response::new(Body::from(body));
     if is_known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     }
@@ -287,7 +291,7 @@ mod tests {
     /// violation only in its own developer console, so this test looks for them.
     #[test]
     fn nothing_is_inline_and_nothing_comes_from_elsewhere() {
-        assert!(!page_text().contains("{assets}"));
+        assert!(!page_text("key").contains('{'));
         assert!(!PAGE.contains("<style") && !PAGE.contains("style="));
         assert!(PAGE.matches("<script").count() == PAGE.matches("<script type=\"module\" src=").count());
         for (name, bytes) in FILES {

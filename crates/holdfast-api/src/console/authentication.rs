@@ -20,6 +20,7 @@ pub(crate) struct RestAuthenticator {
     pub(crate) verifier: Authenticator,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) region: String,
+    pub(super) has_minio_root: bool,
 }
 
 impl RestAuthenticator {
@@ -32,6 +33,7 @@ impl RestAuthenticator {
             verifier: Authenticator::new(&config.for_backend(), backend),
             sessions: Arc::new(sessions),
             region: config.region.clone(),
+            has_minio_root: config.has_minio_root,
         }
     }
 

@@ -15,7 +15,9 @@ mod session;
 pub(crate) mod sign_in;
 mod sign_outs;
 
-use axum::extract::{Path, Request};
+use std::sync::Arc;
+
+use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use http::StatusCode;
 
@@ -26,8 +28,8 @@ pub(crate) use session::{Session, Sessions};
 pub(crate) use sign_outs::is_signed_out;
 
 /// Every page of the console.
-pub(crate) async fn page(request: Request) -> Response {
-    assets::page(request.headers())
+pub(crate) async fn page(State(authenticator): State<Arc<RestAuthenticator>>, request: Request) -> Response {
+    assets::page(request.headers(), authenticator.has_minio_root)
 }
 
 pub(crate) async fn file(Path((version, name)): Path<(String, String)>) -> Response {

@@ -44,6 +44,8 @@ pub struct ApiConfig {
     pub secrets_without_tls: Option<bool>,
     /// The access key that may manage keys, like the admin token.
     pub root_key_id: Option<String>,
+    /// Whether that key comes from `MINIO_ROOT_USER`, so the console asks for a user name and a password.
+    pub has_minio_root: bool,
     /// Key that authenticates console sessions. If all members have the same key, a session is valid on all
     /// of them. `None`: a random key, so sessions end with the process.
     pub session_key: Option<[u8; 32]>,
@@ -163,6 +165,7 @@ impl Default for ApiConfig {
             lifecycle_day_ms: backend.lifecycle_day_ms,
             usage_day_ms: backend.usage_day_ms,
             root_key_id: None,
+            has_minio_root: false,
             session_key: None,
             presigned_v2: true,
             tls: None,

@@ -114,6 +114,7 @@ pub fn api_config(
         lifecycle_day_ms: config.lifecycle_day_ms,
         usage_day_ms: config.usage_day_ms,
         root_key_id: Some(root_key_id),
+        has_minio_root: config.provisioning.follows_root_secret,
         tls: config.tls.clone(),
         further_certificates: further
             .map(|(certificate, key)| TlsFiles { certificate, key })

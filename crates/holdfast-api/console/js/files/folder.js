@@ -11,6 +11,7 @@ import { button } from "../versions.js";
 import { entriesOf, folderOf, readPage } from "./listing.js";
 import { visible } from "./names.js";
 import { Scan } from "./scan.js";
+import { askToShare } from "./share.js";
 import { fileGrid, fileTable, keepingFocus } from "./views.js";
 
 /**
@@ -83,6 +84,7 @@ export class FolderList {
       bucket, selection, folder: folderOf(address.prefix), sort: address.sort,
       folderPath: (/** @type {string} */ prefix) => paths.bucket(bucket, { prefix, sort: address.sort, view: address.view }),
       sortBy: (/** @type {string} */ sort) => change({ sort }),
+      share: (/** @type {Entry} */ entry) => askToShare(bucket, [entry], this.page.signal),
     };
     keepingFocus(this.#rows, () => {
       if (this.#entries.length) return put(this.#rows, (address.view ? fileGrid : fileTable)(shown, this.#entries));

@@ -1,7 +1,7 @@
 // @ts-check
 // Shows and checks the names of files, and asks what to do about names that exist.
 
-import { h } from "../dom.js";
+import { escaped, h, symbolOf } from "../dom.js";
 import { counted } from "../format.js";
 import { dock } from "../notice.js";
 import { button } from "../versions.js";
@@ -9,13 +9,10 @@ import { button } from "../versions.js";
 const KEY_BYTES_MAX = 1024;
 
 /**
- * A name with its control characters as visible symbols. Those that reverse text could make `gpj.exe` read as a picture.
+ * A name with all its control characters visible, also tabs and line ends.
  * @type {(name: string) => string}
  */
-export const visible = (name) => name.replace(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (character) => {
-  const code = character.charCodeAt(0);
-  return code < 0x20 ? String.fromCharCode(0x2400 + code) : `\\u${code.toString(16).padStart(4, "0")}`;
-});
+export const visible = (name) => escaped(name).replace(/[\t\n\r]/g, symbolOf);
 
 /** @type {(names: string[]) => string} */
 export const someOf = (names) => names.slice(0, 5).map(visible).join(", ") + (names.length > 5 ? ` and ${counted(names.length - 5, "other")}` : "");

@@ -11,7 +11,7 @@ import { visible } from "./names.js";
 /**
  * @typedef {import("./listing.js").Entry} Entry
  * @typedef {{ bucket: string, folder: string, selection: import("./selection.js").Selection, sort: string,
- *   folderPath: (prefix: string) => string, sortBy: (sort: string) => void }} Shown
+ *   folderPath: (prefix: string) => string, sortBy: (sort: string) => void, share: (entry: Entry) => void }} Shown
  */
 
 /** The cluster makes no thumbnails, so a tile loads the whole picture. Larger ones get their icon. */
@@ -41,13 +41,20 @@ export function fileTable(shown, entries) {
   return h("table", { class: "file-table" },
     h("caption", { class: "hide" }, `Objects of ${shown.bucket}`),
     h("thead", {}, h("tr", {}, h("td", { class: "pick" }, h("label", {}, shown.selection.all)),
-      heading("Name", ["", "-name"]), heading("Size", ["-size", "size"], "num"), heading("Modified", ["-modified", "modified"], "optional date"))),
+      heading("Name", ["", "-name"]), heading("Size", ["-size", "size"], "num"), heading("Modified", ["-modified", "modified"], "optional date"),
+      h("th", { scope: "col" }, h("span", { class: "hide" }, "Actions")))),
     h("tbody", {}, entries.map((entry, index) => h("tr", {},
       h("td", { class: "pick" }, h("label", {}, boxes[index])),
       h("th", { scope: "row" }, h("div", {}, linkTo(shown, entry, icon(entry)))),
       h("td", { class: "num" }, !entry.isFolder && bytes(entry.size)),
-      h("td", { class: "optional date" }, !entry.isFolder && when(entry.modified))))));
+      h("td", { class: "optional date" }, !entry.isFolder && when(entry.modified)),
+      h("td", { class: "act" }, !entry.isFolder && shareButton(shown, entry))))));
 }
+
+/** @type {(shown: Shown, entry: Entry) => HTMLElement} */
+const shareButton = ({ share }, entry) => h("button", {
+  type: "button", class: "plain", "aria-label": `Share ${visible(entry.key)}`, "data-focus": `share ${entry.key}`, on: { click: () => share(entry) },
+}, "Share");
 
 /** @type {(bucket: string, entry: Entry) => Element} */
 function pictureOf(bucket, entry) {

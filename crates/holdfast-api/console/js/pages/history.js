@@ -2,12 +2,13 @@
 // The versions of one key, and one of them in detail: its preview, its lock, and what can be done with it.
 
 import { ask, at, get, previewOf } from "../api.js";
-import { confirm, empty, facts, h, put, table } from "../dom.js";
+import { confirm, empty, escaped, facts, h, put, table } from "../dom.js";
 import { bytes, leaf, when } from "../format.js";
 import { activeRetention, lockSheet, shortId } from "../lock.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
 import { preview } from "../preview.js";
 import { go, paths } from "../router.js";
+import { versionTally } from "../tally.js";
 import { button, pageHead, pagePath, restPath, versioningOf } from "../versions.js";
 
 /**
@@ -63,7 +64,7 @@ function versionSheet({ name, signal }, version, canRestore, change) {
 export async function show(main, route) {
   const { name, query, signal } = route;
   const [key, wanted, below] = [query.get("key") ?? "", query.get("version"), query.get("below")];
-  document.title = `History of ${leaf(key)} · Holdfast`;
+  document.title = `History of ${escaped(leaf(key))} · Holdfast`;
   /** @type {[VersionPage, Awaited<ReturnType<typeof versioningOf>>]} */
   const [page, settings] = await Promise.all([
     get(restPath(name, "versions"), { key, after: below && key, after_version: below, limit: PAGE }, signal), versioningOf(name, signal)]);
@@ -97,7 +98,8 @@ export async function show(main, route) {
     h("a", { href: url({ version: one.version_id, below }), "aria-current": one === chosen && "true" }, when(one.modified)),
     h("code", {}, shortId(one)), one.delete_marker ? "deleted" : bytes(one.size), tags(one)]);
   put(main, head, h("div", { class: "two" },
-    h("section", { class: "sheet history" }, table("Versions", [["Time", "break"], ["Version", "optional"], ["Size", "num"], ["State"]], rows),
+    h("section", { class: "sheet history" }, versionTally(name, key, signal).element,
+      table("Versions", [["Time", "break"], ["Version", "optional"], ["Size", "num"], ["State"]], rows),
       (below || page.next_version) && h("div", { class: "row pager" }, below && h("a", { class: "button", href: url() }, "Newest"),
         page.next_version && h("a", { class: "button", href: url({ below: page.next_version }) }, "Older"))),
     chosen ? h("div", {}, versionSheet(route, chosen, settings?.versioning !== "suspended", change),

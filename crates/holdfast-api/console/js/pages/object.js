@@ -1,7 +1,7 @@
 // One object: content, metadata, replicas and chunks.
 
 import { ask, at, get, metaOf, previewOf } from "../api.js";
-import { confirm, empty, facts, h, meter, put, state, table, withCode } from "../dom.js";
+import { confirm, empty, escaped, facts, h, meter, put, state, table, withCode } from "../dom.js";
 import { bytes, count, counted, leaf, when } from "../format.js";
 import { live, member, memberNoun, stateOf } from "../live.js";
 import { say, sayProblem } from "../notice.js";
@@ -18,7 +18,7 @@ const PLAIN = /^(cache-control|content-(disposition|encoding|language)|expires)$
 
 export async function show(main, { name, query, session, signal }) {
   const key = query.get("key") || "";
-  document.title = `${leaf(key)} · Holdfast`;
+  document.title = `${escaped(leaf(key))} · Holdfast`;
   const versioning = versioningOf(name, signal);
   let known;
   try {
@@ -49,7 +49,7 @@ export async function show(main, { name, query, session, signal }) {
       }
     },
   }));
-  const loss = h("div");
+  const [loss, data] = [h("div"), h("p")];
   const about = h("div", {}, aboutOf(version, known.expires));
   // Tags can change when the object expires.
   const tagged = () => get(at(name, "meta", key), {}, signal).then((now) => put(about, aboutOf(version, now.expires)), sayProblem);
@@ -63,13 +63,14 @@ export async function show(main, { name, query, session, signal }) {
       h("a", { href: paths.conflict(name, key) }, "Resolve the conflict")),
     h("div", { class: "wide-narrow" },
       h("div", {}, h("section", { class: "sheet" }, preview(name, key, version, { signal })),
-        !session.limited && h("section", { class: "sheet" }, h("h2", {}, "Copies"), copies(known),
+        !session.limited && h("section", { class: "sheet" }, h("h2", {}, "Copies"), data, copies(known),
           h("details", { class: "stack" }, h("summary", {}, "Nodes, clocks and chunks"), replicas(known), facts([["Version", h("code", {}, version.dot)]]), chunks))),
       h("div", {}, h("section", { class: "sheet" }, h("h2", {}, "Metadata"), about), objectTagsSheet(name, key, signal, tagged), shareForm(name, key), copyAs(name, key, session))));
   if (session.limited) return;
   try {
     const told = await get(at(name, "chunks", key), {}, signal);
     put(chunks, h("h2", {}, "Body"), body(told));
+    put(data, protection(told));
     if (told.chunks.some((chunk) => chunk.state === "lost")) {
       put(loss, h("p", { class: "problem", role: "alert" },
         ...withCode("The data of this object are lost. Save it from an old disk with `holdfast salvage DIR`, or restore it from a backup.")));
@@ -122,7 +123,7 @@ function copies(known) {
   const isBehind = (node) => !isDown(node) && known.clocks.some((told) => told.node.id === node.id && !covers(told.clock, newest));
   const names = (nodes) => nodes.map((node) => node.name).join(", ");
   const [down, behind] = [all.filter(isDown), all.filter(isBehind)];
-  return [h("p", { class: "break" }, `${counted(all.length, "copy", "copies")}, on ${names(all)}.`),
+  return [h("p", { class: "break" }, `The record, with name and metadata, has ${counted(all.length, "copy", "copies")}, on ${names(all)}.`),
     down.length > 0 && h("p", { class: "row" }, state("watch", "Cannot be reached now:"), names(down)),
     behind.length > 0 && h("p", { class: "row" }, state("watch", "Out of date, will be repaired:"), names(behind))];
 }
@@ -163,6 +164,13 @@ function merged(clocks) {
 
 const covers = (clock, newest) => [...newest].every(([name, tick]) =>
   clock.some((life) => `${life.actor} ${life.life}` === name && life.tick >= tick));
+
+/** Chunks have homes of their own, which may be fewer than those of the record. */
+function protection({ form, chunks }) {
+  if (form !== "chunks") return form !== "empty" && "The data are small, and part of the record.";
+  const forms = new Set(chunks.map(({ erasure, homes }) => (erasure ? `with the erasure code ${erasure}` : homes && `as ${counted(homes.length, "copy", "copies")}`)).filter(Boolean));
+  return forms.size > 0 && `The data are stored ${[...forms].join(", and partly ")}.`;
+}
 
 function body(told) {
   if (told.form !== "chunks") {

@@ -13,10 +13,12 @@ import { visible } from "../files/names.js";
 import { askToDelete, askToEmpty } from "../files/remove.js";
 import { ORDERS } from "../files/scan.js";
 import { Selection } from "../files/selection.js";
+import { askToShare } from "../files/share.js";
 import { keepingFocus } from "../files/views.js";
 import { counted } from "../format.js";
 import { go, paths } from "../router.js";
 import { bucketTabs } from "../tabs.js";
+import { folderTally } from "../tally.js";
 import { chosenFiles, droppedFiles, upload } from "../upload.js";
 import { button, folderLinks, hasVersions, restPath, versioningOf } from "../versions.js";
 
@@ -70,11 +72,14 @@ export async function show(main, { name: bucket, query, signal }) {
     list.load();
   }
 
+  const totals = folderTally(bucket, address.prefix, signal);
   let reload = 0;
   changes.addEventListener(bucket, () => {
     reload ||= setTimeout(() => {
       reload = 0;
-      if (!signal.aborted) list.load();
+      if (signal.aborted) return;
+      list.load();
+      totals.restart();
     }, RELOAD_MS);
   }, { signal });
 
@@ -85,7 +90,7 @@ export async function show(main, { name: bucket, query, signal }) {
   put(main,
     headWithTabs(bucket, address, signal), filesInput, folderInput,
     h("div", { class: "row filters" }, controls.search, button("Upload files", () => filesInput.click(), "main")),
-    place.asked, h("div", { class: "sheet files" }, put(bar, ofFolder), list.element));
+    place.asked, h("div", { class: "sheet files" }, put(bar, ofFolder), totals.element, list.element));
   acceptDrops(main, add, signal);
   await list.load();
 }
@@ -171,6 +176,7 @@ function selectionActions(place, selection, offersWholeFolder) {
   }, title);
   return [
     action("Download", "D", () => download(place, entries)),
+    action("Share", "S", () => askToShare(place.bucket, entries, place.signal)),
     entries.length === 1 && !isWholeFolder && action("Rename", "F2", () => askToRename(place, entries[0])),
     action("Move", "M", () => askToMove(place, entries, isWholeFolder)),
     action(`Delete ${named}`, "Delete", () => askToDelete(place, entries), "danger"),

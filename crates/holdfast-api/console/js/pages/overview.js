@@ -5,7 +5,8 @@ import { get } from "../api.js";
 import { dayChart, storedChart, sums } from "../charts.js";
 import { empty, h, meter, put, skeleton, table, withCode } from "../dom.js";
 import { bytes, clock, count, counted } from "../format.js";
-import { hostsSheet, viewOfDisks } from "../hosts.js";
+import { openHelp } from "../help.js";
+import { byName, hostsSheet, viewOfDisks } from "../hosts.js";
 import { live, on } from "../live.js";
 import { problemSheet } from "../notice.js";
 import { patch } from "../patch.js";
@@ -37,14 +38,17 @@ const BUCKETS_SHOWN = 5;
 
 /**
  * @param {HTMLElement} main
- * @param {{ query: URLSearchParams, session: { manages_keys: boolean }, signal: AbortSignal }} here
+ * @param {{ query: URLSearchParams, session: { manages_keys: boolean, region: string }, signal: AbortSignal }} here
  */
 export function show(main, { query, session, signal }) {
   const [figures, trouble, hosts, upper, lower] = [h("div"), h("div"), h("div"), h("div", { class: "overview" }, skeleton()), h("div")];
-  put(main, h("div", { class: "head" }, h("h1", {}, "Overview")), h("div", { class: "overview" }, figures, hosts, trouble, upper, topSheet(query, signal), lower));
+  const [version, help] = [h("div", { class: "push dim" }), h("button", { type: "button", on: { click: () => openHelp(session) } }, "Help")];
+  put(main, h("div", { class: "head" }, h("h1", {}, "Overview"), version, help),
+    h("div", { class: "overview" }, figures, hosts, trouble, upper, topSheet(query, signal), lower));
   /** @type {{ overview?: Overview | null, replication?: import("../vitals.js").Replication | null }} */
   const answers = {};
   const showState = () => {
+    patch(version, h("span", {}, versions(live.view)));
     patch(figures, vitals(live.view, answers.overview, answers.replication));
     const view = viewOfDisks();
     if (view) patch(hosts, hostsSheet(view));
@@ -76,6 +80,15 @@ export function show(main, { query, session, signal }) {
     showState();
   };
   poll(refresh, REFRESH_MS, signal);
+}
+
+/**
+ * During an upgrade the members run several releases.
+ * @param {{ members: { up: boolean, version?: string | null }[] } | null} view
+ */
+function versions(view) {
+  const running = new Set(view?.members.flatMap(({ up, version }) => (up && version ? [version] : [])));
+  return running.size > 0 && `Holdfast ${[...running].sort(byName).join(" and ")}`;
 }
 
 /**
