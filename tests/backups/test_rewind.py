@@ -64,3 +64,21 @@ def test_an_object_whose_old_version_has_expired_is_not_hidden(site):
     assert "keep old versions only since" in done.stderr
     assert "as it was" not in site.holdfast("rewind", "hf://photos", "--to", between, "--yes").stdout
     assert site.result("rewind", "hf://photos", "--to", between, "--dry-run")["summary"]["unknown"] == 1
+
+
+@pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=2"])
+def test_a_version_that_a_filter_has_spared_does_not_stand_in_for_its_expired_successor(site):
+    s3 = site.s3()
+    s3.create_bucket(Bucket="photos")
+    set_versioning(s3, "photos", "Enabled")
+    rule = {"Status": "Enabled", "Filter": {"Tag": {"Key": "t", "Value": "expire"}}, "NoncurrentVersionExpiration": {"NoncurrentDays": 3}}
+    s3.put_bucket_lifecycle_configuration(Bucket="photos", LifecycleConfiguration={"Rules": [rule]})
+    s3.put_object(Bucket="photos", Key="k", Body=b"spared")
+    s3.put_object(Bucket="photos", Key="k", Body=b"expired", Tagging="t=expire")
+    s3.put_object(Bucket="photos", Key="lately", Body=b"good")
+    between = moment()
+    s3.put_object(Bucket="photos", Key="k", Body=b"current")
+    until(lambda: len(s3.list_object_versions(Bucket="photos", Prefix="k")["Versions"]) == 2)
+    s3.put_object(Bucket="photos", Key="lately", Body=b"bad")
+    site.holdfast("rewind", "hf://photos", "--to", between, "--yes")
+    assert bodies(s3, "photos") == {"k": b"current", "lately": b"good"}

@@ -1,7 +1,7 @@
 //! Reads the history of a versioned bucket: lists versions, finds the state of keys at a past time, and undeletes.
 //!
 //! The state of a key at a time is its highest-ranked version that is not dated later. Only stored versions and markers
-//! count, so removing one changes the history. A rewind therefore hides no object whose version of that time a
+//! count, so removing one changes the history. A rewind therefore changes no object whose version of that time a
 //! lifecycle rule may have removed.
 //!
 //! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree. Nothing records
@@ -83,6 +83,8 @@ pub struct HistoryPage {
 pub struct KeyStates {
     pub now: Option<HistoryEntry>,
     pub then: Option<HistoryEntry>,
+    /// The date of the oldest version or marker that is newer than the past state.
+    changed_ms: Option<u64>,
 }
 
 #[derive(Default, Debug)]
@@ -229,12 +231,20 @@ impl<'a> VersionHistory<'a> {
             next: past.next,
             ..RewindPage::default()
         };
-        for step in past.keys.into_iter().filter_map(KeyStates::rewind_step) {
-            match step {
-                RewindStep::Delete(now) if kept_since_ms(KeyRange::Key(&now.key)).is_some() => {
-                    page.unknown.push(now.key);
-                }
-                step => page.steps.push(step),
+        // Rules remove the oldest version first, unless a lock or a filter spares it.
+        let may_have_gaps = self.bucket.settings.versioning == Versioning::Locked
+            || rules.as_ref().is_some_and(|rules| rules.filters_old_versions());
+        for states in past.keys {
+            let changed_ms = states.changed_ms;
+            let Some(step) = states.rewind_step() else { continue };
+            let (RewindStep::Restore(entry) | RewindStep::Undelete(entry) | RewindStep::Delete(entry)) = &step;
+            let is_unknown = kept_since_ms(KeyRange::Key(&entry.key)).is_some_and(|since_ms| {
+                matches!(step, RewindStep::Delete(_)) || (may_have_gaps && changed_ms < Some(since_ms))
+            });
+            if is_unknown {
+                page.unknown.push(entry.key.clone());
+            } else {
+                page.steps.push(step);
             }
         }
         Ok(page)
@@ -253,18 +263,25 @@ impl<'a> VersionHistory<'a> {
         };
         for versions in page.entries.chunk_by(|one, other| one.key == other.key) {
             let Some(latest) = versions.first() else { continue };
-            let mut then = versions.iter().find(|entry| entry.modified_ms <= at_ms).cloned();
+            let mut changed_ms = None;
+            let mut find_past = |entries: &[HistoryEntry]| {
+                let newer = entries.iter().take_while(|entry| entry.modified_ms > at_ms).count();
+                changed_ms = entries[..newer].last().map(|entry| entry.modified_ms).or(changed_ms);
+                entries.get(newer).cloned()
+            };
+            let mut then = find_past(versions);
             let mut rest = page.next.clone().filter(|next| next.key == latest.key);
             while let Some(after) = rest.take().filter(|after| then.is_none() && after.below.is_some()) {
                 let older = self
                     .page_of(KeyRange::Key(&latest.key), after, PAGE_ENTRIES_MAX)
                     .await?;
-                then = older.entries.into_iter().find(|entry| entry.modified_ms <= at_ms);
+                then = find_past(&older.entries);
                 rest = older.next;
             }
             past.keys.push(KeyStates {
                 now: (!latest.is_marker).then(|| latest.clone()),
                 then: then.filter(|entry| !entry.is_marker),
+                changed_ms,
             });
         }
         past.next = match keys {

@@ -165,6 +165,11 @@ impl LifecycleRules {
         Some((now_ms / day_ms).saturating_sub(days) * day_ms)
     }
 
+    /// Whether a rule selects old versions by tags or size, and so may remove one while an older one stays.
+    pub fn filters_old_versions(&self) -> bool {
+        (self.0.iter()).any(|rule| rule.noncurrent.is_some() && !rule.filter.has_only_prefix())
+    }
+
     pub fn aborts_uploads(&self) -> bool {
         self.0.iter().any(|rule| rule.abort_days.is_some())
     }
