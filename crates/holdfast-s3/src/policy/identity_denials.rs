@@ -8,8 +8,8 @@
 
 use serde_json::Value;
 
+use super::elements::{Parsed, arn_field_fits, conditions_in, texts, wildcards};
 use super::keys::{ConditionKey, Fact};
-use super::parse::{Parsed, arn_field_fits, conditions_in, texts, wildcards};
 use super::pattern::{Budget, Pattern, Syntax};
 use super::principal::{Principal, is_partition};
 use super::review::Findings;
@@ -156,8 +156,10 @@ fn try_read(deny: &Value, has_variables: bool, findings: &mut Findings) -> Parse
         }
         return Ok(None);
     }
-    let mut reviewed = Findings::default();
-    reviewed.statement = findings.statement;
+    let mut reviewed = Findings {
+        statement: findings.statement,
+        ..Findings::default()
+    };
     let conditions = match deny.get("Condition") {
         Some(given) => conditions_in(given.clone(), condition_key, has_variables, true, &mut reviewed)?,
         None => Vec::new(),

@@ -12,6 +12,7 @@ mod context;
 #[cfg(test)]
 mod context_tests;
 pub mod dialect;
+mod elements;
 mod identity_denials;
 mod keys;
 mod makers;

@@ -1,19 +1,17 @@
 //! Reads the JSON of a policy. Each error names its statement and what is wrong there.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::POLICY_BYTES_MAX;
 use crate::policy::condition::Condition;
+use crate::policy::elements::{Members, Parsed, arn_field_fits, conditions_in, members, one_or_more, texts, wildcards};
 use crate::policy::identity_denials::{self, is_identity_action};
 use crate::policy::keys::{ConditionKey, Fact};
 use crate::policy::pattern::{Budget, Pattern, Syntax};
 use crate::policy::principal::{FORMS, Principal, is_partition};
 use crate::policy::review::Findings;
 use crate::policy::{AccessPolicy, Element, Permission, PolicyHolder, PolicyRequest, Statement, actions};
-
-type Members = Map<String, Value>;
-pub(super) type Parsed<T> = Result<T, String>;
 
 /// How the ARNs of S3's access points, jobs and the like go on after the account.
 const CONTROL_RESOURCES: [&str; 5] = [
@@ -318,31 +316,6 @@ impl<'a> StatementReader<'a> {
     }
 }
 
-pub(super) fn conditions_in(
-    element: Value,
-    key_of: fn(&str) -> Parsed<ConditionKey>,
-    has_variables: bool,
-    denies: bool,
-    findings: &mut Findings,
-) -> Parsed<Vec<Condition>> {
-    let mut conditions = Vec::new();
-    for (operator, keys) in members(element, "Condition")? {
-        for (name, values) in members(keys, &operator)? {
-            let (key, values) = (key_of(&name)?, texts(values)?);
-            let condition = Condition::parse(&operator, key, &values, has_variables)?;
-            findings.review_values(&operator, &condition, &values, denies);
-            conditions.push(condition);
-        }
-    }
-    Ok(conditions)
-}
-
-/// Whether a field of an ARN, which may have wildcards, matches this value. A short ARN leaves its last fields open.
-pub(super) fn arn_field_fits(fields: &[&str], at: usize, actual: &str) -> bool {
-    let matches = |pattern: Pattern| pattern.matches(actual, &PolicyRequest::default(), &Budget::default());
-    fields.get(at).is_none_or(|field| wildcards(field).is_ok_and(matches))
-}
-
 /// `BUCKET` or `BUCKET/KEY` in the ARN of a resource. `None` if it is neither a bucket nor an object.
 fn path_in(arn: &str, is_only_s3: bool) -> Parsed<Option<&str>> {
     let fields: Vec<_> = arn.splitn(6, ':').collect();
@@ -373,39 +346,6 @@ fn path_in(arn: &str, is_only_s3: bool) -> Parsed<Option<&str>> {
 fn is_service(name: &str) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     !name.is_empty() && name.bytes().all(is_legal)
-}
-
-pub(super) fn wildcards(text: &str) -> Parsed<Pattern> {
-    let syntax = Syntax {
-        has_wildcards: true,
-        has_variables: false,
-    };
-    Pattern::parse(text, syntax)
-}
-
-fn members(value: Value, what: &str) -> Parsed<Members> {
-    if let Value::Object(members) = value {
-        Ok(members)
-    } else {
-        Err(format!("{what} must be a JSON object"))
-    }
-}
-
-fn one_or_more(value: Value) -> Parsed<Vec<Value>> {
-    match value {
-        Value::Array(values) if values.is_empty() => Err("a list is empty".into()),
-        Value::Array(values) => Ok(values),
-        value => Ok(vec![value]),
-    }
-}
-
-pub(super) fn texts(value: Value) -> Parsed<Vec<String>> {
-    let text = |value| match value {
-        Value::String(text) => Ok(text),
-        Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),
-        _ => Err(format!("{value} must be a string")),
-    };
-    one_or_more(value)?.into_iter().map(text).collect()
 }
 
 fn refuse_rest(rest: &Members) -> Parsed<()> {

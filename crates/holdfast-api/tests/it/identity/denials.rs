@@ -329,7 +329,7 @@ impl Case<'_> {
             self.server,
             json!({"access_key_id": key.id, "secret_access_key": key.secret}),
         );
-        cookie.ok().expect("a session")
+        cookie.expect("a session")
     }
 
     fn get_by_session(&self, cookie: &str, path: &str) -> bool {
