@@ -192,9 +192,10 @@ class World:
             ending.in_parallel(Server.stop, self.first.servers)
             self.first.power_on(day_s)
             self.first.await_members()
-            if day_s == REAL_DAY_S:
-                self.judge()
             self.update_rules()
+            if day_s == REAL_DAY_S:
+                # The rules rest from here on, so this settles what they have done.
+                self.judge()
 
     def let_days_pass(self):
         """An object in a bucket of its own is the calendar: the days have passed once it has expired."""
