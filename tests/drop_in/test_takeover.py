@@ -131,3 +131,30 @@ def test_what_minio_overlooks_stops_no_start_and_requests_are_not_logged(host):
         assert fetch("GET", f"{store.url}/minio/health/live").status == 200
     log = host.log.read_text()
     assert all(words in log for words in ("README.md", "my_bucket", "--idle-timeout has no effect")) and "request_id" not in log
+
+
+@soak
+def test_a_switch_with_white_space_stops_only_a_founding(host):
+    """Release 0.4.0 took these switches for off, and its clusters did not start after the upgrade. Deletions left the log, too."""
+    switches = {"MINIO_IDENTITY_OPENID_ENABLE": "on\n", "MINIO_IDENTITY_OPENID_CONFIG_URL": "http://127.0.0.1/sign-in"}
+    switches["MINIO_NOTIFY_WEBHOOK_ENABLE"] = "on "
+    assert "MINIO_IDENTITY_OPENID_CONFIG_URL" in refused_start(host, ROOT_KEY | switches)
+    with host.serving(SERVER, ROOT_KEY) as store:
+        store.s3().create_bucket(Bucket="app")
+        store.s3().put_object(Bucket="app", Key="short-lived", Body=b"x")
+    with host.serving(SERVER, ROOT_KEY | switches) as store:
+        store.s3().delete_object(Bucket="app", Key="short-lived")
+        until(lambda: "short-lived" in host.log.read_text())
+    assert host.log.read_text().count("so it counts as off") == 2
+
+
+@soak
+def test_an_upgrade_keeps_a_changed_password_with_white_space(host, old_binary):
+    """The upgrade trimmed the password, took that for a change, and so locked all clients out."""
+    link, padded = host.directory / "bin/minio", "another-long-password "
+    new_binary = link.resolve()
+    for program, password in [(old_binary, PASSWORD), (old_binary, padded), (new_binary, padded), (new_binary, padded.strip())]:
+        link.unlink()
+        link.symlink_to(program)
+        with host.serving(SERVER, ROOT_KEY | {"MINIO_ROOT_PASSWORD": password}, (USER, password)) as store:
+            assert bucket_names(store.s3()) == []

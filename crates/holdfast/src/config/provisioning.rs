@@ -17,6 +17,8 @@ pub struct Provisioning {
     /// A configured secret of the root key replaces the cluster's whenever it differs from that of the last start,
     /// unless the cluster has other servers.
     pub follows_root_secret: bool,
+    /// That secret with the white space around it. Release 0.4.0 kept this, so it counts as the same secret.
+    pub untrimmed_root_secret: Option<String>,
     /// The name of an encryption key to create, and the master key in base64.
     pub encryption_key: Option<(String, String)>,
     /// They count only for a new cluster.

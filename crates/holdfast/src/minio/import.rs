@@ -36,7 +36,8 @@ pub fn receipt(volumes: &VolumeSet) -> Option<ImportReceipt> {
     })
 }
 
-/// Before an import, it also adds those of MinIO's stored settings to the variables that the cluster keeps.
+/// The import that this start must run, if any. Before the first import, MinIO's stored webhooks and allowed origins are
+/// added to `variables`, so that the cluster takes them over.
 pub fn plan(
     args: &MinioArgs,
     volumes: &VolumeSet,
@@ -97,7 +98,8 @@ pub fn plan(
     let [ignores_room, allows_deletions] = flags(args.import_flags.as_deref().unwrap_or_default())?;
     if served.is_none() {
         let opened = opened?;
-        // Only the import waits for a hidden MinIO to show, because no port is open yet for a liveness probe.
+        // This check does not wait for writes of a MinIO in another container, because no port is open yet and a liveness
+        // probe would fail meanwhile. The import command does that wait.
         opened.require_stopped().map_err(refusal)?;
         require_words(&stored, &leave_out)?;
         adopt_settings(&stored, variables, warnings);

@@ -30,7 +30,8 @@ const ACCEPTED: [&str; 6] = [
 ];
 
 /// MinIO logs no requests, so its set-ups do not rotate the log, and a health check each second would fill the disk.
-const LOG_FILTER: &str = "info,access=off,deleted=off";
+/// Deletions stay in the log, because it may be the only record of who has deleted an object.
+const LOG_FILTER: &str = "info,access=off";
 
 /// Reads all sources of `holdfast server`, in MinIO mode or outside it. It keeps the caller's `warnings`.
 pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<String>) -> Result<Sources, Failure> {
@@ -53,16 +54,16 @@ pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<S
         }
         warnings.push(format!("{}, so it counts as off: {}", failure.what, failure.advice));
     }
+    if volumes.has_node() {
+        provisioning::turn_off_unusable_webhooks(&mut variables, &untrimmed, &mut warnings);
+    }
     check_no_other_cluster(&settings, &volumes)?;
     // Release 0.4.0 kept the white space, and the clients of a cluster that it has founded sign with that password.
-    for (name, value) in untrimmed
-        .into_iter()
-        .filter(|(_, value)| volumes.has_root_secret(value))
-    {
+    for (name, value) in untrimmed.iter().filter(|(_, value)| volumes.has_root_secret(value)) {
         warnings.push(format!(
             "{name} keeps its white space, because the cluster was founded with it"
         ));
-        variables.0.insert(name, value);
+        variables.0.insert(name.clone(), value.clone());
     }
     let root = root_key(&mut variables, &settings, &volumes, &mut warnings)?;
 
@@ -72,6 +73,10 @@ pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<S
     wanted.public_buckets.extend(seeded);
     wanted.default_dialect = Dialect::Minio;
     wanted.follows_root_secret = root.is_some();
+    wanted.untrimmed_root_secret = (["MINIO_ROOT_PASSWORD", "MINIO_SECRET_KEY"].iter())
+        .filter_map(|name| untrimmed.get(*name))
+        .find(|given| root.as_ref().is_some_and(|root| root.secret == given.trim()))
+        .cloned();
     (wanted.import, wanted.receipt) = (import, import::receipt(&volumes));
     let has_minio = volumes.contents.iter().any(|content| content.has_minio);
     wanted.bucket_directories = Some(if has_minio {

@@ -75,7 +75,8 @@ fn add_those_that_fit(
     warnings: &mut Vec<String>,
 ) {
     for (name, setting) in translated {
-        // Release 0.4.0 ignored the addresses beside a variable that did not fit, so they would move a node's ports.
+        // Release 0.4.0 ignored all variables if one was invalid. The addresses stay ignored in that case, because an upgrade
+        // must not change the ports of a node.
         if setting.s3_bind.or(setting.rest_bind).is_some() {
             warnings.push(format!(
                 "{}, while one of MinIO's variables does not fit",

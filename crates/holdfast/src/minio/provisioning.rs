@@ -139,6 +139,24 @@ fn encryption_key(variables: &mut MinioVariables) -> Result<Option<(String, Stri
     }
 }
 
+/// Turns off each unusable webhook whose switch had white space. Release 0.4.0 took that switch for off, and a cluster with
+/// data must still start.
+pub fn turn_off_unusable_webhooks(
+    variables: &mut MinioVariables,
+    untrimmed: &BTreeMap<String, String>,
+    warnings: &mut Vec<String>,
+) {
+    let switch = format!("{WEBHOOK}_ENABLE");
+    for name in untrimmed.keys().filter(|name| target_suffix(name, &switch).is_some()) {
+        let mut alone = MinioVariables(variables.0.clone());
+        (alone.0).retain(|other, _| other == name || target_suffix(other, &switch).is_none());
+        if let Err(failure) = webhooks(&mut alone) {
+            warnings.push(format!("{}, so it counts as off", failure.what));
+            variables.0.insert(name.clone(), "off".to_owned());
+        }
+    }
+}
+
 fn webhooks(variables: &mut MinioVariables) -> Result<BTreeMap<String, Option<WebhookTarget>>, Failure> {
     let switch = format!("{WEBHOOK}_ENABLE");
     let suffixes = variables.0.keys().filter_map(|name| target_suffix(name, &switch));

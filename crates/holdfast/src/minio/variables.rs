@@ -96,10 +96,13 @@ impl MinioVariables {
         let mut of_founding = Vec::from_iter(
             unclear.map(|name| Failure::usage(format!("{name} is neither on nor off"), "set it to `on` or to `off`")),
         );
+        let mut as_given = self.0.clone();
+        as_given.extend(untrimmed.clone());
+        let refused_as_given = unsupported_variables(&as_given);
         for (name, advice) in unsupported_variables(&self.0) {
             let what = format!("Holdfast cannot do what {name} asks for");
             let advice = format!("remove it, and {advice}");
-            if !(untrimmed.contains_key(name) && self.0.get(name).is_some_and(|value| is_on(value))) {
+            if refused_as_given.iter().any(|(refused, _)| *refused == name) {
                 return Err(Failure::usage(format!("{what}, so it does not start"), advice));
             }
             of_founding.push(Failure::usage(what, advice));
@@ -218,6 +221,12 @@ mod tests {
             ),
             ("NOTIFY_WEBHOOK_ENABLE_A=onn", Some(1)),
             ("NOTIFY_KAFKA_ENABLE=on ", Some(1)),
+            (
+                "IDENTITY_OPENID_CONFIG_URL=https://a|IDENTITY_OPENID_ENABLE=on\n",
+                Some(1),
+            ),
+            ("IDENTITY_LDAP_SERVER_ADDR=ldap:636|IDENTITY_LDAP_ENABLE= ", Some(1)),
+            ("IDENTITY_LDAP_SERVER_ADDR=ldap:636\n|IDENTITY_LDAP_ENABLE=on", None),
             ("NOTIFY_KAFKA_ENABLE=on", None),
             ("API_ROOT_ACCESS=off ", None),
         ] {

@@ -72,7 +72,9 @@ async fn follow_root_secret(config: &ServerConfig, node: &RunningNode) -> Backen
         return Ok(());
     };
     let last = client.setting(CONFIGURED_ROOT_SETTING).await?;
-    if last.as_deref().unwrap_or(&founded.secret) != configured.secret {
+    let last = last.as_deref().unwrap_or(&founded.secret);
+    let is_untrimmed = config.provisioning.untrimmed_root_secret.as_deref() == Some(last);
+    if last != configured.secret && !is_untrimmed {
         client.replace_root_secret(&configured.secret).await?;
         let note = |_: Option<&Arc<str>>| Some(Arc::from(configured.secret.as_str()));
         client.change_setting(CONFIGURED_ROOT_SETTING, note).await?;

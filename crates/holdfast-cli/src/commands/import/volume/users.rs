@@ -35,10 +35,11 @@ pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<VolumeAcces
                 access.omissions.push(Omission { word, what });
             }
         }
-        // MinIO encrypts its users together with its settings, so these need a word of their own.
+        // A warning is enough, because MinIO then encrypts its users too, and leaving those out already needs consent.
         Err(flaw) if flaw.kind == FlawKind::Encrypted => {
             access.warning = Some(format!("warning: {UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}."));
         }
+        // The users may be readable although the settings are not, so the settings need their own word for --leave-out.
         Err(flaw) => access.omissions.push(Omission {
             word: CONFIG_WORD.to_owned(),
             what: format!("{UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}"),
