@@ -731,9 +731,9 @@ def _(op: str, name: str) -> None:
     assert (answer.get("change") or ok("layout_status"))[name[1:]] == 777
 
 
-@probe("recover", ".id .give_up")
+@probe("recover", ".id .give_up .admit")
 def _(op: str, name: str) -> None:
-    # Nothing is broken here. test_recover.py shows what both inputs do after a failure.
+    # Nothing is broken here. test_recover.py and test_status_advice.py show what the inputs do after a failure.
     assert "proposal_outdated" in call(op, {".id": "former", ".give_up": True}).text
     assert call(op, {".id": "former", name: 7}).status_code == 400
 

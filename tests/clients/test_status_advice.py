@@ -1,5 +1,6 @@
 """The status is calm while nothing is wrong, and its advice works when it is followed. `holdfast-status` has the tables of all states."""
 
+import json
 import os
 import re
 import shlex
@@ -14,7 +15,7 @@ from fixtures.machine import Machine
 
 pytestmark = pytest.mark.soak
 
-UNAVAILABLE, DENIED = 4, 5
+USAGE, UNAVAILABLE, DENIED = 2, 4, 5
 BODY = bytes(range(256)) * 1024
 NewMachine = Callable[..., Machine]
 
@@ -111,6 +112,30 @@ def test_the_tip_on_a_grown_disk_works(new_machine: NewMachine) -> None:
     assert "--capacity" not in status_with(machine, "The one node is up")
 
 
+def test_a_founding_outlasts_the_refusal_of_a_former_cluster(new_machine: NewMachine, work: Path) -> None:
+    """A new founder ended with exit code 5, because a node that was yet to be wiped still ran with the same secret."""
+    new, former, other = machines = [new_machine(name) for name in "abc"]
+    (work / "secret").touch(0o600)
+    (work / "secret").write_text(os.urandom(32).hex())
+
+    def launch(machine: Machine, *nodes: Machine) -> None:
+        seeds = ",".join(node.node_address for node in nodes)
+        machine.launch([work / machine.host], f"--cluster-of={len(nodes)}", "--join", seeds, "--cluster-secret-file", work / "secret")
+
+    for machine in (former, other):
+        launch(machine, former, other)
+    former.wait_for_members(2)
+    launch(new, *machines)
+    until(lambda: new.launcher.poll() is not None or "its founding goes on" in new.logged())
+    assert new.launcher.poll() is None, new.logged()
+    for machine in (former, other):
+        machine.power_off()
+        shutil.rmtree(work / machine.host)
+    for machine in (former, other):
+        launch(machine, *machines)
+    new.wait_for_members(3)
+
+
 @pytest.mark.parametrize("wiped", ["a", "b"], ids=["founder", "other"])
 def test_recover_admits_a_node_with_a_new_disk_and_no_stranger(new_machine: NewMachine, work: Path, wiped: str) -> None:
     """The status said "Start Holdfast there" while the node ran. The cure was a token and four edits of the settings."""
@@ -139,11 +164,19 @@ def test_recover_admits_a_node_with_a_new_disk_and_no_stranger(new_machine: NewM
     assert "empty disk" not in status_with(asked, "let a new machine join")
 
     returning.power_off()
+    asked.holdfast("cluster", "maintenance", wiped)
     launch(returning)
-    assert f"Problem: {wiped} runs with an empty disk." in status_with(asked, "Otherwise run `holdfast recover`.")
+    assert f"Problem: {wiped} runs with an empty disk." in status_with(asked, "Otherwise run `holdfast recover --admit`.")
+    assert asked.holdfast("cluster", "status", check=False).returncode == UNAVAILABLE
+    # A script that was written for an earlier release admits nobody, whichever client it uses.
+    unattended = asked.holdfast("recover", "--yes", check=False)
+    assert unattended.returncode == USAGE and "--admit" in unattended.stderr
+    request = json.dumps({"id": asked.get("/v1/cluster/recovery")["proposal"]["id"], "give_up": True}).encode()
+    with asked.request("POST", "/v1/cluster/recovery", request, **{"Content-Type": "application/json"}) as answer:
+        assert json.load(answer)["error"] == "would_admit_node"
     assert "Admit" in asked.holdfast("recover", "--dry-run").stdout
     assert len(asked.status()["members"]) == 3 and not (work / wiped / "identity").exists()
-    asked.holdfast("recover", "--yes")
+    asked.holdfast("recover", "--admit", "--yes")
     members = asked.status()["members"]
     assert {one["name"] for one in members} == {*"abc", f"{wiped}-2"} - {wiped} and all(one["up"] for one in members)
     returning.stop()

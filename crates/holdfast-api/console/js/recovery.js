@@ -31,10 +31,10 @@ export function open() {
   }
 
   /** @param {Proposal} proposal */
-  async function accept({ id, gives_up: givesUp }) {
+  async function accept({ id, step, gives_up: givesUp }) {
     put(body, skeleton(3));
     try {
-      await send("POST", ROUTE, { id, give_up: givesUp });
+      await send("POST", ROUTE, step === "admit" ? { id, admit: true } : { id, give_up: givesUp });
       dialog.close();
       say("The recovery has begun. It goes on if you close the console.");
       go("/console/");

@@ -72,7 +72,7 @@ pub struct RecoveryProposal {
     pub gives_up: bool,
 }
 
-/// Accepts a proposal
+/// Accepts a proposal that admits no node. [`RecoveryConsent`] has all fields
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -82,4 +82,20 @@ pub struct RecoveryRequest {
     /// Must be true if the proposal gives up writes
     #[serde(default)]
     pub give_up: bool,
+}
+
+/// Accepts a proposal
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = RecoveryRequest))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RecoveryConsent {
+    /// The `id` of the proposal that was shown
+    pub id: String,
+    /// Must be true if the proposal gives up writes
+    #[serde(default)]
+    pub give_up: bool,
+    /// Must be true if the step is `admit`, which gives a node all keys of the cluster
+    #[serde(default)]
+    pub admit: bool,
 }

@@ -69,7 +69,7 @@ impl<'a> NodeRuntime<'a> {
         self.0.refill_waits()
     }
 
-    /// This takes no proof, because the operator's order may arrive in a datagram from the member that has checked it.
+    /// This takes no `Operator`, because the order may arrive in a datagram from the member that has authorised it.
     pub fn give_up_refill(self) {
         self.0.give_up_refill();
     }
@@ -78,7 +78,7 @@ impl<'a> NodeRuntime<'a> {
         self.0.returning_nodes()
     }
 
-    /// This takes no proof, for the same reason as [`Self::give_up_refill`].
+    /// Like [`Self::give_up_refill`], this takes no `Operator`, because another member may have authorised the request.
     pub fn approve_return(self, id: NodeId) {
         self.0.approve_return(id);
     }

@@ -9,13 +9,14 @@ use holdfast_objects::server::conditions::{MemberConditions, RaisedCondition};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::wording::{duration_text, join_names};
 
-/// These conditions are no findings. The count is the Unix millisecond at which a backup began, and the detail its archive.
+/// The member conditions that carry the report of a backup which the cluster could not store. They cause no finding.
+/// Their `count` is the start of the backup in Unix milliseconds, and their `detail` is its archive.
 const UNRECORDED_WHOLE: &str = "backup_whole";
 const UNRECORDED_WITH_GAPS: &str = "backup_with_gaps";
 
 impl ClusterHealth<'_> {
     pub(super) fn has_recent_backup(&self) -> bool {
-        self.backups.last_whole.is_some() && !self.backups.is_overdue(self.now_ms)
+        self.backups.has_recent(self.now_ms)
     }
 
     /// Says in whole sentences when the last whole backup began, and whether a later one has gaps.

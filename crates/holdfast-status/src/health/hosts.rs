@@ -70,7 +70,10 @@ impl ClusterHealth<'_> {
     /// One finding for a host whose disks are all down.
     pub(super) fn absent_host_finding(&self, host: &str, disks: &[&MemberStatus]) -> Option<HealthFinding> {
         let subject = format!("Host {host} with its {} disks", disks.len());
-        if disks.iter().all(|disk| disk.maintenance) {
+        if disks
+            .iter()
+            .all(|disk| disk.maintenance && self.returning_as(disk).is_none())
+        {
             return Some(FindingKind::Maintenance.says(format!("{subject} is down for maintenance.")));
         }
         let latest = disks.iter().max_by_key(|disk| disk.since_ms)?;

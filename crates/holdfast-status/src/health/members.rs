@@ -66,14 +66,19 @@ impl ClusterHealth<'_> {
                 && !has_failed(member)
                 && !hosts.contains_key(self.host(member.id))
         });
-        let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| member.maintenance);
-        let (swapped, down): (Vec<_>, Vec<_>) = down.into_iter().partition(|member| self.is_swapped(member));
+        // A member whose disk is gone does not come back by itself, so a maintenance mark must not hide that.
+        let (swapped, down): (Vec<_>, Vec<_>) = absent.partition(|member| self.is_swapped(member));
         let (returning, down): (Vec<_>, Vec<_>) =
             (down.into_iter()).partition(|member| self.returning_as(member).is_some());
-        findings.extend((!returning.is_empty()).then(|| HealthFinding {
-            kind: FindingKind::NodeDown,
-            text: self.returning_text(&returning),
-            advice: format!("if the data are only not mounted there, mount the disk; otherwise {RECOVER}"),
+        let (planned, down): (Vec<_>, Vec<_>) = down.into_iter().partition(|member| member.maintenance);
+        findings.extend((!returning.is_empty()).then(|| {
+            HealthFinding {
+                kind: FindingKind::NodeDown,
+                text: self.returning_text(&returning),
+                advice:
+                    "if the data are only not mounted there, mount the disk; otherwise run `holdfast recover --admit`"
+                        .to_owned(),
+            }
         }));
         if !swapped.is_empty() {
             // No duration is given, because gossip's is that of the last change of state, which a swap can renew.

@@ -59,7 +59,7 @@ impl Outage<'_> {
         plan.id = blake3::hash(content.to_string().as_bytes()).to_hex().to_string();
         plan.admitted = admitted;
         Some(NextStep::proposed(
-            format!("{MOUNT_IT} Otherwise run `holdfast recover`."),
+            format!("{MOUNT_IT} Otherwise run `holdfast recover --admit`."),
             plan,
         ))
     }

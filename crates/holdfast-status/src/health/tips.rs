@@ -42,7 +42,8 @@ impl ClusterHealth<'_> {
         self.marks_on_running().into_iter().chain(self.grown_disks()).collect()
     }
 
-    /// One tip for each host. It is no finding, because `maintenance` silences alerts.
+    /// One tip for each host that runs with a maintenance mark. The finding `maintenance` would be wrong for it, because the
+    /// alert rules stay silent while that finding exists.
     fn marks_on_running(&self) -> Vec<String> {
         let mut hosts = BTreeMap::<_, Vec<_>>::new();
         for member in self.members_up().filter(|member| member.maintenance) {

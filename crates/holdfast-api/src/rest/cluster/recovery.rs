@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::layout::ChangeApplied;
-use holdfast_client::types::recovery::{Recovery, RecoveryProposal, RecoveryRequest};
+use holdfast_client::types::recovery::{Recovery, RecoveryConsent, RecoveryProposal};
 use holdfast_client::types::status::Success;
 use holdfast_status::health::RecoveryPlan;
 use holdfast_status::json::view::diagnosis_json;
@@ -68,7 +68,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
 ///
 /// Acts only if the cluster would still propose the same step. The data move afterwards. Needs an operator.
 #[utoipa::path(
-    post, path = "/v1/cluster/recovery", operation_id = "recover", tag = "cluster", request_body = RecoveryRequest,
+    post, path = "/v1/cluster/recovery", operation_id = "recover", tag = "cluster", request_body = RecoveryConsent,
     responses(
         (status = 200, description = "The recovery has begun", body = ChangeApplied),
         BadRequest, AnyConflict, NotThisNode, NoVote,
@@ -77,7 +77,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
 pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
     let operator = caller.require_operator()?;
     let node = app.backend.require_node("recovery")?;
-    let request: RecoveryRequest = prompt_document(body).await?;
+    let request: RecoveryConsent = prompt_document(body).await?;
     let (_, health) = app.watch.state().current_health().await;
     let chosen = health.diagnosis.and_then(|diagnosis| diagnosis.plan);
     let Some(chosen) = chosen.filter(|chosen| chosen.id == request.id) else {
@@ -95,6 +95,14 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
             "this step may lose acknowledged writes",
             "bring back what is missing, copy its disks, or run `holdfast salvage OLD_DISK`; otherwise make a \
              backup, and run `holdfast recover --give-up`",
+        ));
+    }
+    if !chosen.admitted.is_empty() && !request.admit {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "would_admit_node",
+            "this step gives all keys of the cluster to a node with an empty disk",
+            "if its disk is only not mounted, mount it; if you have given it a new disk, run `holdfast recover --admit`",
         ));
     }
     info!(

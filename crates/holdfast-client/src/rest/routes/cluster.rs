@@ -12,7 +12,7 @@ use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvita
 use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, HostRenaming, LayoutStatus};
 use crate::types::objects::ObjectPage;
 use crate::types::protection::MaintenancePreview;
-use crate::types::recovery::{Recovery, RecoveryRequest};
+use crate::types::recovery::{Recovery, RecoveryConsent, RecoveryRequest};
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus, UnreadablePage};
 use crate::types::ring::{ChordRoute, ChordTableJson};
 use crate::types::versions::VersionPageJson;
@@ -96,6 +96,17 @@ impl RestClient {
     pub async fn recover(&self, id: &str, give_up: bool) -> Result<RestAnswer<ChangeApplied>, Error> {
         let id = id.to_owned();
         self.ask(Call::new(Method::POST, &["cluster", "recovery"]).json(&RecoveryRequest { id, give_up }))
+            .await
+    }
+
+    /// Carries out a proposal whose step is `admit`, which [`Self::recover`] does not.
+    pub async fn admit_returning_nodes(&self, id: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
+        let consent = RecoveryConsent {
+            id: id.to_owned(),
+            give_up: false,
+            admit: true,
+        };
+        self.ask(Call::new(Method::POST, &["cluster", "recovery"]).json(&consent))
             .await
     }
 

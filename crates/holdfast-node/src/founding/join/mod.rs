@@ -128,7 +128,26 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
 
 /// For a node that waits to found the cluster `own`: joins another one as soon as a seed of it proves the credential.
 /// A founder that has lost its disk thus finds its former cluster. Without such a seed, this never returns.
+///
+/// A refusal is only logged, because the operator may be founding a new cluster while nodes of the former one still run.
 pub async fn join_existing(config: JoinConfig, own: ClusterId) -> Result<FoundedMember, FoundingError> {
+    let at = find_other_cluster(&config, own).await;
+    info!(%at, "a cluster with this secret exists already, so this node asks to join it");
+    let mut wait_log = WaitLog::default();
+    loop {
+        match join(config.clone()).await {
+            Err(refusal @ (FoundingError::Refused(_) | FoundingError::Founder(_))) => {
+                let why = format!("the existing cluster does not admit this node, so its founding goes on: {refusal}");
+                wait_log.log(&config.seeds, why);
+            }
+            outcome => return outcome,
+        }
+        sleep(BACKOFF_MAX).await;
+    }
+}
+
+/// Waits until a seed proves the credential for another cluster than `own`.
+async fn find_other_cluster(config: &JoinConfig, own: ClusterId) -> SeedAddress {
     let own_address = &config.description.node_address;
     loop {
         sleep(BACKOFF_MAX).await;
@@ -146,10 +165,7 @@ pub async fn join_existing(config: JoinConfig, own: ClusterId) -> Result<Founded
         }
         while let Some(probe) = probes.join_next().await {
             if let Ok(Ok(Some(at))) = probe {
-                info!(%at, "a cluster with this secret exists already, so this node asks to join it");
-                drop(probes);
-                let seeds = Seeds::parse(&at.address.to_string(), at.address.port())?;
-                return join(JoinConfig { seeds, ..config }).await;
+                return at;
             }
         }
     }

@@ -210,7 +210,7 @@ impl AdmittingMember {
             _ if returning.is_approved(id, now) || (is_member && is_founder) => Ok(()),
             Some(former) => Err(ChallengeFailure::Later(format!(
                 "the node has the address of the member {}, but an empty data directory; mount its disk and restart \
-                 it, or, if the disk is new, run `holdfast recover` on a running node",
+                 it, or, if the disk is new, run `holdfast recover --admit` on a running node",
                 name_of(&layout, former.node)
             ))),
             None if is_founder => Err(ChallengeFailure::Refused(SECRET_ENDED.into())),

@@ -120,6 +120,12 @@ impl BackupHistory {
         self.age_s_max() > 0 && age_s.is_some_and(|age_s| age_s > self.age_s_max())
     }
 
+    /// Whether the last whole backup is within the limit, or within the default one if the warning is off.
+    pub fn has_recent(&self, now_ms: u64) -> bool {
+        let age_s_max = self.age_s_max.filter(|age_s| *age_s > 0).unwrap_or(AGE_S_DEFAULT);
+        (self.last_whole.as_ref()).is_some_and(|whole| now_ms.saturating_sub(whole.began_ms) / 1_000 <= age_s_max)
+    }
+
     fn add(&mut self, backup: &ReportedBackup, age_s_max: Option<u64>) {
         if backup.is_whole && (self.last_whole.as_ref()).is_none_or(|known| known.began_ms <= backup.began_ms) {
             self.last_whole = Some(backup.clone());

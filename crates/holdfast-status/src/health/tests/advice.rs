@@ -42,6 +42,10 @@ fn a_single_node_has_a_tip_until_it_has_a_recent_backup() {
     assert_eq!(story.tips(), "");
     story.backups.last_whole = Some(backup(3 * DAY_S, true));
     assert_eq!(story.diagnosis().kind, FindingKind::BackupOld);
+    story.backups.age_s_max = Some(0);
+    assert!(story.tips().contains("no recent backup"));
+    story.backups.last_whole = Some(backup(4, true));
+    assert_eq!(story.tips(), "");
 }
 
 /// A cluster without a majority could not store the report of a backup, and `recover` then knew of none.

@@ -198,6 +198,7 @@ fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recove
         dry_run: how.dry_run,
         no_wait: how.no_wait,
         give_up: false,
+        admit: false,
         rest: how.rest,
     })
 }

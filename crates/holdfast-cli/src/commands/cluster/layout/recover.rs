@@ -7,7 +7,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
 use holdfast_client::types::recovery::{Recovery, RecoveryProposal};
-use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::confirm::{can_ask, confirm};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control};
@@ -25,11 +25,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
 /// An admitted node asks again within three seconds, and then starts.
 const JOIN_WITHIN: Duration = Duration::from_secs(60);
+const ADMIT_STEP: &str = "admit";
 
 /// Recover from lost disks or hosts: propose the safest step, say what it risks, and ask
 #[derive(Args, Debug)]
 pub struct RecoverArgs {
-    /// Do not ask. This alone never gives up data
+    /// Do not ask. This alone never gives up data, and admits no node
     #[arg(long)]
     pub yes: bool,
     /// Only show the proposal
@@ -41,11 +42,14 @@ pub struct RecoverArgs {
     /// Allow a step that may lose acknowledged writes, if there is no other. Make a backup first
     #[arg(long)]
     pub give_up: bool,
+    /// With --yes: admit a node that you have given a new disk. It gets all keys of the cluster
+    #[arg(long)]
+    pub admit: bool,
     #[command(flatten)]
     pub rest: RestArgs,
 }
 
-pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
+pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
     let (rest, mut out) = (args.rest.client()?, Printer::for_changes(json));
     note_mount_delay(&rest, json).await;
     let mut proposals = 0;
@@ -81,12 +85,22 @@ pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
             return Ok(());
         }
         require_consent(proposal, &args)?;
-        match rest.recover(&proposal.id, args.give_up).await {
+        let admits = proposal.step == ADMIT_STEP;
+        let answer = if admits {
+            rest.admit_returning_nodes(&proposal.id).await
+        } else {
+            rest.recover(&proposal.id, args.give_up).await
+        };
+        match answer {
             // The admitted node's replacement of its former self is a further step, with a question of its own.
-            Ok(_) if proposal.step == "admit" => await_admitted(&rest, &proposal.id, json).await?,
+            Ok(_) if admits => {
+                // The flag must not also admit a node that asks later.
+                args.admit = false;
+                await_admitted(&rest, &proposal.id, json).await?;
+            }
             Ok(applied) => break (before, applied, proposal.step == "end_refill"),
-            // The next proposal might give up more than this one, and with --yes nobody would read it.
-            Err(error) if is_retried(&error) && !(args.give_up && args.yes) => {
+            // The next proposal might give up more, or admit another node, and with --yes nobody would read it.
+            Err(error) if is_retried(&error) && !((args.give_up || admits) && args.yes) => {
                 wait::note_unless_json("The cluster has changed meanwhile. Checking it again.", json);
                 sleep(POLL_INTERVAL).await;
             }
@@ -159,7 +173,8 @@ async fn without_proposal(
     status::print(&args.rest.client()?.cluster().await?, false, action.as_deref(), json)
 }
 
-/// Waits for the step that follows an admission. A removal is none: it would show that the node has not joined.
+/// Waits until the admitted node has joined, so that the cluster proposes the next step. While it proposes to remove the
+/// dead member without a replacement, the node has not joined yet.
 async fn await_admitted(rest: &RestClient, admission: &str, json: bool) -> Result<(), Failure> {
     wait::note_unless_json("Waiting for the node to join.", json);
     let began_at = Instant::now();
@@ -193,14 +208,22 @@ fn proposal_text(recovery: &Recovery, proposal: &RecoveryProposal) -> String {
 }
 
 fn require_consent(proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<(), Failure> {
+    let admits = proposal.step == ADMIT_STEP;
     let warning = if proposal.gives_up {
         "this step may lose acknowledged writes for good"
+    } else if admits {
+        "this step gives all keys of the cluster to a node with an empty disk"
     } else {
         "this changes the cluster as shown"
     };
     if proposal.gives_up && !args.give_up {
         let advice = "bring back what is missing, copy its disks, or run `holdfast salvage OLD_DISK`; otherwise make a \
                       backup, and run `holdfast recover --give-up`";
+        return Err(Failure::usage(warning, advice));
+    }
+    if admits && !args.admit && (args.yes || !can_ask()) {
+        let advice = "if its disk is only not mounted, mount it; if you have given it a new disk, run `holdfast recover \
+                      --admit`";
         return Err(Failure::usage(warning, advice));
     }
     if args.yes {
