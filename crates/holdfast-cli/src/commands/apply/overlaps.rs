@@ -6,7 +6,8 @@
 //! **Weak**: it does not check whether any client is subject to both entries, so it may warn needlessly.
 
 use super::difference::{EntryAction, EntryDifference};
-use super::state::Section;
+use super::short_forms::may_allow_more;
+use super::state::{Section, strings};
 use super::steps::{NeededNames, changes_bucket_access, changes_mixed_reference, changes_role, restricts_bucket};
 
 const SPLIT_POLICY: &str = "keep each Deny in a policy of its own";
@@ -20,6 +21,7 @@ pub fn warnings(all: &[EntryDifference]) -> Vec<String> {
         entry.section == Section::Oidc && matches!(entry.action, EntryAction::Change | EntryAction::Delete)
     });
     let mixed = Vec::from_iter(all.iter().filter(|entry| changes_mixed_reference(entry)));
+    let admitted = first(admits_client);
     for entry in all {
         let is_enabled = entry.old["disabled"] != true && entry.new["disabled"] != true;
         let (other, advice) = match (entry.section, entry.action) {
@@ -32,13 +34,17 @@ pub fn warnings(all: &[EntryDifference]) -> Vec<String> {
                 bucket.or_else(|| mixed.first().copied()),
                 "disable the key for this run",
             ),
-            // Two users never share a request, but a user does with its groups, and so do two groups.
+            // A request is judged by the policies of one user and of all its groups. So a group can overlap with a user
+            // or with another group, but a user cannot overlap with another user.
             (Section::Groups, _) if changes_mixed_reference(entry) => {
                 let holder = mixed.iter().copied().find(|other| other.title() != entry.title());
                 (bucket.or(holder), SPLIT_POLICY)
             }
             _ if changes_mixed_reference(entry) => (bucket, SPLIT_POLICY),
-            _ if changes_role(entry) => (bucket.or(provider).or_else(|| mixed.first().copied()), SPLIT_RUN),
+            _ if changes_role(entry) => {
+                let other = bucket.or(provider).or_else(|| mixed.first().copied());
+                (other.or_else(|| admitted.filter(|_| restricts_role(entry))), SPLIT_RUN)
+            }
             (Section::Oidc, EntryAction::Change | EntryAction::Delete) => (bucket, SPLIT_RUN),
             _ => continue,
         };
@@ -52,4 +58,28 @@ pub fn warnings(all: &[EntryDifference]) -> Vec<String> {
         }));
     }
     warnings
+}
+
+/// Whether a changed role may allow less afterwards, or trusts fewer clients.
+fn restricts_role(role: &EntryDifference) -> bool {
+    let trusted = strings(&role.new["trust"]);
+    role.changes("policy")
+        || role.changes("policies")
+        || strings(&role.old["trust"]).iter().any(|who| !trusted.contains(who))
+}
+
+/// Whether a key is created, enabled, widened or moved, or a user is enabled. Roles are set after these steps, so such a
+/// client could assume a role as it was before.
+fn admits_client(entry: &EntryDifference) -> bool {
+    entry.new["disabled"] != true
+        && match (entry.section, entry.action) {
+            (Section::Keys, EntryAction::Create) => true,
+            (Section::Keys, EntryAction::Change) => {
+                entry.old["disabled"] == true
+                    || entry.changes("user")
+                    || may_allow_more(&entry.old["policy"], &entry.new["policy"])
+            }
+            (Section::Users, EntryAction::Change) => entry.old["disabled"] == true,
+            _ => false,
+        }
 }

@@ -172,9 +172,10 @@ pub fn changes_role(entry: &EntryDifference) -> bool {
         && ["trust", "policy", "policies"].iter().any(|field| entry.changes(field))
 }
 
-/// What the steps of buckets and users refer to. The cluster refuses a name that no key or user has.
+/// The names that the steps of buckets and users refer to. The cluster refuses such a step if no key or user has the name.
 pub struct NeededNames<'a> {
-    /// The owners, policies and ACLs that are set, as text. A name that only occurs in it by chance costs a warning.
+    /// The new owners, policies and ACLs of buckets, as one text in which names are searched. After a false match, the key
+    /// is created early, and the preview warns if that can give it more rights.
     of_buckets: String,
     changed_users: BTreeSet<&'a str>,
     /// The users that exist without any new key.

@@ -156,6 +156,34 @@ fn a_new_key_follows_the_bucket_policy_unless_that_names_it() {
     assert!(overlap(&before, &moved).contains("disable the key"));
 }
 
+/// A new key of ada could assume a role that the same file took from her, and nothing warned of that.
+#[test]
+fn a_role_that_is_restricted_overlaps_with_a_client_that_is_admitted() {
+    let before = "
+        roles.admin = { rights = ['admin'], trust = ['user:ada'] }
+        users.ada = { kind = 'shared' }
+        users.eve = { kind = 'shared', disabled = true }
+        keys.off = { id = 'off', user = 'ada', disabled = true }
+        keys.on = { id = 'on', user = 'ada', rights = ['read', 'write'] }
+    ";
+    for (change, other) in [
+        ("keys.new = { id = 'new', user = 'ada' }", Some("keys.new")),
+        ("keys.off = { id = 'off', disabled = false }", Some("keys.off")),
+        ("keys.on = { id = 'on', rights = ['admin'] }", Some("keys.on")),
+        ("users.eve.disabled = false", Some("users.eve")),
+        ("keys.new = { id = 'new', user = 'ada', disabled = true }", None),
+        ("keys.on = { id = 'on', rights = ['read'] }", None),
+    ] {
+        let warning = overlap(before, &format!("roles.admin.trust = ['user:bob']\n{change}"));
+        let named = warning
+            .strip_prefix("roles.admin and ")
+            .and_then(|rest| rest.split(' ').next());
+        assert_eq!(named, other, "{change}");
+        let wider = format!("roles.admin.trust = ['user:ada', 'user:bob']\n{change}");
+        assert_eq!(overlap(before, &wider), "", "{change}");
+    }
+}
+
 #[test]
 fn a_new_policy_allows_nothing_until_a_provider_has_stopped_naming_policies() {
     let before = "oidc.sso = { issuer = 'https://sso.example.org', client_id = 'c', groups_name_policies = true }";
