@@ -106,6 +106,35 @@ def test_a_second_setup_keeps_the_key_and_asks_before_it_changes_the_cluster(sit
     assert "has no backup key" in machine.setup("a.identity", status=1)
     (site.work / "saved-key").rename(key)
     assert "no copy of the identity of node-1" in machine.setup("other.identity --yes")
+    # The copies of the first cluster's identities are still there, and once let this pass without a question.
+    assert "is set up for another cluster" in machine.setup("a.identity", status=2)
+
+
+def test_setup_asks_before_it_replaces_settings_that_were_written_by_hand(site: Site) -> None:
+    """They had no copies of identities beside them, so another cluster's nightly backup ended without a question."""
+    machine = OperatorMachine(site.binary, site.work)
+    copy_identity(site, "a.identity")
+    settings, text = machine.root / "etc/holdfast-backup/holdfast-backup.env", f"ARCHIVE={site.work}/archive\n"
+    settings.parent.mkdir(parents=True)
+    settings.write_text(text)
+    assert "name no cluster" in machine.setup("a.identity", status=2)
+    assert settings.read_text() == text
+    machine.setup("a.identity --yes")
+    machine.setup("a.identity")
+
+
+def test_help_does_not_offer_a_root_directory(binary: Path, work: Path) -> None:
+    """In a mounted image, --root enabled a timer whose settings named the mount point."""
+    assert "--root " not in OperatorMachine(binary, work).bash("holdfast setup --help")
+
+
+@pytest.mark.parametrize("leftover", ["install -m 644 other", "ln -s other"])
+def test_a_secret_is_not_written_into_a_leftover_temporary_file(site: Site, leftover: str) -> None:
+    """The name has only the process id in it. A file of that name kept its mode, and a link was followed."""
+    machine = OperatorMachine(site.binary, site.work)
+    machine.bash(f"echo kept > other; {leftover} .a.identity.$$; exec holdfast identity a.identity --data {data_of(site)}")
+    assert (site.work / "other").read_text() == "kept\n"
+    assert (site.work / "a.identity").lstat().st_mode & 0o777 == 0o600
 
 
 def test_the_backup_goes_to_another_store(site: Site, new_site: Callable[..., Site]) -> None:

@@ -62,10 +62,11 @@ pub fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
     let write_failed = |error| Failure::io(format!("{} cannot be written", path.display()), &error);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let aside = path.with_file_name(format!(".{name}.{}", std::process::id()));
+    // An existing file would keep its mode and its owner, and a symbolic link would be followed.
+    let _ = std::fs::remove_file(&aside);
     let written = OpenOptions::new()
-        .create(true)
+        .create_new(true)
         .write(true)
-        .truncate(true)
         .mode(0o600)
         .open(&aside)
         .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))

@@ -15,7 +15,8 @@ use holdfast_terminal::print::note;
 const LOCK_OUT: &str = "the certificates were replaced before, so this locks out the clients of --tls-auto and the \
                         gateways that have not got the new authority or gateway token since";
 
-/// The file of `--root-key-file`, if its key is this cluster's. Its id alone may also be that of another cluster's.
+/// The file of `--root-key-file`, if this cluster accepts its key. Comparing ids is not enough, because the root keys of
+/// two clusters may have the same id.
 pub(super) async fn own_root_key_file(args: &RestArgs) -> Option<&Path> {
     let path = args.root_key_path()?;
     args.client_with_root_key(path).ok()?.secrets().await.ok().map(|_| path)

@@ -51,6 +51,9 @@ const IDENTITIES: &str = "etc/holdfast-backup/identities";
 const UNIT_DIRECTORY: &str = "etc/systemd/system";
 const ARCHIVE_DISK: &str = "var/lib/private/holdfast-backup";
 
+/// The variable of the unit's settings that records for which cluster this machine is set up.
+const CLUSTER_ID: &str = "CLUSTER_ID";
+
 /// Set up an operator's shell and the nightly backup on this machine
 ///
 /// Run it as root, with the files that `holdfast identity` has written on the nodes. It keeps a copy of each identity,
@@ -74,10 +77,11 @@ pub struct SetupArgs {
     /// Trusted certificates, in PEM [default: the authority of --tls-auto, or else those of the system]
     #[arg(long, value_name = "FILE")]
     ca_bundle: Option<PathBuf>,
-    /// Write all files below this directory, and start nothing
-    #[arg(long, value_name = "DIR")]
+    /// For tests: write all files below this directory, and start nothing. The files name each other with this prefix,
+    /// so they do not work in an image that is booted later
+    #[arg(long, value_name = "DIR", hide = true)]
     root: Option<PathBuf>,
-    /// Do not ask before the setup for another cluster is replaced
+    /// Do not ask before settings are replaced that may be another cluster's
     #[arg(short, long)]
     yes: bool,
 }
@@ -97,8 +101,7 @@ pub async fn run(args: SetupArgs, json: bool) -> Result<(), Failure> {
     let archive = settings.get("ARCHIVE").unwrap_or_default();
     let is_key_new = setup.lacks_backup_key(archive)?;
     let members = setup.single_disk_members().await?;
-    if setup.is_for_another_cluster() && !args.yes {
-        let warning = "this machine is set up for another cluster, whose nightly backup would end";
+    if let Some(warning) = setup.replacement_warning().filter(|_| !args.yes) {
         confirm(warning, "set up each cluster on a machine of its own")?;
     }
     let unfinished = |failure: Failure| failure.changes(Changes::Partial("the same command continues".into()));
@@ -152,8 +155,17 @@ impl MachineSetup {
         self.root.join(IDENTITIES).join(&self.cluster.cluster_id)
     }
 
-    fn is_for_another_cluster(&self) -> bool {
-        self.root.join(IDENTITIES).exists() && !self.identities().exists()
+    /// Returns a warning if this machine has settings that are not known to be this cluster's.
+    fn replacement_warning(&self) -> Option<&'static str> {
+        let settings = UnitSettings(fs::read_to_string(self.root.join(UNIT_SETTINGS)).unwrap_or_default());
+        let exists = |place: &str| self.root.join(place).exists();
+        match settings.get(CLUSTER_ID) {
+            Some(id) if id == self.cluster.cluster_id => None,
+            Some(_) => Some("this machine is set up for another cluster, whose nightly backup would end"),
+            None => [UNIT_SETTINGS, SHELL_SETTINGS, ROOT_KEY].into_iter().any(exists).then_some(
+                "this machine has settings that name no cluster; if they are for another cluster, its nightly backup would end",
+            ),
+        }
     }
 
     fn unit_settings(&self, archive: Option<&str>) -> Result<UnitSettings, Failure> {
@@ -165,6 +177,7 @@ impl MachineSetup {
             }
             Err(error) => return Err(Failure::io(format!("{} cannot be read", path.display()), &error)),
         };
+        settings.set(CLUSTER_ID, Some(&self.cluster.cluster_id))?;
         settings.set("HOLDFAST_REST_ENDPOINTS", Some(&self.cluster.rest_endpoints))?;
         settings.set("AWS_CA_BUNDLE", self.authority_file().as_deref())?;
         if archive.is_some_and(|url| !url.contains("://")) {
@@ -229,6 +242,8 @@ impl MachineSetup {
         ] {
             create_directory(&place(directory), mode)?;
         }
+        // The cluster's id is written first, so that an interrupted run can be repeated without a question.
+        write_secret(&place(UNIT_SETTINGS), &settings.0)?;
         write_secret(
             &place(ROOT_KEY),
             &root_key_file::text(&cluster.root_key_id, &cluster.root_secret),
@@ -239,7 +254,6 @@ impl MachineSetup {
         if is_key_new {
             write_secret(&place(BACKUP_KEY), &format!("{}\n", BackupKey::generate().text()))?;
         }
-        write_secret(&place(UNIT_SETTINGS), &settings.0)?;
         for (name, text) in UNITS {
             write_public(&place(UNIT_DIRECTORY).join(name), text)?;
         }
@@ -260,7 +274,8 @@ impl MachineSetup {
         write_secret(&place(SHELL_SETTINGS), &shell_settings(&variables))
     }
 
-    /// An earlier copy goes only once the new one is complete, and leaves no file in it.
+    /// Writes the copy into a new directory, which then replaces the earlier copy. So a failed write keeps the earlier
+    /// copy, and the files of two copies never mix.
     fn store_identity(&self, copy: &IdentityFile) -> Result<(), Failure> {
         let parent = self.identities().join(&copy.node);
         let (new, identity) = (parent.join("identity.new"), parent.join("identity"));
