@@ -2,9 +2,11 @@
 
 import json
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from archives import Archive, bucket_names, photos
+from fixtures.cluster import until
 from fixtures.comparison import read, refusal
 from fixtures.contents import put
 from fixtures.site import Site
@@ -36,6 +38,75 @@ def test_an_erased_object_is_a_gap_although_a_new_key_has_the_name(site: Site, a
         backup = archive.create(status=6)
         [gap] = backup["gaps"]
         assert gap.startswith("photos/erased ") and (backup["versions"], backup["bodies_read"]) == (4, bodies_read)
+
+
+@pytest.mark.soak
+def test_a_body_is_not_reused_if_its_key_cannot_be_looked_up(archive: Archive, new_site: Callable[..., Site]) -> None:
+    """Only a key that was found and did not fit counted as erased. Here the lookup fails, because the master key is given up."""
+    master = archive.site.work / "master-key"
+    master.write_text("1" * 64)
+    site = archive.site = new_site(settings=[f'master_key_file="{master}"'])
+    site.holdfast("encryption-key", "create", "shredded")
+    put(photos(site), "photos", "erased", ServerSideEncryption="aws:kms", SSEKMSKeyId="shredded")
+    archive.create()
+    site.holdfast("encryption-key", "delete", "shredded", "--yes")
+    site.holdfast("encryption-key", "create", "shredded")
+    site.kill(0)
+    master.write_text("2" * 64)
+    # The node is not ready before the lost key is given up.
+    with ThreadPoolExecutor() as pool:
+        restarted = pool.submit(site.restart_nodes)
+        until(lambda: site.holdfast("secret", "give-up", "master-key", "--yes", check=False).returncode == 0)
+        restarted.result()
+    [gap] = archive.create(status=6)["gaps"]
+    assert gap.startswith("photos/erased ")
+
+
+@pytest.mark.soak
+def test_a_restore_warns_of_erased_objects_although_a_new_key_has_the_name(site: Site, archive: Archive) -> None:
+    """The warning came only while no key had the name, so erased objects returned without a word."""
+    site.holdfast("encryption-key", "create", "shredded")
+    put(photos(site), "photos", "erased", ServerSideEncryption="aws:kms", SSEKMSKeyId="alias/shredded")
+    archive.create()
+    restore = ["restore", "--bucket", "photos", "--as", "copy"]
+    assert "warning" not in archive.said(*restore, "--dry-run")
+    site.holdfast("encryption-key", "delete", "shredded", "--yes")
+    assert "the encryption key shredded was deleted here" in archive.said(*restore, "--dry-run")
+    site.holdfast("encryption-key", "create", "shredded")
+    assert "copy uses the encryption key shredded, and the key of that name here is not the backup's" in archive.said(*restore)
+    assert "warning" not in archive.said(*restore)
+
+
+@pytest.mark.soak
+def test_a_restore_asks_although_the_original_bucket_names_the_namesake(site: Site, archive: Archive) -> None:
+    """The original's policy still named ada, so a new ada got objects unasked that were deleted before she existed."""
+    s3 = photos(site, keys=["a"])
+    add_tenant(site, has_row=True)
+    statement = {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam:::user/ada"}, "Action": "s3:*", "Resource": "arn:aws:s3:::photos/*"}
+    s3.put_bucket_policy(Bucket="photos", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    archive.create()
+    s3.delete_object(Bucket="photos", Key="a")
+    site.rest("DELETE", "/v1/users/ada")
+    add_tenant(site, has_row=True)
+    assert "copy gives rights to ada" in archive.said("restore", "--bucket", "photos", "--as", "copy", status=2)
+
+
+@pytest.mark.soak
+def test_a_tenants_keys_return_only_once_its_namesake_has_no_live_key(site: Site, archive: Archive, new_site: Callable[..., Site]) -> None:
+    """A live key with the id of a deleted one made two tenants one, and a deleted key of a namesake kept all keys out."""
+    add_key(site, user="ada", access_key_id="ada-1", secret_access_key="the-secret-of-the-origin")
+    ada, bob = add_key(site, user="ada"), add_key(site, user="bob")
+    site.rest("DELETE", "/v1/keys/ada-1")
+    archive.create()
+    other = new_site()
+    add_key(other, user="ada", access_key_id="ada-1", secret_access_key="the-secret-of-the-other")
+    namesake = add_key(other, user="bob")
+    said = archive.restore(other)
+    assert f"the key {ada[0]} is not restored" in said and f"the key {bob[0]} is not restored" in said
+    other.rest("DELETE", f"/v1/keys/{namesake[0]}")
+    archive.restore(other)
+    assert bucket_names(other.store().s3(*bob)) == []
+    assert refusal(other.store().s3(*ada).list_buckets) == (403, "InvalidAccessKeyId")
 
 
 @pytest.mark.parametrize("has_row", [True, pytest.param(False, marks=pytest.mark.soak)])

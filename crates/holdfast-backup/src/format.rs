@@ -21,6 +21,9 @@ pub(crate) const LOCKS: &str = "locks";
 pub(crate) const FOLDERS: [&str; 7] = [PACKS, LISTS, BACKUPS, RECEIPTS, NOTES, DAMAGE, LOCKS];
 /// How the cluster names copies in place of an erasure code.
 pub(crate) const NO_CODE: &str = "off";
+/// Begins the id `fingerprint:HEX:NAME` of an encryption key. Release 0.4.0 would refuse a new field, but reads this as
+/// one more alias of the key.
+const FINGERPRINT_PREFIX: &str = "fingerprint:";
 
 /// One backup. It is written last, so a backup without a summary does not exist.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -85,7 +88,7 @@ pub struct SavedBucket {
     pub definition: Value,
     pub versions: u64,
     pub bytes: u64,
-    /// The named encryption keys that its versions use.
+    /// The ids of the named encryption keys that its versions use. Each key has a further id with its fingerprint.
     pub encryption_keys: BTreeSet<String>,
     /// In the order of their keys. Two lists share a key only if it has very many versions.
     pub lists: Vec<ListAddress>,
@@ -161,6 +164,26 @@ impl SavedBucket {
     pub(crate) fn identity(&self) -> (&str, Option<u64>) {
         (&self.name, self.definition["created_ms"].as_u64())
     }
+
+    /// Records the fingerprints of those of the cluster's encryption keys that the versions use.
+    pub(crate) fn add_key_fingerprints(&mut self, by_name: &BTreeMap<String, String>) {
+        for (name, fingerprint) in by_name {
+            if self.encryption_keys.iter().any(|id| names_key(id, name)) {
+                self.encryption_keys
+                    .insert(format!("{FINGERPRINT_PREFIX}{fingerprint}:{name}"));
+            }
+        }
+    }
+
+    /// Backups of releases before 0.5.0 have no fingerprints.
+    pub(crate) fn key_fingerprint(&self, name: &str) -> Option<&str> {
+        let mut ids = self.encryption_keys.iter();
+        ids.find_map(|id| {
+            id.strip_prefix(FINGERPRINT_PREFIX)?
+                .strip_suffix(name)?
+                .strip_suffix(':')
+        })
+    }
 }
 
 impl VersionList {
@@ -195,6 +218,12 @@ impl PackExtent {
 pub(crate) fn names_key(id: &str, name: &str) -> bool {
     id.strip_suffix(name)
         .is_some_and(|before| before.is_empty() || before.ends_with(['/', ':']))
+}
+
+/// The fingerprints of a cluster's encryption keys by their names, from a node's answer with the settings for a backup.
+/// A node of a release before 0.5.0 sends none.
+pub(crate) fn key_fingerprints(answer: &Value) -> BTreeMap<String, String> {
+    BTreeMap::deserialize(&answer["encryption_key_fingerprints"]).unwrap_or_default()
 }
 
 /// Whether a restore of these settings has the encryption key of this id.

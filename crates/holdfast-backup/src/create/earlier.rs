@@ -106,7 +106,8 @@ pub(super) struct BucketBodies<'a> {
     begun: Vec<&'a ListAddress>,
     /// The next page usually begins in the list that was read last.
     loaded: Option<(&'a ListAddress, Vec<SavedVersion>)>,
-    /// The stamps of versions whose encryption key has a namesake. They are read again, which makes them gaps.
+    /// The stamps of the versions that the cluster could not decrypt when it listed them. Their bodies are not reused
+    /// but read from the cluster, and a read that fails becomes a gap.
     pub(super) erased: HashSet<String>,
 }
 

@@ -12,13 +12,14 @@ mod retention;
 
 use std::time::Instant;
 
+use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::backups::{BackupBucket, BackupReport, BackupSettings, RememberArchive};
 use holdfast_client::{Changes, Error, ErrorKind};
 use holdfast_s3::encoding::time::amz_date;
 
 use crate::archive::{BackupArchive, summary_file};
 use crate::error::failure;
-use crate::format::{BackupReceipt, BackupSummary, SavedBucket, has_encryption_key};
+use crate::format::{BackupReceipt, BackupSummary, SavedBucket, has_encryption_key, key_fingerprints};
 use crate::lock::ArchiveLock;
 use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
 use crate::progress::WorkProgress;
@@ -77,7 +78,14 @@ pub async fn create(
                 summary.gaps.extend(saved.gaps);
                 cut_short.extend(saved.is_cut_short.then_some(&listed.name));
             }
-            update_settings(&mut summary, read_settings(nodes).await?);
+            let last = read_settings(nodes).await?;
+            // If a key was replaced during the backup, the backup may have bodies of the first one.
+            let mut fingerprints = key_fingerprints(last.json());
+            fingerprints.extend(key_fingerprints(settings.json()));
+            update_settings(&mut summary, last.into_typed());
+            for bucket in &mut summary.buckets {
+                bucket.add_key_fingerprints(&fingerprints);
+            }
             summary.ended_ms += began.elapsed().as_millis() as u64;
             write_summary(lock, &summary).await
         };
@@ -164,12 +172,12 @@ async fn remember(archive: &BackupArchive, nodes: &ClusterNodes, dry_run: bool) 
     known.await
 }
 
-async fn read_settings(nodes: &ClusterNodes) -> Result<BackupSettings, Error> {
+async fn read_settings(nodes: &ClusterNodes) -> Result<RestAnswer<BackupSettings>, Error> {
     let settings = nodes.ask_for_whole(
         async |node| node.backup_settings().await,
         |settings| settings.gaps.is_empty(),
     );
-    Ok(settings.await?.into_typed())
+    settings.await
 }
 
 fn chosen_buckets<'a>(settings: &'a BackupSettings, options: &BackupOptions) -> Result<Vec<&'a BackupBucket>, Error> {

@@ -21,6 +21,7 @@ use crate::format::{BackupSummary, SavedBucket, names_key};
 use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
 use crate::progress::WorkProgress;
 pub use bucket::UnrestoredVersions;
+pub use namesakes::NamesakeWarnings;
 
 /// Each key is a change of the registry, so thousands take minutes.
 const ACCESS_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -4,9 +4,10 @@
 //! are read in the form that a backup stores, so archives of all releases can be compared with them.
 //!
 //! **Weak**: a tenant that only its keys imply has no other identity. It counts as a namesake once it has none of the
-//! backup's keys left, unless it still owns the original bucket.
+//! backup's keys left, unless it still owns the original bucket. An encryption key that an earlier restore has created
+//! counts as a namesake, too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::Error;
 use holdfast_client::types::backups::{BackupSettings, RestoredBucket};
@@ -19,28 +20,44 @@ use serde_json::Value;
 
 use super::{BackupRestore, RestoreTarget};
 use crate::error::split_damage;
-use crate::format::{SavedBucket, VersionList};
+use crate::format::{SavedBucket, VersionList, key_fingerprints, names_key};
 use crate::nodes::ANSWER_TIMEOUT;
 
+/// One warning for each namesake.
+#[derive(Default)]
+pub struct NamesakeWarnings {
+    /// The users, keys, webhooks and remotes that would get restored objects or their events.
+    pub receivers: Vec<String>,
+    /// The encryption keys under which erased objects may return.
+    pub encryption_keys: Vec<String>,
+}
+
 impl BackupRestore<'_> {
-    /// One warning for each namesake. `previews` are the answers of dry runs of [`Self::start`], and `activate` has the
-    /// kinds of configurations that are to be turned on.
+    /// Compares the backup with the cluster. `previews` are the answers of dry runs of [`Self::start`], and `activate` has
+    /// the kinds of configurations that are to be turned on.
     pub async fn namesakes(
         &self,
         previews: &[(RestoreTarget<'_>, RestoredBucket)],
         activate: &[String],
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<NamesakeWarnings, Error> {
         let here = self
             .nodes
             .ask(ANSWER_TIMEOUT, async |node| node.backup_settings().await);
-        let (here, saved) = (here.await?.into_typed(), &self.backup.access);
-        let (strangers, mut warnings) = (strangers(saved, &here.access), Vec::new());
+        let (here, saved) = (here.await?, &self.backup.access);
+        let fingerprints = key_fingerprints(here.json());
+        let (strangers, mut warnings) = (strangers(saved, &here.access), NamesakeWarnings::default());
         for (target, preview) in previews {
             let (name, definition) = (target.name, &target.saved.definition);
+            if !preview.is_continued {
+                warnings
+                    .encryption_keys
+                    .extend(encryption_key_warnings(*target, &here.access, &fingerprints));
+            }
             if !preview.is_continued && !strangers.is_empty() {
-                let mut named = &named_clients(definition) - &clients_of_original(target.saved, &here);
+                let (mut named, owner) = (named_clients(definition), recognised_owner(target.saved, saved, &here));
+                named.retain(|who| Some(who.as_str()) != owner);
                 named.extend(self.clients_of_objects(target.saved).await?);
-                warnings.extend(named.intersection(&strangers).map(|who| {
+                warnings.receivers.extend(named.intersection(&strangers).map(|who| {
                     format!("{name} gives rights to {who}, and the user or key of that name here is not the backup's")
                 }));
             }
@@ -48,7 +65,7 @@ impl BackupRestore<'_> {
                 for (table, noun, one) in destinations(definition, kind) {
                     let url = &here.access[table][&one]["url"];
                     if !url.is_null() && *url != saved[table][&one]["url"] {
-                        warnings.push(format!(
+                        warnings.receivers.push(format!(
                             "{name} sends to the {noun} {one}, which has another address here than in the backup"
                         ));
                     }
@@ -114,12 +131,41 @@ fn named_clients(definition: &Value) -> BTreeSet<String> {
     of_policy.chain(others.map(str::to_owned)).collect()
 }
 
-/// The clients that the very bucket of the backup names here. A copy of it gives them nothing new.
-fn clients_of_original(saved: &SavedBucket, here: &BackupSettings) -> BTreeSet<String> {
-    let buckets = here.buckets.iter();
-    let original =
-        buckets.filter(|bucket| (&*bucket.name, bucket.definition["created_ms"].as_u64()) == saved.identity());
-    original.flat_map(|bucket| named_clients(&bucket.definition)).collect()
+/// The bucket's owner, if it is a tenant without a row and still owns the bucket that was backed up. Such a tenant may
+/// have replaced all its keys, so only the bucket identifies it.
+fn recognised_owner<'a>(saved: &'a SavedBucket, access: &Value, here: &BackupSettings) -> Option<&'a str> {
+    let owner = saved.definition["user"].as_str()?;
+    let has_row = |access: &Value| !access["identities"]["users"][owner].is_null();
+    let owns_original = here.buckets.iter().any(|bucket| {
+        (&*bucket.name, bucket.definition["created_ms"].as_u64()) == saved.identity()
+            && bucket.definition["user"] == owner
+    });
+    (owns_original && !has_row(access) && !has_row(&here.access)).then_some(owner)
+}
+
+/// Warns of each encryption key of the bucket's versions that exists here, but cannot be shown to be the backup's. The
+/// cluster itself warns of a key that is deleted and has no successor.
+fn encryption_key_warnings(
+    target: RestoreTarget<'_>,
+    here: &Value,
+    fingerprints: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let (RestoreTarget { saved, name: bucket }, mut warnings) = (target, Vec::new());
+    for (name, _) in live_entries(&here["encryption_keys"]) {
+        if !saved.encryption_keys.iter().any(|id| names_key(id, name)) {
+            continue;
+        }
+        let finding = match (saved.key_fingerprint(name), fingerprints.get(name)) {
+            (Some(old), Some(present)) if old == present => continue,
+            (Some(_), Some(_)) => "is not the backup's",
+            _ => "cannot be verified, because the backup or the node is of a release before 0.5.0",
+        };
+        warnings.push(format!(
+            "{bucket} uses the encryption key {name}, and the key of that name here {finding}; if the backup's key was \
+             deleted to erase objects, delete them again after the restore"
+        ));
+    }
+    warnings
 }
 
 /// Where a configuration of this kind sends data: the table of the backup's settings, the noun for people, and the name.

@@ -9,6 +9,7 @@ use super::status::Success;
 /// All that a backup keeps besides objects. It has secrets
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = SavedSettings))]
 pub struct BackupSettings {
     pub status: Success,
     pub cluster_id: String,

@@ -129,7 +129,7 @@ pub enum VersionReceipt {
 /// Ends every stream, so that one that was cut off is noticed.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StreamEnd {
-    /// In a listing: the stamps of the versions whose named key was deleted, although a key of that name exists.
+    /// In a listing: the stamps of the versions that their named key does not open, or whose key cannot be looked up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erased: Vec<String>,
     /// Where the next page of a listing begins.

@@ -1,5 +1,7 @@
 //! The settings of backups and restores, and the report of the last backup.
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::backups::{
@@ -17,7 +19,9 @@ use holdfast_status::health::raise_unrecorded_backup;
 use holdfast_status::json::view::backup_reports;
 use http::header::CACHE_CONTROL;
 use http::{HeaderName, HeaderValue};
+use serde::Serialize;
 use tracing::info;
+use utoipa::ToSchema;
 
 use super::InBucket;
 use crate::http::{document, large_document};
@@ -51,18 +55,30 @@ fn restored_bucket(outcome: RestoreOutcome) -> SortedJson<RestoredBucket> {
     })
 }
 
+/// All that a backup keeps besides objects. It has secrets
+#[derive(Serialize, ToSchema)]
+#[schema(as = BackupSettings)]
+pub(crate) struct SettingsAnswer {
+    // A new field in the client's released type would break programs that construct it.
+    #[serde(flatten)]
+    settings: BackupSettings,
+    /// By the name of an encryption key, a hash that tells it from other keys of that name. Absent before release 0.5.0
+    #[schema(required = false)]
+    encryption_key_fingerprints: BTreeMap<String, String>,
+}
+
 /// Get the settings for a backup
 ///
 /// Reads all buckets, access keys and settings from a majority. The answer has the secrets of keys, providers, webhooks
 /// and remotes, but none of the cluster's own.
 #[utoipa::path(
     get, path = "/v1/backup/settings", operation_id = "backup_settings", tag = "backups",
-    responses((status = 200, description = "All that a backup keeps besides objects", body = BackupSettings), NotThisNode, ReadFaults)
+    responses((status = 200, description = "All that a backup keeps besides objects", body = SettingsAnswer), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn settings(
     State(app): App,
     caller: By,
-) -> ApiResult<([(HeaderName, HeaderValue); 1], SortedJson<BackupSettings>)> {
+) -> ApiResult<([(HeaderName, HeaderValue); 1], SortedJson<SettingsAnswer>)> {
     let operator = caller.require_operator()?;
     let now_ms = unix_ms();
     let exported = export::read_settings(&app.backend, operator).await?;
@@ -74,15 +90,19 @@ pub(crate) async fn settings(
         gap: bucket.gap,
         definition: bucket.definition,
     });
-    let settings = SortedJson(BackupSettings {
+    let settings = BackupSettings {
         status: Success::Success,
         cluster_id: app.backend.server.view().cluster,
         now_ms,
         buckets: buckets.collect(),
         access: exported.access,
         gaps: exported.gaps,
+    };
+    let answer = SortedJson(SettingsAnswer {
+        settings,
+        encryption_key_fingerprints: exported.encryption_key_fingerprints,
     });
-    Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], settings))
+    Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], answer))
 }
 
 /// Get the last backups

@@ -207,7 +207,8 @@ impl<'a> RestoreCommand<'a> {
         let previews = self.preview().await?;
         let targets = Vec::from_iter(previews.iter().map(|(target, _)| *target));
         let namesakes = self.restore.namesakes(&previews, &self.args.kinds()).await?;
-        print_warnings(&namesakes);
+        print_warnings(&namesakes.encryption_keys);
+        print_warnings(&namesakes.receivers);
         if self.args.dry_run {
             self.add_access(&targets).await?;
             for (target, preview) in &previews {
@@ -222,7 +223,7 @@ impl<'a> RestoreCommand<'a> {
             self.print_bucket_warnings();
             return Ok(());
         }
-        if !namesakes.is_empty() && !self.args.yes {
+        if !namesakes.receivers.is_empty() && !self.args.yes {
             confirm(
                 "the namesakes above would get access to restored objects, or to their events",
                 "delete or correct them first, or restore into another cluster",

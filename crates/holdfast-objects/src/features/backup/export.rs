@@ -2,11 +2,15 @@
 //!
 //! **Weak**: each row is read on its own, so the documents are no snapshot of one moment.
 
+use std::collections::BTreeMap;
+
 use futures_util::{StreamExt, stream};
 use holdfast_core::registry::{RegistryEntry, bucket_setting_name};
 use holdfast_core::types::bucket::{AccessKey, Bucket, BucketState};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::request::{ObjectCount, ReadFault};
+use holdfast_node::cluster::NAMED_KEYS;
+use holdfast_s3::encoding::binary::hex;
 use serde_json::{Value, json};
 
 use super::access::SavedAccess;
@@ -27,6 +31,8 @@ pub struct ExportedSettings {
     /// Sorted by name.
     pub buckets: Vec<ExportedBucket>,
     pub access: Value,
+    /// By the name of the key.
+    pub encryption_key_fingerprints: BTreeMap<String, String>,
     /// What `access` lacks, in words (rule M11).
     pub gaps: Vec<String>,
 }
@@ -103,8 +109,17 @@ pub async fn read_settings(backend: &Backend, _: Operator) -> RequestResult<Expo
     Ok(ExportedSettings {
         buckets: exports.buffered(COUNTS_AT_ONCE).collect().await,
         access,
+        encryption_key_fingerprints: key_fingerprints(values),
         gaps,
     })
+}
+
+/// The salt of a named key is random and never changes, so its hash identifies the key without revealing it.
+fn key_fingerprints(values: &SettingValues) -> BTreeMap<String, String> {
+    let fingerprint = |salt: &str| hex(&blake3::derive_key("holdfast named key fingerprint", salt.as_bytes())[..8]);
+    let keys = values.iter();
+    keys.filter_map(|(name, salt)| Some((name.strip_prefix(NAMED_KEYS)?.to_owned(), fingerprint(salt.as_deref()?))))
+        .collect()
 }
 
 fn unfinished_source(bucket: &Bucket) -> Option<String> {

@@ -190,18 +190,20 @@ async fn other_naming_provider(backend: &Backend, saved: &SavedAccess) -> Reques
     Ok(None)
 }
 
-/// The tenants that have keys or buckets here, but none of the backup's keys. A tenant without a row has only its keys
-/// to tell it from a namesake. A bucket that a restore has made does not count, because it may precede those keys.
+/// The tenants that have live keys or buckets here, but none of the backup's keys. A tenant without a row can be
+/// recognised only by its keys. Restored buckets are ignored, because `--bucket` restores a bucket without its owner's keys.
 fn other_tenants(saved: &SavedAccess, here: &RegistryContents, found: &Counterparts) -> BTreeSet<String> {
     let is_restored =
         |bucket: &Bucket| (here.values).contains_key(&bucket_setting_name(bucket.settings.id, RESTORE_SETTING));
     let buckets = here.buckets.iter().filter(|bucket| !is_restored(bucket));
     let mut tenants = BTreeSet::from_iter(buckets.filter_map(|bucket| bucket.access.ownership.user.as_deref()));
-    tenants.extend(here.keys.iter().filter_map(|key| key.user.as_deref()));
+    let live_keys = here.keys.iter().filter(|key| key.state != KeyState::Deleted);
+    tenants.extend(live_keys.filter_map(|key| key.user.as_deref()));
     for key in &here.keys {
-        // The backup has only the id of a key that was deleted before it.
-        let is_saved = |old: &Option<SavedKey>| {
-            (old.as_ref()).is_none_or(|old| old.is_same_as(key) && old.user.as_deref() == key.user.as_deref())
+        let is_saved = |old: &Option<SavedKey>| match old {
+            Some(old) => old.is_same_as(key) && old.user.as_deref() == key.user.as_deref(),
+            // The backup has only the id of a key that was deleted before it, so a live key of that id is another one.
+            None => key.state == KeyState::Deleted,
         };
         if let Some(user) = key
             .user

@@ -4,7 +4,6 @@ use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::ids::{NodeId, VersionId};
 use holdfast_core::types::record::{Record, Sibling};
-use holdfast_s3::error::ErrorCode::AccessDenied;
 use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::object_headers;
@@ -50,15 +49,15 @@ pub(super) fn gap_in_words(backend: &Backend, silent: &[NodeId]) -> Option<Strin
     ))
 }
 
-/// The stamps of the versions whose named key has been replaced by a namesake. Only the cluster can tell the two keys
-/// apart, and a backup must not carry such a body on from an earlier backup.
+/// The stamps of the versions that their named key does not open, or whose key cannot be looked up. They may have been
+/// erased by the deletion of that key, so a backup must not reuse their bodies from an earlier backup.
 pub(super) async fn erased_stamps(backend: &Backend, records: &[(String, Record)]) -> Vec<String> {
     let siblings = records.iter().flat_map(|(_, record)| exported_siblings(record));
     let named = Vec::from_iter(siblings.filter(|it| matches!(Attributes::of(it).key_source(), KeySource::Named(_))));
     let mut stamps = Vec::new();
     for sibling in named {
         let key = Box::pin(BodyKey::stored(&backend.keyring, &sibling.content.headers, None)).await;
-        if matches!(key, Err(OperationError::Invalid(error)) if error.code == AccessDenied) {
+        if key.is_err() {
             stamps.push(dot_text(sibling.dot));
         }
     }
