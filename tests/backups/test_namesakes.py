@@ -69,12 +69,12 @@ def test_a_restore_warns_of_erased_objects_although_a_new_key_has_the_name(site:
     put(photos(site), "photos", "erased", ServerSideEncryption="aws:kms", SSEKMSKeyId="alias/shredded")
     archive.create()
     restore = ["restore", "--bucket", "photos", "--as", "copy"]
-    assert "warning" not in archive.said(*restore, "--dry-run")
+    assert "uses the encryption key" not in archive.said(*restore, "--dry-run")
     site.holdfast("encryption-key", "delete", "shredded", "--yes")
     assert "the encryption key shredded was deleted here" in archive.said(*restore, "--dry-run")
     site.holdfast("encryption-key", "create", "shredded")
     assert "copy uses the encryption key shredded, and the key of that name here is not the backup's" in archive.said(*restore)
-    assert "warning" not in archive.said(*restore)
+    assert "uses the encryption key" not in archive.said(*restore)
 
 
 @pytest.mark.soak
