@@ -45,14 +45,14 @@ pub const CASES: &[&str] = &[
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::MarkerRemovalUnsent, 7),
     (Planted::LockedVersionNotMoved, 5),
-    (Planted::LiftedHoldSkipped, 13),
+    (Planted::LiftedHoldSkipped, 21),
     (Planted::ExpiredMarkerSkipped, 23),
     (Planted::UnsentVersionExpires, 23),
     (Planted::ReadTimeIgnored, 1),
     (Planted::AbsentDeletionUnwritten, 1),
     (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
-    (Planted::OtherJobIgnored, 38),
+    (Planted::OtherJobIgnored, 294),
 ];
 
 /// Clocks that are this far from the true time are still within the 10 s that rule S4 tolerates.

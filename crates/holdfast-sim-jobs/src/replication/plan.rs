@@ -37,7 +37,7 @@ pub(super) enum ReplicationFocus {
     StaleHomes,
     /// Concurrent clients write, lock and remove versions.
     Locks,
-    /// Versions and delete markers expire while the link is down.
+    /// Versions and delete markers become due while the link is down.
     Expiry,
 }
 
