@@ -165,7 +165,7 @@ def test_too_many_missing_disks_are_told_in_plain_words(bays, new_machine, opene
         for directory in directories[3:]:
             bays.pull(machine, directory)
         open_overview(page)
-        expect(figure(page, "Protection")).to_have_text("Too many disks are missing")
+        expect(figure(page, "Protection")).to_have_text("Too many failures")
         expect(page.get_by_role("region", name="Space")).to_be_visible()
         inspect(page, "three-dead")
         expect(page.get_by_role("main")).not_to_contain_text("holdfast cluster status")

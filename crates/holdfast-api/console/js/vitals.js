@@ -33,7 +33,7 @@ function protectionOf({ protection, members_are_disks: areDisks, members, backup
   const { disks, hosts, healthy_disks: healthyDisks, healthy_hosts: healthyHosts } = protection;
   const noun = areDisks ? "disk" : "node";
   if (protection.is_exceeded) {
-    return ["alarm", `Too many ${noun}s are missing`, "Some objects may be unreadable until they are back. The top of this page says what to do."];
+    return ["alarm", "Too many failures", `So many ${noun}s are down or damaged that objects may be unreadable. The top of this page says what to do.`];
   }
   const isReduced = disks < healthyDisks || hosts < healthyHosts;
   // One disk is a choice, and only a backup can protect it.
