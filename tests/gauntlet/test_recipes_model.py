@@ -59,5 +59,8 @@ def test_a_failback_keeps_the_work_of_both_sites():
     base = written(DUE)
     assert_judges(failed_back(base, base, base.becoming(OLD)).aged(RULES), [(OLD,)], [(), (OLD, HIDDEN), (DUE,)])
     assert_judges(failed_back(base, written(NEW, after=base), base), [(DUE, NEW)], [(DUE,)])
+    assert_judges(failed_back(base, base, base.becoming(None)), [(DUE, HIDDEN)], [(DUE,)])
+    assert_judges(failed_back(base, base, base.becoming(None), has_whole_queue=False), [(DUE, HIDDEN), (DUE,)], [()])
+    assert_judges(failed_back(base, base, base.becoming(OLD), has_whole_queue=False), [(OLD,)], [(DUE,), (OLD, HIDDEN)])
     both = failed_back(base, written(NEW, after=base), written(THIRD, after=base))
     assert_judges(both, [(DUE, NEW, THIRD)], [(DUE, THIRD), (DUE, THIRD, NEW)])

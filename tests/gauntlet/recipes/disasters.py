@@ -210,9 +210,12 @@ def the_site_is_lost(world):
         if first.day_s == SHORT_DAY_S:
             world.let_days_pass()
     here = model.snapshot()
-    first.run(fail_back, SECOND_REST=second.servers[0].cluster.rest_endpoints[0])
-    model.keys = {name: failed_back(base[name], here[name], there[name]) for name in NAMES}
-    world.set_rules() if is_rebuilt else world.update_rules()
+    shown = first.run(fail_back, SECOND_REST=second.servers[0].cluster.rest_endpoints[0])
+    has_whole_queue = is_rebuilt or "The queue is incomplete" not in shown
+    model.keys = {name: failed_back(base[name], here[name], there[name], has_whole_queue) for name in NAMES}
+    if is_rebuilt:
+        world.set_rules()
+    world.update_rules()
     judge_unsent(world, base, here)
 
 

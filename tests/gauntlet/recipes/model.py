@@ -93,7 +93,7 @@ class History:
         return History((current(state),), objects if has_versions else (), distinct((*self.written, *objects)))
 
 
-def failed_back(base, first, second):
+def failed_back(base, first, second, has_whole_queue=True):
     """A key after a failback. `base` is what both sites had at the promotion, and the others add what clients did at each since."""
     if second.currents == base.currents and second.written == base.written:
         currents = first.currents if first.written != base.written or first.currents != base.currents else second.currents
@@ -102,6 +102,10 @@ def failed_back(base, first, second):
     else:
         # The manual says who wins only if the second site has written a new object.
         currents = (*first.currents, *second.currents)
+    is_undeleted = None in base.currents and any(content(one) in map(content, base.written) for one in second.currents)
+    if not has_whole_queue and (None in second.currents or is_undeleted):
+        # The first site cannot prove that its object or marker had arrived, so it keeps that (rule M14).
+        currents = (*currents, *first.currents)
     unsent = [version for version in first.kept if version not in base.kept]
     return History((), second.kept, distinct((*first.written, *second.written))).becoming(*currents).keeping(*unsent)
 

@@ -58,11 +58,11 @@ def copy_in_place(world):
     """docs/use/encryption.md advises this command while clients write."""
     model = world.model
     world.first.command("bucket", "set", BUCKET, "--encrypt")
-    with world.writer().racing(world.first, NAMES) as (endpoint, _):
+    with world.writer().racing(world.first, NAMES, ("put", "delete", "retag")) as (endpoint, raced):
         world.expect("cp", "-r", f"hf://{BUCKET}", f"hf://{BUCKET}", "--endpoints", endpoint, ok=(0, SOME_LEFT))
     world.first.command("bucket", "set", BUCKET, "--encrypt=off")
     for name in NAMES:
-        model[name] = model[name].becoming(*map(copy_onto_itself, model[name].currents))
+        model[name] = model[name].becoming(*map(copy_onto_itself, model[name].currents), *model[name].currents * (name in raced))
 
 
 def sync_back(world, source, sources, spared=()):

@@ -94,7 +94,7 @@ class Site(Deployment):
         return patiently("a command", lambda: self.attempt(*arguments, **options), REPEATED_FOR_S)
 
     def run(self, block, **variables):
-        """Runs a block of the manual at a terminal. A status that the page makes conditional may come or not."""
+        """Runs a block of the manual at a terminal. Returns what it has shown. A status that the page makes conditional may come or not."""
         block, shown = re.sub(r"# ends with (\d) if .*", r"|| [ $? = \1 ]", block), io.StringIO()
         try:
             with redirect_stdout(shown):
@@ -105,6 +105,7 @@ class Site(Deployment):
             self.tally.violation(f"a recipe fails: {error}")
         finally:
             self.tally.record(f"{self.servers[0].host} {variables} $ {shown.getvalue()}")
+        return shown.getvalue()
 
     def inventory(self, bucket):
         """The versions of each key with the hashes of their bodies. Rules may act meanwhile, so a key is read until it stands still."""

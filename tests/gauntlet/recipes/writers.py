@@ -138,7 +138,7 @@ class Writer:
             thread.join()
 
     @contextmanager
-    def racing(self, site, names):
+    def racing(self, site, names, kinds=("put", "delete")):
         """Yields an endpoint for a command, and the keys on which a client's write has met the command's write."""
         delays_s = {name: self.random.uniform(0, RACE_S) for name in self.random.sample(names, len(names) * 2 // 3)}
         rivals = {name: Writer(f"{self.seed}.{number}", self.store, self.model, is_rival=True) for number, name in enumerate(delays_s)}
@@ -147,7 +147,7 @@ class Writer:
         def compete(name, delay_s):
             with self.store.tally.catching():
                 time.sleep(delay_s)
-                rivals[name].write(name, ("put", "delete"))
+                rivals[name].write(name, kinds)
                 raced.add(name)
 
         def forward(request):
