@@ -10,8 +10,8 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::encoding::binary::hex;
-use crate::encoding::headers;
 use crate::encoding::url::Parameters;
+use crate::encoding::{headers, json};
 use crate::error::ErrorCode::{
     InvalidAction, MalformedPolicyDocument, MissingAuthenticationToken, PackedPolicyTooLarge, ValidationError,
 };
@@ -60,7 +60,7 @@ pub struct StsRequest {
     /// `None`: `RoleArn` is absent, or a placeholder such as MinIO's `arn:xxx:xxx:xxx:xxxx`.
     pub role: Option<String>,
     pub session_name: String,
-    /// As it was sent. [`session_policy`] checks it once the client is known.
+    /// JSON of a permitted size. [`session_policy`] reads it once the client, and so its dialect, is known.
     pub policy: Option<String>,
     pub web_token: String,
 }
@@ -111,7 +111,7 @@ impl StsRequest {
             duration_s,
             role: given.get("RoleArn").map_or(Ok(None), role_in)?,
             session_name: session_name.to_owned(),
-            policy: given.get("Policy").map(str::to_owned),
+            policy: given.get("Policy").map(packed_json).transpose()?,
             web_token: web_token.to_owned(),
         })
     }
@@ -164,10 +164,7 @@ fn role_in(arn: &str) -> S3Result<Option<String>> {
 /// what either would deny.
 pub fn session_policy(text: &str, dialects: &[Dialect]) -> S3Result<String> {
     let malformed = |error: S3Error| MalformedPolicyDocument.because(error.message);
-    let (text, has_minio) = (
-        AccessPolicy::text_of(text.as_bytes())?,
-        dialects.contains(&Dialect::Minio),
-    );
+    let has_minio = dialects.contains(&Dialect::Minio);
     let text = &*without_unserved_actions(text);
     if has_minio
         && !dialects.contains(&Dialect::Aws)
@@ -185,6 +182,17 @@ pub fn session_policy(text: &str, dialects: &[Dialect]) -> S3Result<String> {
             .concat()
             .into();
     }
+    packed(&policy)
+}
+
+fn packed_json(text: &str) -> S3Result<String> {
+    let policy = json::parse(AccessPolicy::text_of(text.as_bytes())?);
+    packed(
+        &policy.map_err(|why| MalformedPolicyDocument.because(format!("The policy is not valid JSON: {why:.400}.")))?,
+    )
+}
+
+fn packed(policy: &Value) -> S3Result<String> {
     let packed = policy.to_string();
     if packed.len() > SESSION_POLICY_BYTES_MAX {
         return Err(PackedPolicyTooLarge.because("A session policy may have 2048 bytes. Put a longer one into a role."));
