@@ -199,10 +199,20 @@ pub struct RewindChange {
     pub modified: String,
 }
 
+/// A [`RewindPage`] without the fields on expired versions. Programs of release 0.4.0 rely on this form
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RewindPlan {
+    pub status: Success,
+    pub bucket: String,
+    pub changes: Vec<RewindChange>,
+    pub examined: u64,
+    pub next: Option<String>,
+}
+
 /// A page of what a rewind would change
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct RewindPlan {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = RewindPlan))]
+pub struct RewindPage {
     pub status: Success,
     #[cfg_attr(feature = "openapi", schema(example = "photos"))]
     pub bucket: String,

@@ -108,7 +108,7 @@ pub enum RewindStep {
 
 /// What a rewind would do to one page of keys.
 #[derive(Default, Debug)]
-pub struct RewindPage {
+pub struct PlannedRewind {
     pub examined: u64,
     pub steps: Vec<RewindStep>,
     /// Objects that stay as they are, because a rule may have removed the version that they had then.
@@ -208,7 +208,7 @@ impl<'a> VersionHistory<'a> {
     }
 
     /// Plans the rewind of one page. Fails if versioning is suspended, because a rewind would then overwrite objects.
-    pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<RewindPage> {
+    pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<PlannedRewind> {
         if self.bucket.settings.versioning == Versioning::Suspended {
             return Err(RequestError::refused(
                 StatusCode::CONFLICT,
@@ -225,11 +225,11 @@ impl<'a> VersionHistory<'a> {
             let since_ms = (rules.as_ref()?).versions_kept_since_ms(|prefix| keys.overlaps(prefix), now_ms, day_ms);
             since_ms.filter(|since_ms| to_ms < *since_ms)
         };
-        let mut page = RewindPage {
+        let mut page = PlannedRewind {
             examined: past.keys.len() as u64,
             kept_since_ms: kept_since_ms(self.keys),
             next: past.next,
-            ..RewindPage::default()
+            ..PlannedRewind::default()
         };
         // Rules remove the oldest version first, unless a lock or a filter spares it.
         let may_have_gaps = self.bucket.settings.versioning == Versioning::Locked

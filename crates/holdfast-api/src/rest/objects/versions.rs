@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::objects::WriteResultJson;
 use holdfast_client::types::status::Success;
 use holdfast_client::types::versions::{
-    ListedVersionJson, RewindAction, RewindChange, RewindPlan, Undeleted, VersionPageJson,
+    ListedVersionJson, RewindAction, RewindChange, RewindPage, Undeleted, VersionPageJson,
 };
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
@@ -181,7 +181,7 @@ pub(crate) struct RewindQuery {
     get, path = "/v1/buckets/{bucket}/rewind", operation_id = "plan_rewind", tag = "objects",
     params(InBucket, RewindQuery, KeyQuery),
     responses(
-        (status = 200, description = "A page of changes. It may be empty and have a `next`", body = RewindPlan),
+        (status = 200, description = "A page of changes. It may be empty and have a `next`", body = RewindPage),
         BadRequest, NoSuchBucket, AnyConflict, ReadFaults,
     )
 )]
@@ -191,12 +191,12 @@ pub(crate) async fn plan_rewind(
     Path(InBucket { bucket }): Path<InBucket>,
     Query(query): Query<RewindQuery>,
     Query(KeyQuery { key }): Query<KeyQuery>,
-) -> ApiResult<SortedJson<RewindPlan>> {
+) -> ApiResult<SortedJson<RewindPage>> {
     let (to_ms, count_max) = (time_of("to", &query.to)?.last_unix_ms(), page_entries(query.limit));
     let keys = key_range(key.as_deref(), &query.prefix, "")?;
     let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, count_max).await?;
     let page = history.page_to_rewind(to_ms, &query.after, count_max).await?;
-    Ok(SortedJson(RewindPlan {
+    Ok(SortedJson(RewindPage {
         status: Success::Success,
         bucket,
         examined: page.examined,

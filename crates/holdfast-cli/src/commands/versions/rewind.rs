@@ -10,7 +10,7 @@
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::versions::{RewindAction, RewindChange, RewindPlan};
+use holdfast_client::types::versions::{RewindAction, RewindChange, RewindPage};
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
@@ -81,7 +81,7 @@ impl Tally {
         }
     }
 
-    fn add_expired(&mut self, page: &RewindPlan) {
+    fn add_expired(&mut self, page: &RewindPage) {
         self.unknown += page.unknown.len() as u64;
         self.kept_since = self.kept_since.take().max(page.kept_since.clone());
     }
@@ -166,13 +166,13 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
 
 impl Rewind<'_> {
     /// Calls `on_page` with each page of the plan. Returns how many keys there are.
-    async fn walk(&self, mut on_page: impl AsyncFnMut(&RewindPlan) -> Result<(), Failure>) -> Result<u64, Failure> {
+    async fn walk(&self, mut on_page: impl AsyncFnMut(&RewindPage) -> Result<(), Failure>) -> Result<u64, Failure> {
         let (bucket, to) = (&self.args.uri.bucket, self.args.to.rfc_3339());
         let mut examined = 0;
         for keys in self.tree.selections() {
             let mut after = None;
             loop {
-                let page = self.rest.rewind_plan(bucket, keys, &to, after.as_deref()).await?;
+                let page = self.rest.rewind_page(bucket, keys, &to, after.as_deref()).await?;
                 let mut page = page.into_typed();
                 page.changes
                     .retain(|change| !self.args.keep_new || change.action != RewindAction::Delete);

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::objects::{NewObjectTags, ObjectPage, ObjectTagsJson, WriteResultJson};
 use crate::types::versions::{
-    LockChange, LockJson, RewindPlan, Undeleted, VersionPageJson, VersioningAnswer, VersioningUpdate,
+    LockChange, LockJson, RewindPage, RewindPlan, Undeleted, VersionPageJson, VersioningAnswer, VersioningUpdate,
 };
 use crate::uri::HfUri;
 
@@ -83,6 +83,17 @@ impl RestClient {
         to: &str,
         after: Option<&str>,
     ) -> Result<RestAnswer<RewindPlan>, Error> {
+        RestAnswer::from_json(self.rewind_page(bucket, keys, to, after).await?.into_json())
+    }
+
+    /// Like [`Self::rewind_plan`], and it names the objects whose version of that time may have expired.
+    pub async fn rewind_page(
+        &self,
+        bucket: &str,
+        keys: KeySelection<'_>,
+        to: &str,
+        after: Option<&str>,
+    ) -> Result<RestAnswer<RewindPage>, Error> {
         let mut query = keys.query();
         query.push(("to", to));
         query.extend(after.map(|after| ("after", after)));
