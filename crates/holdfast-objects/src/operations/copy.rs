@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -34,6 +35,7 @@ use crate::attributes::{self, StoredHeaders};
 use crate::backend::Backend;
 use crate::backend::records::{WriteOptions, is_shown};
 use crate::error::{BackendResult, OperationError};
+use crate::names::request_id;
 use crate::operations::ingest::IncomingBody;
 
 impl ObjectRef<'_> {
@@ -44,7 +46,7 @@ impl ObjectRef<'_> {
         wanted: WantedAction<'_>,
         from: &CopyFrom,
         mut copy: CopyChanges,
-        options: WriteOptions,
+        mut options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
         if from.is_unchanged_target {
             self.require_default_encryption().await?;
@@ -52,8 +54,24 @@ impl ObjectRef<'_> {
         let (source, tags) = SourceObject::find(self.backend, caller, from, !copy.replaces_tags).await?;
         if let Some(tags) = tags {
             self.inherit_tags(caller, wanted, &tags, &mut copy.headers).await?;
+            if from.version.is_none() {
+                self.guard_copied_tags(&source, &mut options);
+            }
         }
         self.copy_sibling(&source, copy, options).await
+    }
+
+    /// Makes a conditional copy onto itself fail if the object is amended after it was read (rule J5). A change of tags
+    /// keeps the ETag, so `If-Match` alone would let the copy restore the old tags.
+    fn guard_copied_tags(self, source: &SourceObject<'_>, options: &mut WriteOptions) {
+        if (source.bucket.settings.id, source.key) == (self.bucket.settings.id, self.key)
+            && let Some(condition) = options.condition.as_mut().filter(|it| it.if_match.is_some())
+            && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL)
+        {
+            condition.amendments = Some(source.found.amendments);
+            // A retry may read another count, and a round refuses a known request with another condition (rule C8).
+            options.request = request_id::for_amendments(options.request, source.found.amendments);
+        }
     }
 
     /// The request was authorized with the tags in its header. The source's tags replace those, so it is checked again.

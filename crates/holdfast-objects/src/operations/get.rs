@@ -31,6 +31,8 @@ pub struct FoundObject {
     pub version: VersionId,
     /// How many siblings the key has, this one included (rule Q3).
     pub sibling_count: usize,
+    /// How often those siblings have been amended in all, as a condition counts it (rule V9).
+    pub(super) amendments: u64,
     /// A small body, or the manifest of a large one. Empty if the read wanted no bodies.
     row: Bytes,
     /// Set by [`ObjectRef::unlock`].
@@ -174,11 +176,13 @@ impl ObjectRef<'_> {
 impl FoundObject {
     pub fn new(got: &GetOutcome, sibling: &Sibling) -> Self {
         let row = got.bodies.iter().find(|(dot, _)| *dot == sibling.dot);
+        let revisions = got.record.siblings().iter().map(|its| its.content.revision.number);
         Self {
             sibling: sibling.clone(),
             version: got.record.version(),
             key: None,
             sibling_count: got.record.sibling_count(),
+            amendments: revisions.map(u64::from).sum(),
             row: row.map(|(_, row)| row.clone()).unwrap_or_default(),
         }
     }
