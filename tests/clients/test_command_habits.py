@@ -1,5 +1,6 @@
 """The commands take what people type for other tools, and say so if nothing has matched."""
 
+import json
 import subprocess
 
 import pytest
@@ -73,12 +74,16 @@ def test_cp_takes_several_sources_and_a_file_with_r(site):
 
 
 def test_the_names_of_other_tools_work_or_lead_to_ours(site):
-    url, unset = site.cluster.s3_endpoints[0], {"HOLDFAST_S3_ENDPOINTS": ""}
+    url, unset = site.cluster.s3_endpoints[0], {"HOLDFAST_S3_ENDPOINTS": "", "HOLDFAST_REST_ENDPOINTS": ""}
     site.holdfast("ls", "--endpoint-url", url, **unset)
     site.holdfast("ls", AWS_ENDPOINT_URL=url, **unset)
     site.holdfast("ls", AWS_ENDPOINT_URL_S3=url, AWS_ENDPOINT_URL="unused", **unset)
     site.holdfast("ls", AWS_ENDPOINT_URL_S3="unused")
     assert site.holdfast("ls", check=False, AWS_ENDPOINT_URL=url, AWS_IGNORE_CONFIGURED_ENDPOINT_URLS="true", **unset).returncode == 2
+    # One command must not talk to two stores.
+    for flags, variables in [([], {"HOLDFAST_S3_ENDPOINTS": ""}), (["--rest-endpoint", url], unset)]:
+        done = site.holdfast("rm", "hf://files/a", *flags, check=False, AWS_ENDPOINT_URL=url, **variables)
+        assert done.returncode == 2 and "ignored beside a REST endpoint" in done.stderr
     for word, tip in [("status", "holdfast cluster status"), ("mirror", "holdfast sync"), ("--endpoint-url", "after the command")]:
         done = site.holdfast(word, check=False)
         assert done.returncode == 2 and tip in done.stderr and "'stat'" not in done.stderr
@@ -119,3 +124,17 @@ def test_a_self_signed_certificate_is_trusted_if_it_is_named_or_the_nodes_own(bi
             assert holdfast(*from_afar, "--ca-bundle", f"{served}.crt", **key).returncode == (0 if served == "own" else 4)
             assert holdfast(*from_afar, "--ca-bundle", f"{other}.crt", **key).returncode == 4
             assert holdfast(*from_afar, **key).returncode == 4
+            assert "AWS_ENDPOINT_URL is ignored" in holdfast("ls", HOLDFAST_DATA=served, AWS_ENDPOINT_URL="unused").stderr
+
+            def status_beside_a_node_with(s3_port, *chain):
+                """The command believes that it runs beside a node with this port and this file of certificates."""
+                (work / "chain.crt").write_text("".join((work / f"{name}.crt").read_text() for name in chain))
+                ports = work / served / "identity/ports.json"
+                noted = {"s3": f"127.0.0.1:{s3_port}", "certificate": str(work / "chain.crt")}
+                ports.write_text(json.dumps(json.loads(ports.read_text()) | noted))
+                return holdfast(*from_afar, HOLDFAST_DATA=served).returncode
+
+            # Every certificate of that file was trusted, and for every endpoint.
+            assert status_beside_a_node_with(port, served, other) == 0
+            assert status_beside_a_node_with(port, other, served) == 4
+            assert status_beside_a_node_with(port + 2, served) == 4

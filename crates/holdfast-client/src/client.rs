@@ -34,7 +34,7 @@ impl Client {
     ///
     /// | variable | meaning |
     /// |---|---|
-    /// | `HOLDFAST_ENDPOINT`, else `HOLDFAST_S3_ENDPOINTS`, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` | S3 endpoints, separated by commas |
+    /// | `HOLDFAST_ENDPOINT`, else `HOLDFAST_S3_ENDPOINTS`, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` | S3 endpoints, separated by commas. AWS's count only without a REST endpoint |
     /// | `HOLDFAST_REST_ENDPOINT`, else `HOLDFAST_REST_ENDPOINTS` | REST endpoints. Without them, only calls of `rest` fail |
     /// | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` | the access key |
     /// | `AWS_SESSION_TOKEN`, `AWS_REGION`, `AWS_CA_BUNDLE` | optional, as for the aws cli |
@@ -68,7 +68,9 @@ impl Client {
         };
         let rest = endpoints(get("HOLDFAST_REST_ENDPOINT").or_else(|| get("HOLDFAST_REST_ENDPOINTS")))?;
         let s3 = get("HOLDFAST_ENDPOINT").or_else(|| get("HOLDFAST_S3_ENDPOINTS"));
-        let mut client = Self::new(&endpoints(s3.or_else(|| aws_endpoint(get)))?, &rest, credentials)?;
+        // Beside a REST endpoint, AWS's variables may name another store.
+        let s3 = s3.or_else(|| aws_endpoint(get).filter(|_| rest.urls().is_empty()));
+        let mut client = Self::new(&endpoints(s3)?, &rest, credentials)?;
         if let Some(token) = get("HOLDFAST_ADMIN_TOKEN") {
             client.rest = RestClient::new(&rest, Authentication::AdminToken(token))?;
         }

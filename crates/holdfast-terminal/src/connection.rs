@@ -1,6 +1,6 @@
 //! Decides which cluster a client command talks to, and with which keys: flags first, then
-//! `HOLDFAST_…` and `AWS_…` variables, then the node on this machine. `AWS_ENDPOINT_URL` comes last, because beside a node
-//! it probably names another store.
+//! `HOLDFAST_…` and `AWS_…` variables, then the node on this machine. `AWS_ENDPOINT_URL` counts only without a node and
+//! without a REST endpoint. It may name another store, and one command would then talk to two.
 
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -12,7 +12,7 @@ use holdfast_client::s3::S3Client;
 
 use crate::failure::Failure;
 use crate::input::{ca_bundle, root_key_file, secret_file};
-use crate::local_node::{LocalNode, has_token_flag};
+use crate::local_node::{LocalNode, has_token_flag, names_rest_endpoint};
 use crate::print::note;
 
 #[derive(Args, Debug, Clone)]
@@ -163,14 +163,29 @@ impl S3Args {
     }
 
     fn endpoints(&self) -> Result<Vec<Url>, Failure> {
-        let endpoints_given = parse_endpoints(self.endpoint.as_deref(), self.endpoints.as_deref());
-        let local_node = || LocalNode::in_environment().map(|local_node| local_node.s3().map(|url| vec![url]));
+        if let Some(given) = parse_endpoints(self.endpoint.as_deref(), self.endpoints.as_deref()) {
+            return given;
+        }
         let variable = |name: &str| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
-        let of_aws = || parse_endpoints(aws_endpoint(variable).as_deref(), None);
-        endpoints_given.or_else(local_node).or_else(of_aws).ok_or_else(|| {
-            let advice = or_use_env("add --endpoint URL, or set HOLDFAST_ENDPOINT");
-            Failure::usage("no S3 endpoint is set", advice)
-        })?
+        let of_aws = parse_endpoints(aws_endpoint(variable).as_deref(), None);
+        if let Some(local_node) = LocalNode::in_environment() {
+            if of_aws.is_some_and(|urls| !urls.is_ok_and(|urls| urls.iter().all(|url| local_node.serves(url)))) {
+                static NOTED: Once = Once::new();
+                NOTED.call_once(|| {
+                    note("note: AWS_ENDPOINT_URL is ignored beside a node; name another store with --endpoint")
+                });
+            }
+            return Ok(vec![local_node.s3()?]);
+        }
+        let what = match of_aws {
+            Some(urls) if !names_rest_endpoint() => return urls,
+            Some(_) => "no S3 endpoint is set; AWS_ENDPOINT_URL is ignored beside a REST endpoint",
+            None => "no S3 endpoint is set",
+        };
+        Err(Failure::usage(
+            what,
+            or_use_env("add --endpoint URL, or set HOLDFAST_ENDPOINT"),
+        ))
     }
 
     pub fn credentials(&self) -> Result<Credentials, Failure> {
@@ -358,13 +373,17 @@ pub fn with_trust(urls: Vec<Url>, bundle: Option<&Path>) -> Result<Endpoints, Fa
         return Ok(endpoints);
     }
     let local_node = LocalNode::in_environment();
-    let hosts = local_node.map(LocalNode::hosts).unwrap_or_default();
-    let trusted = match bundle.filter(|path| !path.as_os_str().is_empty()) {
-        Some(path) => TrustedAuthorities::Only(ca_bundle::read(path)?.served_by(hosts)),
-        None => match local_node.and_then(LocalNode::trusted_file) {
-            Some(path) => TrustedAuthorities::SystemAnd(ca_bundle::read(&path)?.served_by(hosts)),
-            None => TrustedAuthorities::System,
-        },
+    // The node's own certificate vouches for nothing but the node's own ports.
+    let addressed = local_node.filter(|node| endpoints.urls().iter().all(|url| node.serves(url)));
+    let hosts = addressed.map(LocalNode::hosts).unwrap_or_default();
+    let trusted = if let Some(path) = bundle.filter(|path| !path.as_os_str().is_empty()) {
+        TrustedAuthorities::Only(ca_bundle::read(path)?.served_by(hosts))
+    } else if let Some(path) = local_node.and_then(LocalNode::ca_bundle) {
+        TrustedAuthorities::SystemAnd(ca_bundle::read(&path)?.served_by(hosts))
+    } else if let Some(path) = addressed.and_then(LocalNode::readable_certificate) {
+        TrustedAuthorities::SystemAnd(ca_bundle::read(path)?.leaf_only().served_by(hosts))
+    } else {
+        TrustedAuthorities::System
     };
     Ok(endpoints.trusting(trusted))
 }

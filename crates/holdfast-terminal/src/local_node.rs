@@ -77,15 +77,18 @@ impl LocalNode {
         std::fs::canonicalize(&self.authority_file).ok()
     }
 
-    /// The file by which a command recognises this node: its authority, or else its own certificate. If this user may not
-    /// read the certificate, the system's authorities may still vouch for it.
-    pub fn trusted_file(&self) -> Option<PathBuf> {
-        let own = || {
-            self.certificate_file
-                .clone()
-                .filter(|path| std::fs::File::open(path).is_ok())
-        };
-        self.ca_bundle().or_else(own)
+    /// The file of `--tls-cert`. If this user may not read it, the system's authorities may still vouch for the node.
+    pub fn readable_certificate(&self) -> Option<&PathBuf> {
+        self.certificate_file
+            .as_ref()
+            .filter(|path| std::fs::File::open(path).is_ok())
+    }
+
+    /// Whether this is the node's S3 or REST port, at one of its [`Self::hosts`].
+    pub fn serves(&self, url: &Url) -> bool {
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let has_port = |bound: &SocketAddr| url.port_or_known_default() == Some(bound.port());
+        self.hosts().iter().any(|own| own == host) && [self.s3_bind, self.rest_bind].iter().any(has_port)
     }
 
     /// The hosts by which a command on this machine reaches the node.
@@ -137,6 +140,14 @@ pub fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Whether the command line or the environment names a REST endpoint.
+pub fn names_rest_endpoint() -> bool {
+    let is_set = |name| std::env::var(name).is_ok_and(|value| !value.trim().is_empty());
+    is_set("HOLDFAST_REST_ENDPOINT")
+        || is_set("HOLDFAST_REST_ENDPOINTS")
+        || std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--rest-endpoint"))
 }
 
 /// Whether the command line names an admin token, or its file.

@@ -78,6 +78,18 @@ impl CaBundle {
         Self { local_hosts, ..self }
     }
 
+    /// Keeps only the first certificate. In a server's chain, that is its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaf_only(mut self) -> Self {
+        const END: &[u8] = b"-----END CERTIFICATE-----";
+        if let Some(at) = self.pem.windows(END.len()).position(|line| line == END) {
+            self.pem.truncate(at + END.len());
+            self.pem.push(b'\n');
+        }
+        self
+    }
+
     fn add_to(&self, builder: ClientBuilder, system: SystemAuthorities) -> Result<ClientBuilder, Error> {
         trusting(builder, &self.pem, system, &self.local_hosts)
             .map_err(|_| Error::usage("the CA bundle holds no valid certificate", CHOOSE_PEM))
