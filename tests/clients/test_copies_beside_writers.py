@@ -1,7 +1,9 @@
 """`holdfast sync` and `cp` compare contents, and undo nothing that another client writes meanwhile."""
 
+import itertools
 import os
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -55,6 +57,10 @@ def key_of(s3, bucket, key):
 
 def is_write(request):
     return request.method in ("PUT", "POST", "DELETE")
+
+
+def has_condition(request):
+    return is_write(request) and ("If-Match" in request.headers or "If-None-Match" in request.headers)
 
 
 def interrupted(site, proxy, before, meanwhile, *arguments):
@@ -218,19 +224,16 @@ def test_sync_keeps_local_files_that_change_meanwhile(site, proxy):
 
     (home / "a").unlink()
     done = interrupted(site, proxy, is_write, lambda: write_files(home, {"a": b"sync"}), "sync", "home", "hf://files", "--delete")
-    assert "a" in contents(s3, "files") and done.returncode == PARTLY
+    assert "a" in contents(s3, "files") and done.returncode == 0 and "a has reappeared" in done.stderr
 
     write_files(home, {"a": bytes(9 * MIB)})
     done = interrupted(site, proxy, is_write, lambda: write_files(home, {"a": b"x" * 9 * MIB}), "sync", "home", "hf://files")
-    assert contents(s3, "files")["a"] == b"sync" and "changed while it was copied" in done.stderr
+    assert contents(s3, "files")["a"] == b"sync" and "changed while it was copied" in done.stderr and done.returncode == 1
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("refusal", [(501, "NotImplemented"), (503, "ServiceUnavailable"), (412, "PreconditionFailed")], ids=str)
 def test_sync_works_where_conditions_are_refused(site, proxy, refusal):
-    def has_condition(request):
-        return is_write(request) and ("If-Match" in request.headers or "If-None-Match" in request.headers)
-
     s3, wanted = site.s3(), {"created": b"sync", "replaced": b"sync"}
     write_files(site.work / "home", wanted)
     proxy.fault = lambda request: error(*refusal) if has_condition(request) else request.forward()
@@ -253,3 +256,173 @@ def test_sync_writes_keys_that_have_no_majority(site):
     site.wait_until_deaths_are_noticed()
     assert "conditional write was refused" in site.holdfast("sync", "home", "hf://files").stderr
     assert contents(site.s3(), "files") == wanted
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("is_versioned", [False, True])
+def test_a_copy_in_place_undoes_no_change_of_tags(site, is_versioned):
+    """A change of tags keeps the ETag, so the copy restored the tags that it had read. A rule could then expire the object."""
+    s3, at = site.s3(), {"Bucket": "photos", "Key": "k"}
+    fill(s3, "photos", {})
+    if is_versioned:
+        s3.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(**at, Body=bytes(16 * MIB))
+    site.holdfast("bucket", "set", "photos", "--encrypt")
+    # The next change would hide that one was undone, so we read the tags before it.
+    for _ in range(3):
+        with ThreadPoolExecutor(1) as pool:
+            done, tags = pool.submit(site.holdfast, "cp", "-r", "hf://photos", "hf://photos", check=False), None
+            for number in itertools.count():
+                has_ended = done.done()
+                assert tags is None or s3.get_object_tagging(**at)["TagSet"] == tags
+                if has_ended:
+                    break
+                tags = [{"Key": "change", "Value": str(number)}]
+                s3.put_object_tagging(**at, Tagging={"TagSet": tags})
+        assert done.result().returncode in (0, PARTLY)
+    site.holdfast("cp", "-r", "hf://photos", "hf://photos")
+    assert s3.get_object_tagging(**at)["TagSet"] == tags
+
+
+@pytest.mark.soak
+def test_a_copy_in_place_whose_answer_is_lost_is_retried(site, proxy):
+    """The retry reads another count of amendments than the first attempt, so its condition differs."""
+
+    def lose_first_answer(request):
+        answer = request.forward()
+        return None if is_write(request) and len(proxy.writes) == 1 else answer
+
+    fill(site.s3(), "photos", {"k": b"x"})
+    site.s3().put_object_tagging(Bucket="photos", Key="k", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    site.holdfast("bucket", "set", "photos", "--encrypt")
+    proxy.fault = lose_first_answer
+    site.holdfast("cp", "hf://photos/k", "hf://photos/k", HOLDFAST_ENDPOINT=proxy.url)
+    assert len(proxy.writes) == 2
+
+
+@pytest.mark.soak
+def test_a_copy_in_place_moves_objects_to_the_buckets_named_key(site):
+    """The copies kept their old keys, so the last step of a key's rotation erased them."""
+    s3 = site.s3()
+    fill(s3, "photos", {})
+    for name in ("older", "old", "new"):
+        site.holdfast("encryption-key", "create", name)
+        site.holdfast("bucket", "set", "photos", "--encrypt", name)
+        fill(s3, "photos", {f"{name}-1": b"x", f"{name}-2": b"x"})
+    notes = site.holdfast("cp", "-r", "hf://photos", "hf://photos").stderr
+    assert [notes.count(f"source's key {name};") for name in ("older", "old", "new")] == [1, 1, 0]
+    site.holdfast("encryption-key", "delete", "old", "--yes")
+    assert [key_of(s3, "photos", key) for key in contents(s3, "photos")] == ["new"] * 6
+
+
+@pytest.mark.soak
+def test_sync_goes_on_after_a_file_that_it_cannot_compare(site, proxy):
+    """One file that vanished or shrank after the listing ended the whole sync before its first copy."""
+    s3, home = site.s3(), site.work / "home"
+    fill(s3, "files", {})
+
+    def sync(meanwhile, new):
+        write_files(home, {"a": b"same", "b": b"same"})
+        site.holdfast("sync", "home", "hf://files")
+        write_files(home, {new: b"new"})
+        return interrupted(site, proxy, lambda request: request.is_listing, meanwhile, "sync", "home", "hf://files", "--parallel=1")
+
+    def vanish_and_shrink():
+        (home / "a").unlink()
+        os.truncate(home / "b", 2)
+
+    def become_unreadable():
+        (home / "a").unlink()
+        (home / "a").symlink_to("a")
+
+    done = sync(vanish_and_shrink, "c")
+    assert done.returncode == 0 and "skipped a" in done.stderr and "2 files copied" in done.stdout
+    assert contents(s3, "files") == {"a": b"same", "b": b"sa", "c": b"new"}
+    done = sync(become_unreadable, "d")
+    assert done.returncode == 1 and "a cannot be read" in done.stderr and "d" in contents(s3, "files")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("route", [["--via-one-node"], []], ids=["one node", "direct"])
+@pytest.mark.parametrize("command", ["sync", "cp -r"])
+def test_a_growing_file_is_stored_with_its_former_length(site, proxy, command, route):
+    """A log that grew during each upload was never stored."""
+    s3, log, body = site.s3(), site.work / "home/log", os.urandom(9 * MIB)
+    fill(s3, "files", {})
+
+    def upload(*change):
+        def write(request):
+            if "uploads" in request.query:
+                with log.open(change[0]) as file:
+                    file.write(change[1])
+            return request.forward()
+
+        write_files(log.parent, {"log": body, "next": change[0].encode()})
+        proxy.fault = write
+        return site.holdfast(*command.split(), "home", "hf://files", "--parallel=1", *route, check=False, HOLDFAST_ENDPOINT=proxy.url)
+
+    done = upload("ab", b"more")
+    assert done.returncode == 1 and f"its first {len(body)} bytes were stored" in done.stderr
+    assert contents(s3, "files") == {"log": body, "next": b"ab"}
+    if route:
+        done = upload("wb", bytes(10 * MIB))
+        assert done.returncode == 1 and "changed while it was copied" in done.stderr
+        assert contents(s3, "files") == {"log": body, "next": b"wb"}
+
+
+@pytest.mark.soak
+def test_sync_deletes_the_rest_if_a_file_reappears(site, proxy):
+    """A lock file that came back cancelled all deletions, and so did an unrelated entry that could not be read."""
+    s3, home = site.s3(), site.work / "home"
+    write_files(home, {"a": b"new"})
+    fill(s3, "files", dict.fromkeys(("a/below-a-file", "gone", "linked/b", "lock"), b"old"))
+
+    def change():
+        write_files(home, {"lock": b""})
+        (home / "linked").symlink_to("unmounted")
+        (home / "loop").symlink_to("loop")
+
+    done = interrupted(site, proxy, is_write, change, "sync", "home", "hf://files", "--delete")
+    assert (done.returncode, done.stderr.count("has reappeared")) == (0, 2)
+    assert contents(s3, "files").keys() == {"a", "linked/b", "lock"}
+
+
+@pytest.mark.soak
+def test_each_key_gets_its_condition_after_others_were_unavailable(site, proxy):
+    """One 503 turned conditions off for the rest of the run."""
+    wanted = {f"k{number:02}": b"sync" for number in range(12)}
+    write_files(site.work / "home", wanted)
+    fill(site.s3(), "files", {})
+    proxy.fault = lambda request: error(503, "ServiceUnavailable") if has_condition(request) and request.key < "k10" else request.forward()
+    done = site.holdfast("sync", "home", "hf://files", "--parallel=1", HOLDFAST_ENDPOINT=proxy.url)
+    attempts = Counter(request.key for request in proxy.requests if has_condition(request))
+    assert [attempts[key] for key in wanted] == [3] * 8 + [1] * 4
+    assert contents(site.s3(), "files") == wanted and done.stderr.count("note:") == 1
+
+
+@pytest.mark.soak
+def test_a_sole_writer_and_rm_send_no_conditions(site, proxy):
+    """Each conditional write leaves a register for ever, even the deletion of a key that never existed."""
+    wanted = {"created": b"sync", "replaced": b"sync"}
+    write_files(site.work / "home", wanted)
+    fill(site.s3(), "files", dict.fromkeys(("replaced", "surplus", "unused"), b"old"))
+    site.holdfast("rm", "hf://files/typo", HOLDFAST_ENDPOINT=proxy.url)
+    assert not any(map(has_condition, proxy.requests))
+    proxy.requests.clear()
+    assert site.result("sync", "home", "hf://files", "--delete", "--sole-writer", HOLDFAST_ENDPOINT=proxy.url)["summary"]["deleted"] == 2
+    assert [request.method for request in proxy.requests if is_write(request)] == ["PUT", "PUT", "POST"]
+    assert contents(site.s3(), "files") == wanted and not any(map(has_condition, proxy.requests))
+
+
+@pytest.mark.soak
+def test_the_cache_of_sync_does_not_pile_up(site):
+    """Each dated snapshot left a file of its own."""
+    s3, cache = site.s3(), site.work / ".local/state/holdfast/sync"
+    fill(s3, "source", {})
+    fill(s3, "target", {})
+    write_files(cache, {"unused.json": b"[]"})
+    os.utime(cache / "unused.json", (0, 0))
+    for day in range(6):
+        put_in_parts(s3, "source", f"{day}/a", b"%d" % day)
+        site.holdfast("sync", f"hf://source/{day}", "hf://target")
+    assert len(files(cache)) == 4 and "unused.json" not in files(cache)

@@ -71,6 +71,8 @@ pub struct S3Client {
     credentials: Credentials,
     /// Headers for each request that replaces or deletes an object.
     conditions: Vec<(&'static str, String)>,
+    /// Whether a request with these conditions is sent again after a retryable status.
+    retries_conditions: bool,
     /// Replaces the usual read timeout, for requests during which a node sends nothing.
     answer_timeout: Option<Duration>,
     /// Set if the endpoint is another store.
@@ -180,6 +182,7 @@ impl S3Client {
             current: Arc::default(),
             credentials,
             conditions: Vec::new(),
+            retries_conditions: true,
             answer_timeout: None,
             remote: None,
         })
@@ -196,8 +199,19 @@ impl S3Client {
             current: Arc::clone(&self.current),
             credentials: self.credentials.clone(),
             conditions,
+            retries_conditions: self.retries_conditions,
             answer_timeout: self.answer_timeout,
             remote: self.remote.clone(),
+        }
+    }
+
+    /// For callers that have a fallback: the first 503 of a node ends a conditional write.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_conditional_retries(self) -> Self {
+        Self {
+            retries_conditions: false,
+            ..self
         }
     }
 
@@ -241,6 +255,7 @@ impl S3Client {
             return remote.send(&call, more).await;
         }
         let attempts = self.endpoints.len().max(ATTEMPTS_MIN);
+        let retries_status = self.retries_conditions || !call.changes_object();
         let mut backoff = BACKOFF;
         let mut may_have_happened = false;
         // A node that says why it cannot serve explains more than a node that is down.
@@ -251,7 +266,7 @@ impl S3Client {
             let last = attempt >= attempts;
             match outcome {
                 Ok(response) if response.status().is_success() => return Ok(response),
-                Ok(response) if last || !is_retryable(&response) => {
+                Ok(response) if last || !is_retryable(&response) || (!retries_status && response.status() == 503) => {
                     return Err(from_response(response, &call, may_have_happened).await);
                 }
                 Ok(response) => {

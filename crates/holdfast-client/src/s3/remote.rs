@@ -128,6 +128,7 @@ impl S3Client {
             current: Arc::default(),
             credentials: Credentials::new("", ""),
             conditions: Vec::new(),
+            retries_conditions: true,
             answer_timeout: None,
             remote: Some(NamedRemote {
                 label: RemoteLabel {

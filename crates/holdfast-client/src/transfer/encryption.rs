@@ -68,9 +68,11 @@ pub(super) async fn choices(
     choices
 }
 
-async fn has_default_key(target: &S3Client, to: &HfUri, probes: &DefaultKeyProbes) -> Option<bool> {
+/// `None` if the target does not tell.
+pub(super) async fn has_default_key(target: &S3Client, to: &HfUri, probes: &DefaultKeyProbes) -> Option<bool> {
     let request = S3Request::bucket(Method::Get, &to.bucket).query("encryption", "");
     let answer = match target.send(request).await {
+        Err(error) if error.has_code("ServerSideEncryptionConfigurationNotFoundError") => return Some(false),
         Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Unavailable) => {
             return probes.has_default_key(target, to).await;
         }

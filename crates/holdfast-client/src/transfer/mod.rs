@@ -2,6 +2,7 @@
 //! hold it, if they can be reached, and otherwise through one node. The same calls serve a remote, which is another
 //! S3 store, and `relay` copies between two stores.
 
+mod checked_file;
 mod direct;
 mod download;
 mod encryption;
@@ -17,19 +18,17 @@ mod upload;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 
 use crate::connection::{Credentials, Endpoints};
 use crate::error::Error;
 use crate::s3::S3Client;
-use crate::transfer::direct::upload_note::SourceFile;
+use crate::transfer::checked_file::CheckedFile;
+use crate::transfer::direct::upload_note::{FileGrowth, SourceFile};
 use crate::transfer::direct::{DIRECT_BYTES_MIN, DirectOutcome, DirectTransfer};
 use crate::transfer::download::to_file;
 use crate::transfer::output_target::{BeforeReplacing, OutputTarget};
-use crate::transfer::upload::EndIf;
 use crate::uri::HfUri;
 
 pub use direct::download::ExpectedObject;
@@ -85,7 +84,8 @@ impl TransferClient {
         }
     }
 
-    /// Stores a file, with the time of its last change. A file that changes meanwhile is not stored.
+    /// Stores a file, with the time of its last change. A file that is rewritten meanwhile is not stored.
+    /// One that only grows is stored with its former length, and the error says so.
     pub async fn put(&self, from: &Path, to: &HfUri, progress: &Progress) -> Result<TransferStats, Error> {
         to.object()?;
         let source = SourceFile::of(from)?;
@@ -101,19 +101,12 @@ impl TransferClient {
                 return Ok(moved);
             }
         }
-        let read_failed = |error| Error::io(format!("{} cannot be read", from.display()), &error);
-        let file = tokio::fs::File::open(from).await.map_err(read_failed)?;
-        let has_changed = AtomicBool::new(false);
-        let mut body = file.chain(EndIf(|| {
-            // The time of a pipe changes with each write.
-            let is_same = !from.is_file() || SourceFile::of(from).is_ok_and(|now| now == source);
-            has_changed.store(!is_same, Ordering::Relaxed);
-            is_same
-        }));
-        match uploader.upload(&mut body, Some(size), to, &about).await {
-            Err(_) if has_changed.load(Ordering::Relaxed) => Err(source.changed()),
-            uploaded => Ok(TransferStats::through_one(uploaded?.bytes, self.s3.upload_checksum())),
-        }
+        let mut body = CheckedFile::open(source.clone()).await?;
+        let uploaded = uploader.upload(&mut body, Some(size), to, &about).await;
+        let growth = body.outcome.unwrap_or(Ok(FileGrowth::None))?;
+        let bytes = uploaded?.bytes;
+        source.require_whole(growth, bytes)?;
+        Ok(TransferStats::through_one(bytes, self.s3.upload_checksum()))
     }
 
     /// Has the cluster copy an object of any size.
@@ -125,7 +118,7 @@ impl TransferClient {
         encryption: CopyEncryption,
         progress: &Progress,
     ) -> Result<CopiedObject, Error> {
-        server_copy::copy(&self.uploader(progress), from, to, encryption).await
+        server_copy::copy(&self.uploader(progress), from, to, encryption, &self.default_keys).await
     }
 
     /// Copies an object of another store into this one, with its metadata and tags.

@@ -15,6 +15,7 @@ use crate::checksum::CRC_HEADER;
 use crate::error::{CHANGED_MEANWHILE, Error, ErrorKind};
 use crate::s3::response::{body_text, check_document, element, header, unreadable};
 use crate::s3::{Method, ObjectHead, S3Client, S3Request, copy_source};
+use crate::transfer::encryption::{DefaultKeyProbes, has_default_key};
 use crate::transfer::relay::kept_headers;
 use crate::transfer::stats::{CopiedObject, NamedKeyOutcome, TransferStats};
 use crate::transfer::upload::{Uploader, part_bytes};
@@ -32,7 +33,7 @@ pub(super) const CONDITION_FAILED: &str = "PreconditionFailed";
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum CopyEncryption {
-    /// As its bucket says, unless the source and the replaced object are under the same named key.
+    /// As its bucket says. If that has no named key, the copy keeps one that both the source and the replaced object have.
     #[default]
     Automatic,
     Source,
@@ -44,18 +45,25 @@ pub(super) async fn copy(
     from: &HfUri,
     to: &HfUri,
     wanted: CopyEncryption,
+    probes: &DefaultKeyProbes,
 ) -> Result<CopiedObject, Error> {
-    // A new write of an object that is copied onto itself is left as its writer has stored it.
+    // A copy onto itself is not restarted, because it must not rewrite what another client has just stored.
     let mut restarts = 0..if from == to { 0 } else { RESTARTS_MAX };
     loop {
-        match copy_once(target, from, to, wanted).await {
+        match copy_once(target, from, to, wanted, probes).await {
             Err(error) if error.has_code(CHANGED_MEANWHILE) && restarts.next().is_some() => {}
             outcome => return outcome,
         }
     }
 }
 
-async fn copy_once(target: &Uploader, from: &HfUri, to: &HfUri, wanted: CopyEncryption) -> Result<CopiedObject, Error> {
+async fn copy_once(
+    target: &Uploader,
+    from: &HfUri,
+    to: &HfUri,
+    wanted: CopyEncryption,
+    probes: &DefaultKeyProbes,
+) -> Result<CopiedObject, Error> {
     let s3 = &target.s3;
     let source = match s3.send(head(from)?).await {
         // Only the answer to a GET says why it has failed.
@@ -65,7 +73,10 @@ async fn copy_once(target: &Uploader, from: &HfUri, to: &HfUri, wanted: CopyEncr
     let ObjectHead { size, etag } = ObjectHead::of(&source);
     let [_, key] = encryption(&source);
     let is_key_at_stake = key.is_some() && wanted == CopyEncryption::Automatic;
-    let keeps_key = is_key_at_stake && (from == to || has_key(s3, to, key).await?);
+    // Users rotate a key by giving the bucket another one and copying in place, and then delete the old key.
+    let keeps_key = is_key_at_stake
+        && (from == to || has_key(s3, to, key).await?)
+        && has_default_key(s3, to, probes).await == Some(false);
     let mut headers = uncopied_headers(&source);
     headers.retain(|(name, _)| match name.as_str() {
         WEBSITE_REDIRECT => from == to,
@@ -84,7 +95,7 @@ async fn copy_once(target: &Uploader, from: &HfUri, to: &HfUri, wanted: CopyEncr
     };
     let copy_etag = match attempt.write().await {
         Err(error) if error.has_code(CONDITION_FAILED) => {
-            // Otherwise the condition that has failed is the caller's, on the target.
+            // A 412 does not say which condition has failed. If the source is unchanged, it was the caller's on the target.
             let is_of_source = from == to || s3.head_object(from).await.is_ok_and(|now| now.etag != etag);
             return Err(if is_of_source {
                 Error::changed_meanwhile(from)
@@ -156,8 +167,8 @@ impl ObjectCopy<'_> {
 
     async fn copy_parts(&self, size: u64) -> Result<String, Error> {
         let Self { from, source, to, .. } = *self;
-        let mut headers = kept_headers(&self.target.s3, from, source).await?;
-        headers.extend_from_slice(&self.headers);
+        let kept = kept_headers(&self.target.s3, from, source).await?;
+        let headers = [kept.as_slice(), self.headers.as_slice()].concat();
         let id = &self.target.begin_with(to, &headers, Some(size)).await?;
         let length = part_bytes(0, Some(size)).max(COPIED_PART_BYTES_MIN);
         let copy_part = |index: u64| async move {
@@ -172,10 +183,21 @@ impl ObjectCopy<'_> {
             element(&answer, "ETag").ok_or_else(|| unreadable("the copy of a part", "it has no ETag"))
         };
         let parts = stream::iter(0..size.div_ceil(length)).map(copy_part);
-        let completed = match parts.buffered(PARTS_AT_ONCE).try_collect::<Vec<_>>().await {
-            Ok(etags) => self.target.complete(to, id, &etags, whole_crc(source)).await,
-            Err(error) => Err(error),
+        let completed = async {
+            let etags: Vec<_> = parts.buffered(PARTS_AT_ONCE).try_collect().await?;
+            if from == to {
+                // The condition of a completion does not cover tags, so we read them again just before it.
+                let s3 = &self.target.s3;
+                let (mut before, mut now) = (kept, kept_headers(s3, from, &s3.send(head(from)?).await?).await?);
+                before.sort();
+                now.sort();
+                if now != before {
+                    return Err(Error::changed_meanwhile(from));
+                }
+            }
+            self.target.complete(to, id, &etags, whole_crc(source)).await
         };
+        let completed = completed.await;
         if completed.is_err() {
             // An open upload would count against the quota until it expires.
             let _ = self.target.s3.abort_upload(to, id).await;

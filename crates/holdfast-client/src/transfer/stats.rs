@@ -32,7 +32,7 @@ pub struct CopiedObject {
 
 /// Whether a copy is under the named key of its source, with the name of that key.
 #[doc(hidden)]
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NamedKeyOutcome {
     Kept(String),
     Dropped(String),

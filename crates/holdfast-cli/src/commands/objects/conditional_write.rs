@@ -16,6 +16,9 @@ use holdfast_terminal::print::note;
 
 use crate::commands::objects::ends::Stores;
 
+/// After this many unavailable keys, an outage is more likely than a busy moment, and retries would only delay each key.
+const RETRIED_KEYS_MAX: u64 = 8;
+
 /// `seen` is the ETag that was read, or `None` if there was no object. `write` may be called twice.
 pub async fn write_if_unchanged<T, W>(
     stores: &Stores,
@@ -37,11 +40,15 @@ where
     if s3.remote().is_some() && is_as_seen(s3, to, seen).await == Ok(false) {
         return changed();
     }
-    let mut conditional = stores.transfer.clone();
-    conditional.s3 = Arc::new(s3.with_conditions(vec![match seen {
+    let mut client = s3.with_conditions(vec![match seen {
         Some(etag) => ("if-match", format!("\"{etag}\"")),
         None => ("if-none-match", "*".to_owned()),
-    }]));
+    }]);
+    if stores.unavailable_keys.load(Ordering::Relaxed) >= RETRIED_KEYS_MAX {
+        client = client.without_conditional_retries();
+    }
+    let mut conditional = stores.transfer.clone();
+    conditional.s3 = Arc::new(client);
     let error = match write(conditional).await {
         Err(error) if error.has_code("NoSuchKey") || has_failed(&error) || may_be_refused(s3, &error) => error,
         outcome => return outcome,
@@ -53,13 +60,32 @@ where
         _ => return Err(error),
     }
     let written = write(stores.transfer.clone()).await?;
-    if may_be_refused(s3, &error) && !stores.refuses_conditions.swap(true, Ordering::Relaxed) {
-        note(format_args!(
-            "note: a conditional write was refused ({}), so each object is only checked just before it is written",
-            error.code.unwrap_or_default()
-        ));
+    if may_be_refused(s3, &error) {
+        remember_refusal(stores, &error);
     }
     Ok(written)
+}
+
+/// A lack of majority concerns only some keys, so the cluster still gets a condition with every further write.
+fn remember_refusal(stores: &Stores, error: &Error) {
+    let code = error.code.as_deref().unwrap_or_default();
+    if error.kind == ErrorKind::Unavailable {
+        let earlier = stores.unavailable_keys.fetch_add(1, Ordering::Relaxed);
+        if earlier == 0 {
+            note(format_args!(
+                "note: a conditional write was refused ({code}); such objects are only checked just before they are written"
+            ));
+        }
+        // A remote that keeps answering conditions with 503 would cost a minute of retries for each key.
+        if earlier < RETRIED_KEYS_MAX || stores.target().remote().is_none() {
+            return;
+        }
+    }
+    if !stores.refuses_conditions.swap(true, Ordering::Relaxed) {
+        note(format_args!(
+            "note: a conditional write was refused ({code}), so each object is only checked just before it is written"
+        ));
+    }
 }
 
 fn has_failed(error: &Error) -> bool {

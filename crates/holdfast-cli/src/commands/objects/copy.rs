@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use futures_util::TryFutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use holdfast_client::HfUri;
 use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferStats};
 use holdfast_client::uri::check_key;
@@ -269,7 +269,7 @@ impl Copier {
         let bar = self.bar(&to.key, Some(size));
         let result = upload_file(self.stores.transfer.clone(), from.to_owned(), to, bar.clone()).await;
         bar.finish();
-        self.count_copied(&result?)
+        self.count_copied(&result.map_err(copy_failed)?)
     }
 
     async fn put_stdin(&mut self, to: &HfUri) -> Result<(), Failure> {
@@ -319,7 +319,7 @@ impl Copier {
         let (transfer, shown) = (self.stores.transfer.clone(), bars.clone());
         let copy_job = move |(file, to, size): (PathBuf, HfUri, u64)| {
             let bar = shown.file(&to.key, size);
-            upload_file(transfer.clone(), file, to, bar)
+            upload_file(transfer.clone(), file, to, bar).map(SkippedObjects::isolate_upload)
         };
         let result = self.run_all(jobs, copy_job, &bars).await;
         bars.finish();
@@ -367,7 +367,7 @@ impl Copier {
             let (transfer, shown) = (self.stores.transfer.clone(), bars.clone());
             let copy_job = move |(from, to, wanted): (HfUri, PathBuf, ExpectedObject)| {
                 let bar = shown.file(&from.key, wanted.size);
-                download_file(transfer.clone(), from, to, Some(wanted), bar)
+                SkippedObjects::isolate(download_file(transfer.clone(), from, to, Some(wanted), bar))
             };
             has_objects |= !jobs.is_empty();
             let result = self.run_all(jobs, copy_job, &bars).await;
@@ -441,7 +441,7 @@ impl Copier {
             let (stores, shown) = (self.stores.clone(), bars.clone());
             let copy_job = move |(from, to, size): (HfUri, HfUri, u64)| {
                 let bar = shown.file(&to.key, size);
-                copy_object_to(stores.clone(), from, to, bar).map_err(listed_copy_failed)
+                SkippedObjects::isolate(copy_object_to(stores.clone(), from, to, bar).map_err(listed_copy_failed))
             };
             has_objects |= !jobs.is_empty();
             let result = self.run_all(jobs, copy_job, &bars).await;
@@ -466,10 +466,10 @@ impl Copier {
         Ok(())
     }
 
-    async fn run_all<J, F, W>(&mut self, jobs: Vec<J>, mut copy_job: F, bars: &ProgressBars) -> Result<(), Failure>
+    async fn run_all<J, F, W>(&mut self, jobs: Vec<J>, copy_job: F, bars: &ProgressBars) -> Result<(), Failure>
     where
         F: FnMut(J) -> W,
-        W: Future<Output = Result<Copied, Failure>> + Send + 'static,
+        W: Future<Output = Result<Result<Copied, Failure>, Failure>> + Send + 'static,
     {
         let parallel = self.stores.transfer.parallel;
         let on_done = |outcome: Result<Copied, Failure>| {
@@ -478,7 +478,7 @@ impl Copier {
             };
             bars.suspend(|| self.count_copied(&copied))
         };
-        transfers::run_all(jobs, parallel, |job| SkippedObjects::isolate(copy_job(job)), on_done).await
+        transfers::run_all(jobs, parallel, copy_job, on_done).await
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Deleting a named key erases its objects. So a user who has not chosen must learn which key a copy is under.
 
-use std::sync::Once;
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 
 use clap::{Args, ValueEnum};
 use holdfast_client::HfUri;
@@ -14,7 +15,7 @@ use holdfast_text::escape::escape_control;
 #[derive(Args, Debug, Default)]
 pub struct EncryptionArgs {
     /// Within the cluster: encrypt each copy like its source, or as its bucket says. Without it, as the bucket says,
-    /// unless the source and the replaced object are under the same named key
+    /// but a bucket without a named key leaves a replaced object under its source's key
     #[arg(long, value_name = "LIKE")]
     encryption: Option<EncryptLike>,
 }
@@ -39,23 +40,23 @@ impl EncryptionArgs {
     }
 }
 
-/// Prints one note for the first copy that keeps a named key, and one for the first that does not.
+/// Prints one note for each named key that copies keep, and one for each that they leave.
 pub fn note_named_key(copy: &HfUri, outcome: &NamedKeyOutcome) {
-    static KEPT: Once = Once::new();
-    static DROPPED: Once = Once::new();
-    let (once, text) = match outcome {
-        NamedKeyOutcome::Kept(key) => (
-            &KEPT,
-            format!(
-                "{copy} stays under the key {key}; `--encryption bucket` moves such objects to the bucket's default"
-            ),
+    static NOTED: Mutex<BTreeSet<NamedKeyOutcome>> = Mutex::new(BTreeSet::new());
+    if !NOTED
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert(outcome.clone())
+    {
+        return;
+    }
+    let text = match outcome {
+        NamedKeyOutcome::Kept(key) => format!(
+            "{copy} stays under the key {key}; `--encryption bucket` moves such objects to the bucket's default"
         ),
-        NamedKeyOutcome::Dropped(key) => (
-            &DROPPED,
-            format!(
-                "{copy} is not under its source's key {key}; with `--encryption source`, such copies keep their key"
-            ),
+        NamedKeyOutcome::Dropped(key) => format!(
+            "{copy} is not under its source's key {key}; with `--encryption source`, such copies keep their key"
         ),
     };
-    once.call_once(|| note(format_args!("note: {}", escape_control(&text))));
+    note(format_args!("note: {}", escape_control(&text)));
 }

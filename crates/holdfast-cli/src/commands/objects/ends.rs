@@ -6,7 +6,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use holdfast_client::rest::RemoteLookup;
 use holdfast_client::s3::S3Client;
@@ -47,6 +47,8 @@ pub struct Stores {
     encryption: CopyEncryption,
     /// Set once the target has taken a plain write after it had refused a conditional one.
     pub refuses_conditions: Arc<AtomicBool>,
+    /// How many keys were written plainly, because their conditional write found the target unavailable.
+    pub unavailable_keys: Arc<AtomicU64>,
 }
 
 impl Ends {
@@ -94,6 +96,7 @@ impl Ends {
             transfer,
             encryption: encryption.choice(is_within_cluster)?,
             refuses_conditions: Arc::default(),
+            unavailable_keys: Arc::default(),
             relayed_source,
         })
     }

@@ -2,8 +2,9 @@
 
 use clap::Args;
 use holdfast_client::rest::KeySelection;
-use holdfast_client::s3::S3Client;
+use holdfast_client::s3::{Method, S3Client, S3Request};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER};
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::Printer;
@@ -109,19 +110,29 @@ async fn remove_one(s3: &S3Client, uri: &HfUri, has_condition: bool) -> Result<b
             format!("delete its objects with `holdfast rm -r {uri}`, or the bucket with `holdfast rb {uri}`"),
         ));
     }
-    // A condition costs a round and a lasting record (rule C7), so an object that a read finds is deleted without one.
-    let may_be_missing = |error: holdfast_client::Error| matches!(error.kind, ErrorKind::NotFound | ErrorKind::Denied);
-    if !has_condition && s3.head_object(uri).await.is_err_and(may_be_missing) {
-        let if_exists = s3.with_conditions(vec![("if-match", "*".to_owned())]);
-        match if_exists.delete_object(uri).await {
-            Ok(()) => return Ok(true),
-            Err(error) if error.has_code("NoSuchKey") => return Ok(false),
-            // The plain deletion also works for a key with siblings, and without a majority of its homes.
-            Err(_) => {}
-        }
+    // A conditional deletion would leave a register for ever (rule C7), so a confirmed read decides instead.
+    let head = S3Request::version(Method::Head, uri)?.header(CHECK_HEADER, CHECK_ABSENCE);
+    let is_absent = !has_condition
+        && s3
+            .send(head)
+            .await
+            .is_err_and(|error| error.kind == ErrorKind::NotFound);
+    // Without versions, a deletion adds no marker, and still removes siblings that a concurrent deletion hides.
+    if !(is_absent && may_have_versions(s3, &uri.bucket).await?) {
+        s3.delete_object(uri).await?;
     }
-    s3.delete_object(uri).await?;
-    Ok(true)
+    Ok(!is_absent)
+}
+
+async fn may_have_versions(s3: &S3Client, bucket: &str) -> Result<bool, Failure> {
+    match s3
+        .send(S3Request::bucket(Method::Get, bucket).query("versioning", ""))
+        .await
+    {
+        Ok(answer) => Ok(answer.text().await.ok().is_none_or(|text| text.contains("<Status>"))),
+        Err(error) if error.kind == ErrorKind::NotFound => Err(error.into()),
+        Err(_) => Ok(true),
+    }
 }
 
 async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use holdfast_terminal::progress::TransferBar;
 
 use crate::commands::objects::conditional_write::write_if_unchanged;
 use crate::commands::objects::ends::Stores;
-use crate::commands::objects::transfers::{copy_failed, download_failed};
+use crate::commands::objects::transfers::download_failed;
 
 pub struct Copied {
     pub from: String,
@@ -22,13 +22,13 @@ pub async fn upload_file(
     from: PathBuf,
     to: HfUri,
     bar: TransferBar,
-) -> Result<Copied, Failure> {
+) -> Result<Copied, Error> {
     let moved = transfer.put(&from, &to, &bar.progress()).await;
     bar.finish();
     Ok(Copied {
         from: from.display().to_string(),
         to: transfer.s3.name_of(&to),
-        moved: moved.map_err(copy_failed)?,
+        moved: moved?,
     })
 }
 
@@ -50,7 +50,7 @@ pub async fn download_file(
 
 pub async fn copy_object_to(stores: Stores, from: HfUri, to: HfUri, bar: TransferBar) -> Result<Copied, Error> {
     let copy = |target| stores.copy_object(target, &from, &to, bar.progress());
-    // The cluster's own copies in place have this condition already.
+    // A copy onto itself must not undo another write. `copy_within` adds that condition itself, but a relay does not.
     let copied = if stores.is_relayed() && stores.is_same_bucket(&from, &to) && from == to {
         let seen = stores.source().head_object(&from).await?;
         write_if_unchanged(&stores, &to, Some(&seen.etag), copy).await

@@ -76,7 +76,11 @@ pub fn listed_copy_failed(error: holdfast_client::Error) -> Failure {
 
 /// Counts the objects that a copy of many has had to skip.
 #[derive(Default)]
-pub struct SkippedObjects(u64);
+pub struct SkippedObjects {
+    count: u64,
+    /// A local file that cannot be uploaded ends the command with [`Exit::Failed`].
+    has_failed_file: bool,
+}
 
 impl SkippedObjects {
     /// Runs one copy. The inner error concerns only its object, and the outer one ends the command.
@@ -87,23 +91,45 @@ impl SkippedObjects {
         }
     }
 
+    /// Like [`Self::isolate`], for the upload of a file. An error that no server has sent concerns only that file.
+    pub fn isolate_upload<T>(outcome: Result<T, holdfast_client::Error>) -> Result<Result<T, Failure>, Failure> {
+        match outcome {
+            Ok(done) => Ok(Ok(done)),
+            Err(error) if error.kind == ErrorKind::Failed && error.code.is_none() => Ok(Err(error.into())),
+            Err(error) => match copy_failed(error) {
+                failure if failure.exit == Exit::Partly => Ok(Err(failure)),
+                failure => Err(failure),
+            },
+        }
+    }
+
     pub fn report(&mut self, failure: &Failure) {
-        self.0 += 1;
+        self.count += 1;
+        self.has_failed_file |= failure.exit != Exit::Partly;
+        let state = match failure.changes {
+            Changes::Partial(_) => "copied in part",
+            _ => "not copied",
+        };
         note(escape_control(&format!(
-            "not copied: {}; {}",
+            "{state}: {}; {}",
             failure.what, failure.advice
         )));
     }
 
     pub fn require_none(&self) -> Result<(), Failure> {
-        if self.0 == 0 {
+        if self.count == 0 {
             return Ok(());
         }
         let failure = Failure::new(
-            format!("{} of the objects could not be copied", self.0),
+            format!("{} of the objects could not be copied", self.count),
             "remove the causes that are named above, and run the command again",
         );
-        Err(failure.exit(Exit::Partly).changes(Changes::Partial(
+        let exit = if self.has_failed_file {
+            Exit::Failed
+        } else {
+            Exit::Partly
+        };
+        Err(failure.exit(exit).changes(Changes::Partial(
             "all others were copied, and nothing was deleted".into(),
         )))
     }

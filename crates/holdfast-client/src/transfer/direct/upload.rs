@@ -19,7 +19,7 @@ use crate::s3::{Method, S3Request};
 use crate::transfer::direct::node_ranking::DataNode;
 use crate::transfer::direct::part::{self, AcceptedPart, PartError, PartSource};
 use crate::transfer::direct::plan::{GRANTS_PER_REQUEST, UploadGrant};
-use crate::transfer::direct::upload_note::{SourceFile, UploadNote};
+use crate::transfer::direct::upload_note::{FileGrowth, SourceFile, UploadNote};
 use crate::transfer::direct::{DirectOutcome, DirectTransfer};
 use crate::transfer::stats::TransferStats;
 use crate::transfer::upload::{ObjectMetadata, PARTS_MAX, Uploader, part_bytes};
@@ -111,10 +111,11 @@ pub async fn from_file(
         Err(stopped) => Err(stopped),
     };
     match result {
-        Ok(()) => {
+        Ok(growth) => {
             if let Some(note) = note {
                 note.remove();
             }
+            upload.source.require_whole(growth, upload.source.size)?;
             Ok(DirectOutcome::Done(upload.moved))
         }
         Err(Stopped::NotDirect) => {
@@ -276,11 +277,7 @@ impl Upload<'_> {
         })
     }
 
-    async fn complete(&self) -> Result<(), Error> {
-        let now = SourceFile::of(&self.source.path)?;
-        if now != self.source {
-            return Err(self.source.changed());
-        }
+    async fn complete(&self) -> Result<FileGrowth, Error> {
         let mut combined = CombinedCrc::default();
         let mut etags = Vec::with_capacity(self.stored.len());
         for (index, stored) in self.stored.iter().enumerate() {
@@ -293,9 +290,10 @@ impl Upload<'_> {
             combined = combined.append(stored.crc, self.range(index).1);
             etags.push(stored.etag.clone());
         }
+        let growth = self.source.clone().check(self.source.size, combined.crc()).await?;
         let crc = crc_base64(combined.crc());
         self.uploader.complete(self.to, &self.id, &etags, Some(&crc)).await?;
-        Ok(())
+        Ok(growth)
     }
 }
 

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-use crate::checksum::crc_of;
-use crate::error::{CHANGED_MEANWHILE, Error};
+use crate::checksum::{crc_of, crc_of_range};
+use crate::error::{Changes, Error};
 use crate::transfer::mtime;
 use crate::uri::HfUri;
 
@@ -30,6 +30,13 @@ pub struct SourceFile {
     pub mtime: String,
 }
 
+/// Whether a program has appended to a file during its upload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileGrowth {
+    None,
+    Appended,
+}
+
 impl SourceFile {
     pub fn of(path: &Path) -> Result<Self, Error> {
         let found =
@@ -41,13 +48,36 @@ impl SourceFile {
         })
     }
 
-    /// The failure of an upload that has stored nothing, because the file has changed.
-    pub fn changed(&self) -> Error {
-        Error::new(
+    /// Fails unless the file still begins with the bytes that were read, which have this CRC.
+    pub async fn check(self, read_bytes: u64, crc: u64) -> Result<FileGrowth, Error> {
+        let now = Self::of(&self.path)?;
+        // The time of a pipe changes with each write.
+        if now == self || !self.path.is_file() {
+            return Ok(FileGrowth::None);
+        }
+        if now.size > self.size {
+            let read_again = tokio::task::spawn_blocking(move || crc_of_range(&File::open(now.path)?, 0, read_bytes));
+            if matches!(read_again.await, Ok(Ok(found)) if found == crc) {
+                return Ok(FileGrowth::Appended);
+            }
+        }
+        Err(Error::new(
             format!("{} changed while it was copied", self.path.display()),
             "copy it again when no program writes to it",
-        )
-        .with_code(CHANGED_MEANWHILE)
+        ))
+    }
+
+    /// The end of an upload that has stored `bytes`. It counts as a failure if the object lacks the end of the file.
+    pub fn require_whole(&self, growth: FileGrowth, bytes: u64) -> Result<(), Error> {
+        let path = self.path.display();
+        match growth {
+            FileGrowth::None => Ok(()),
+            FileGrowth::Appended => Err(Error::new(
+                format!("{path} grew while it was copied, and its first {bytes} bytes were stored"),
+                "copy it again for the rest",
+            )
+            .changes(Changes::Partial("the object lacks what was appended".to_owned()))),
+        }
     }
 }
 

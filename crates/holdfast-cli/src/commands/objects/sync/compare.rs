@@ -104,11 +104,13 @@ impl Comparison<'_> {
             // An ETag that differs proves nothing, because the parts may be others, or it may be no MD5.
             if head.checksum(Algorithm::Crc64Nvme).is_none()
                 && !head.has_named_key
-                && read_file(file, move |file| has_etag(file, &etag, &usual_parts(size))).await? == Some(true)
+                && read_file(file, move |file| has_etag(file, &etag, &usual_parts(size))).await? == Some(Some(true))
             {
                 return Ok(true);
             }
-            let own = read_file(file, move |file| crc_of_range(file, 0, size)).await?;
+            let Some(own) = read_file(file, move |file| crc_of_range(file, 0, size)).await? else {
+                return Ok(false);
+            };
             Ok(crc_of(s3, object, &head).await? == Some(crc_base64(own)))
         })
         .await
@@ -177,7 +179,7 @@ async fn head_of(
     };
     let response = match s3.send(request).await {
         Err(failure) if failure.kind == ErrorKind::NotFound => return Ok(None),
-        // The answer to HEAD has no error code, but only checksums need the key.
+        // A HEAD has no error code. If it fails only with checksums, the object's encryption key is gone.
         Err(failure) if failure.kind == ErrorKind::Failed && s3.send(call()).await.is_ok() => return Ok(None),
         response => response?,
     };
@@ -214,10 +216,11 @@ fn usual_parts(size: u64) -> Vec<u64> {
     (0..size.div_ceil(USUAL_PART_BYTES)).map(part).collect()
 }
 
+/// `None` if the file cannot be read. It then counts as different, and its copy reports the cause.
 async fn read_file<T: Send + 'static>(
     file: &Path,
     read: impl FnOnce(&File) -> std::io::Result<T> + Send + 'static,
-) -> Result<T, Failure> {
+) -> Result<Option<T>, Failure> {
     let path = file.to_owned();
     let found = tokio::task::spawn_blocking(move || read(&File::open(path)?)).await;
     let found = found.map_err(|error| {
@@ -226,7 +229,7 @@ async fn read_file<T: Send + 'static>(
             "run the command again, and report this as a bug",
         )
     })?;
-    found.map_err(|error| Failure::io(format!("{} cannot be read", file.display()), &error))
+    Ok(found.ok())
 }
 
 #[cfg(test)]

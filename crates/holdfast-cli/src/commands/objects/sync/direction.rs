@@ -1,7 +1,7 @@
 //! The three directions of a `sync`, and how each compares, copies and deletes one path.
 //!
 //! **Invariant**: a file or object of the target is replaced or deleted only while it is as the listing has shown it
-//! (rule J5).
+//! (rule J5). `--sole-writer` gives that up for objects.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use crate::commands::objects::file_tree::join_key;
 use crate::commands::objects::sync::compare::{CompareBy, Comparison, SyncSide};
 use crate::commands::objects::sync::equal_pairs::{EqualPairs, PairId};
 use crate::commands::objects::sync::listing::FileInfo;
-use crate::commands::objects::transfers::listed_copy_failed;
+use crate::commands::objects::transfers::{SkippedObjects, listed_copy_failed};
 
 #[derive(Debug)]
 pub enum Direction {
@@ -38,6 +38,8 @@ pub struct SyncEnds {
     pub stores: Stores,
     pub direction: Direction,
     pub pairs: EqualPairs,
+    /// No other program writes to the target, so writes need no condition.
+    pub is_sole_writer: bool,
 }
 
 fn object_at(prefix: &HfUri, path: &str) -> HfUri {
@@ -74,12 +76,25 @@ impl SyncEnds {
         }
     }
 
-    pub async fn copy(&self, listed: &ListedPath, bar: &TransferBar) -> Result<TransferStats, Failure> {
-        match self.write(listed, bar).await {
+    /// The inner error concerns only this path. `None`: the file has vanished since the listing.
+    pub async fn copy(
+        &self,
+        listed: &ListedPath,
+        bar: &TransferBar,
+    ) -> Result<Result<Option<TransferStats>, Failure>, Failure> {
+        let written = match self.write(listed, bar).await {
             Err(error) if error.has_code(CHANGED_MEANWHILE) && self.is_same_by_now(&listed.path).await => {
-                Ok(TransferStats::default())
+                Ok(Some(TransferStats::default()))
             }
-            written => written.map_err(listed_copy_failed),
+            written => written.map(Some),
+        };
+        let Direction::Up { from, .. } = &self.direction else {
+            return SkippedObjects::isolate(async { written.map_err(listed_copy_failed) }).await;
+        };
+        let is_gone = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
+        match SkippedObjects::isolate_upload(written)? {
+            Err(_) if std::fs::symlink_metadata(from.join(&listed.path)).is_err_and(is_gone) => Ok(Ok(None)),
+            outcome => Ok(outcome),
         }
     }
 
@@ -97,17 +112,16 @@ impl SyncEnds {
 
     async fn write(&self, listed: &ListedPath, bar: &TransferBar) -> Result<TransferStats, Error> {
         let (stores, path) = (&self.stores, listed.path.as_str());
-        let seen = listed.target.as_ref().map(|target| target.etag.as_str());
         match &self.direction {
             Direction::Up { from, to } => {
                 let (file, object) = (&from.join(path), &object_at(to, path));
                 let put = |target: TransferClient| async move { target.put(file, object, &bar.progress()).await };
-                write_if_unchanged(stores, object, seen, put).await
+                self.replace(object, listed, put).await
             }
             Direction::Within { from, to } => {
                 let (from, to) = (object_at(from, path), object_at(to, path));
                 let copy = |target| stores.copy_object(target, &from, &to, bar.progress());
-                let copied = write_if_unchanged(stores, &to, seen, copy).await?;
+                let copied = self.replace(&to, listed, copy).await?;
                 if copied.source_etag != copied.etag {
                     self.pairs
                         .add(PairId::of_objects(path, &copied.source_etag, &copied.etag));
@@ -116,6 +130,22 @@ impl SyncEnds {
             }
             Direction::Down { from, to } => self.download(&object_at(from, path), &to.join(path), listed, bar).await,
         }
+    }
+
+    async fn replace<T, W>(
+        &self,
+        object: &HfUri,
+        listed: &ListedPath,
+        write: impl Fn(TransferClient) -> W,
+    ) -> Result<T, Error>
+    where
+        W: Future<Output = Result<T, Error>>,
+    {
+        if self.is_sole_writer {
+            return write(self.stores.transfer.clone()).await;
+        }
+        let seen = listed.target.as_ref().map(|target| target.etag.as_str());
+        write_if_unchanged(&self.stores, object, seen, write).await
     }
 
     async fn download(
@@ -130,7 +160,7 @@ impl SyncEnds {
             etag: listed.source.etag.clone(),
         };
         let check = || match (&listed.target, FileInfo::of_file(file)) {
-            (None, None) => Ok(()),
+            (_, None) => Ok(()),
             (Some(seen), Some(now)) if seen.is_same_file(&now) => Ok(()),
             _ => Err(Error::changed_meanwhile(file.display())),
         };

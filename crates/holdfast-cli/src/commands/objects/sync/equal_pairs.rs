@@ -6,9 +6,9 @@
 //! **Weak**: bytes that rot on a local disk change no `ctime`, and FAT has none. `--checksum` ignores this cache.
 
 use std::collections::HashSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_client::checksum::crc_of;
 use holdfast_client::transfer::state_directory;
@@ -17,6 +17,11 @@ use crate::commands::objects::sync::listing::FileInfo;
 
 /// File systems round times. A file that is younger than this could be written again without a new `ctime`.
 const SETTLED_AFTER_S: u64 = 2;
+
+/// A sync of `/snapshots/DATE` has another file each day. So only the most recently used files of a prefix are kept.
+const FILES_PER_PREFIX_MAX: usize = 4;
+/// A monthly sync still finds its file.
+const UNUSED_FILE_AGE_MAX: Duration = Duration::from_secs(40 * 86_400);
 
 /// A hash of a path, and of the states of its two sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,10 +53,18 @@ pub struct EqualPairs {
 }
 
 impl EqualPairs {
-    /// `name` tells this sync from the user's others.
-    pub fn load(name: &str) -> Self {
-        let file = state_directory().map(|state| state.join(format!("sync/{:016x}.json", crc_of(name.as_bytes()))));
+    /// `name` tells this sync from the user's others. `prefix` names its side in a bucket.
+    pub fn load(prefix: &str, name: &str) -> Self {
+        let [prefix, name] = [prefix, name].map(|text| format!("{:016x}", crc_of(text.as_bytes())));
+        let directory = state_directory().map(|state| state.join("sync"));
+        let file = directory
+            .as_ref()
+            .map(|directory| directory.join(format!("{prefix}-{name}.json")));
         let saved = file.as_ref().and_then(|file| std::fs::read(file).ok());
+        if let (Some(directory), Some(file)) = (&directory, &file) {
+            let _ = std::fs::File::open(file).and_then(|file| file.set_modified(SystemTime::now()));
+            prune(directory, &prefix, file);
+        }
         Self {
             file,
             earlier: saved
@@ -70,6 +83,12 @@ impl EqualPairs {
         current.extend(pair.map(|PairId(id)| id));
     }
 
+    /// Keeps the earlier pairs, too. A comparison that has failed has not reached all of them.
+    pub fn keep_earlier(&self) {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.extend(&self.earlier);
+    }
+
     /// A failure is ignored, and a torn file is no valid JSON. Either only costs the next run its reads.
     pub fn save(&self) {
         let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
@@ -81,10 +100,33 @@ impl EqualPairs {
     }
 }
 
+/// Deletes the files of other syncs that are too old, or too many for this prefix.
+fn prune(directory: &Path, prefix: &str, own: &Path) {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let with_age = |entry: std::fs::DirEntry| {
+        let age = entry.metadata().ok()?.modified().ok()?.elapsed().unwrap_or_default();
+        Some((
+            age,
+            entry.file_name().to_string_lossy().starts_with(prefix),
+            entry.path(),
+        ))
+    };
+    let mut others: Vec<_> = entries
+        .filter(|entry| entry.path() != own)
+        .filter_map(with_age)
+        .collect();
+    others.sort();
+    let mut of_prefix = 1;
+    for (age, has_prefix, path) in others {
+        of_prefix += usize::from(has_prefix);
+        if age > UNUSED_FILE_AGE_MAX || (has_prefix && of_prefix > FILES_PER_PREFIX_MAX) {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
+use std::io::ErrorKind::{InvalidFilename, NotADirectory, NotFound};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
@@ -96,11 +97,34 @@ pub fn of_directory(directory: &Path, patterns: &PathFilter) -> Result<Directory
         if !patterns.includes(&path) || is_partial_download(name) {
             continue;
         }
-        let read_failed = |error| Failure::io(format!("{} cannot be read", file.display()), &error);
-        let found = std::fs::metadata(&file).map_err(read_failed)?;
-        entries.insert(path, FileInfo::of_metadata(&found));
+        match std::fs::metadata(&file) {
+            Ok(found) => drop(entries.insert(path, FileInfo::of_metadata(&found))),
+            Err(error) if error.kind() == NotFound => {}
+            Err(error) => return Err(read_failed(&file, &error)),
+        }
     }
     Ok(DirectoryListing { entries, left_out })
+}
+
+/// Whether a new listing of the directory would have this path, or hide it. It looks only at the path and its ancestors.
+pub fn has_or_hides(directory: &Path, path: &str) -> Result<bool, Failure> {
+    // If the directory itself is gone, the absence of its files proves nothing.
+    std::fs::metadata(directory).map_err(|error| read_failed(directory, &error))?;
+    let (mut at, mut names) = (directory.to_owned(), path.split('/').peekable());
+    while let Some(name) = names.next() {
+        at.push(name);
+        match std::fs::symlink_metadata(&at) {
+            Ok(found) if found.is_dir() => {}
+            Ok(_) => return Ok(!at.is_file() || (names.peek().is_none() && !is_partial_download(name))),
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) => break,
+            Err(error) => return Err(read_failed(&at, &error)),
+        }
+    }
+    Ok(false)
+}
+
+fn read_failed(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::io(format!("{} cannot be read", path.display()), error)
 }
 
 /// Lists all objects below a prefix. Keys that end in a slash are skipped, because some tools mark

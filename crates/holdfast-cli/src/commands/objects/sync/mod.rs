@@ -5,16 +5,18 @@
 //! source is empty, nothing is deleted, because its name is probably wrong. A prefix may be that of a remote.
 
 mod compare;
+mod deletions;
 mod direction;
 mod equal_pairs;
 mod listing;
 pub mod path_filter;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clap::Args;
+use holdfast_client::HfUri;
 use holdfast_client::transfer::TransferStats;
-use holdfast_client::{CHANGED_MEANWHILE, Error, HfUri};
 use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
@@ -51,6 +53,10 @@ pub struct SyncArgs {
     /// Ignore times of last change and the results of earlier runs, and compare all contents again
     #[arg(long)]
     pub checksum: bool,
+    /// No other program writes to the target prefix: write without conditions and delete in batches, which is
+    /// cheaper. What another program does write meanwhile can be lost
+    #[arg(long)]
+    pub sole_writer: bool,
     /// Skip paths that match, both for copying and for deleting. * and ? also match slashes; may be
     /// repeated
     #[arg(long, value_name = "PATTERN")]
@@ -109,21 +115,13 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
         exclude: sync.exclude,
         include: sync.include,
     };
-    let (remotes, directory) = (
-        [stores.source().remote(), stores.target().remote()],
-        std::env::current_dir().ok(),
-    );
-    let has_directory = !matches!(direction, Direction::Within { .. });
-    let name = format!(
-        "{direction:?} {patterns:?} {remotes:?} {:?}",
-        directory.filter(|_| has_directory)
-    );
-    let pairs = EqualPairs::load(&name);
+    let pairs = load_pairs(&direction, &patterns, &stores);
     let mut syncer = Syncer {
         ends: Arc::new(SyncEnds {
             stores,
             direction,
             pairs,
+            is_sole_writer: sync.sole_writer,
         }),
         patterns,
         by: if sync.checksum {
@@ -148,21 +146,25 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
     if source.entries.is_empty() {
         syncer.note_empty_source().await;
     }
-    let mut plan = syncer.compare(source, target).await?;
+    let plan = syncer.compare(source, target).await;
+    if plan.is_err() {
+        syncer.ends.pairs.keep_earlier();
+    }
     syncer.ends.pairs.save();
+    let mut plan = plan?;
     if !sync.delete {
         plan.delete.clear();
     }
     if sync.dry_run {
-        syncer.confirm_absence(&plan.delete).await?;
+        deletions::confirm(&syncer.ends, &mut plan.delete).await?;
         syncer.print_plan(&plan)?;
         return syncer.out.finish();
     }
-    let sum = syncer.copy(&plan).await?;
-    let confirmed = syncer.confirm_absence(&plan.delete).await;
+    let sum = syncer.copy(&mut plan).await?;
+    let confirmed = deletions::confirm(&syncer.ends, &mut plan.delete).await;
     let copied = format!("{} files were copied, and none was deleted", plan.copy.len());
     confirmed.map_err(|failure| failure.changes(Changes::Partial(copied)))?;
-    let deleted = syncer.delete(&plan.delete).await?;
+    let deleted = deletions::delete(&syncer.ends, &plan.delete, &mut syncer.out).await?;
     syncer.print_summary(&plan, deleted, &sum)?;
     syncer.out.finish()?;
     match plan.delete.len() as u64 - deleted {
@@ -174,6 +176,18 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
         .exit(Exit::Partly)
         .changes(Changes::Partial("everything else was copied and deleted".into()))),
     }
+}
+
+fn load_pairs(direction: &Direction, patterns: &PathFilter, stores: &Stores) -> EqualPairs {
+    let (prefix, directory) = match direction {
+        Direction::Up { to: prefix, .. } | Direction::Down { from: prefix, .. } => {
+            (prefix, std::env::current_dir().ok())
+        }
+        Direction::Within { to, .. } => (to, None),
+    };
+    let remotes = [stores.source().remote(), stores.target().remote()];
+    let name = format!("{direction:?} {patterns:?} {remotes:?} {directory:?}");
+    EqualPairs::load(&stores.target().name_of(prefix), &name)
 }
 
 impl Syncer {
@@ -232,31 +246,6 @@ impl Syncer {
         note_no_match(&format!("no file matches {name}, so nothing was copied"), &cause);
     }
 
-    /// Has the source confirm that it lacks these paths. Its listing alone is no proof (rules M7, J1), and is as old as
-    /// the copies have taken.
-    async fn confirm_absence(&self, paths: &FileMap) -> Result<(), Failure> {
-        match &self.ends.direction {
-            _ if paths.is_empty() => Ok(()),
-            Direction::Down { from, .. } | Direction::Within { from, .. } => {
-                listing::confirm_absence(&self.ends.stores, from, paths).await
-            }
-            Direction::Up { from, .. } => {
-                let now = listing::of_directory(from, &self.patterns)?;
-                match paths
-                    .keys()
-                    .find(|path| now.entries.contains_key(*path) || now.hides(path))
-                {
-                    None => Ok(()),
-                    Some(path) => Err(Failure::new(
-                        format!("{} has appeared since the source was listed", from.join(path).display()),
-                        "run the command again",
-                    )
-                    .exit(Exit::Partly)),
-                }
-            }
-        }
-    }
-
     /// Prints what is left out, unless the patterns exclude it and all that it may hold.
     fn print_left_out(&mut self, source: &DirectoryListing, target: &FileMap) -> Result<(), Failure> {
         let Direction::Up { from, .. } = &self.ends.direction else {
@@ -308,24 +297,30 @@ impl Syncer {
         Ok(plan)
     }
 
-    async fn copy(&mut self, plan: &SyncPlan) -> Result<TransferStats, Failure> {
+    /// Files that have vanished leave the plan.
+    async fn copy(&mut self, plan: &mut SyncPlan) -> Result<TransferStats, Failure> {
         let total = plan.copy.iter().map(|listed| listed.source.size).sum();
         let hidden = self.quiet || self.out.is_json();
         let bars = ProgressBars::new(&format!("{} files", plan.copy.len()), total, hidden);
         let (ends, shown) = (Arc::clone(&self.ends), bars.clone());
         let copy = move |listed: ListedPath| {
             let (ends, bar) = (Arc::clone(&ends), shown.file(&listed.path, listed.source.size));
-            SkippedObjects::isolate(async move {
+            async move {
                 let moved = ends.copy(&listed, &bar).await;
                 bar.finish();
                 moved.map(|moved| (listed.path, moved))
-            })
+            }
         };
         let mut sum = TransferStats::default();
         let (out, quiet) = (&mut self.out, self.quiet);
-        let mut skipped = SkippedObjects::default();
-        let on_done = |outcome: Result<(String, TransferStats), Failure>| {
-            let Ok((path, moved)) = outcome.inspect_err(|failure| bars.suspend(|| skipped.report(failure))) else {
+        let (mut skipped, mut vanished) = (SkippedObjects::default(), BTreeSet::new());
+        let on_done = |(path, outcome): (String, Result<Option<TransferStats>, Failure>)| {
+            let Ok(moved) = outcome.inspect_err(|failure| bars.suspend(|| skipped.report(failure))) else {
+                return Ok(());
+            };
+            let Some(moved) = moved else {
+                bars.suspend(|| note(escape_control(&format!("skipped {path}: it has vanished"))));
+                vanished.insert(path);
                 return Ok(());
             };
             sum.add(&moved);
@@ -348,44 +343,8 @@ impl Syncer {
         }
         done?;
         skipped.require_none()?;
+        plan.copy.retain(|listed| !vanished.contains(&listed.path));
         Ok(sum)
-    }
-
-    /// Prints all paths before it deletes the first. Returns how many it has deleted; the others have changed.
-    async fn delete(&mut self, paths: &FileMap) -> Result<u64, Failure> {
-        for path in paths.keys() {
-            self.out.line(
-                format!("deleting {path}"),
-                || json!({ "action": "deleting", "path": path }),
-            )?;
-        }
-        self.out.flush()?;
-        let ends = Arc::clone(&self.ends);
-        let delete = move |(path, seen): (String, FileInfo)| {
-            let ends = Arc::clone(&ends);
-            async move {
-                match ends.delete(&path, &seen).await {
-                    Err(error) if !error.has_code(CHANGED_MEANWHILE) => Err(error.into()),
-                    outcome => Ok(outcome),
-                }
-            }
-        };
-        let mut deleted = 0;
-        let on_done = |outcome: Result<(), Error>| {
-            match outcome {
-                Ok(()) => deleted += 1,
-                Err(changed) => note(escape_control(&format!("not deleted: {changed}"))),
-            }
-            Ok(())
-        };
-        let jobs = paths.clone().into_iter().collect();
-        let done = transfers::run_all(jobs, self.ends.stores.transfer.parallel, delete, on_done).await;
-        let state = format!(
-            "everything was copied, and {deleted} of {} files were deleted",
-            paths.len()
-        );
-        done.map_err(|failure| failure.changes(Changes::Partial(state)))?;
-        Ok(deleted)
     }
 
     fn print_plan(&mut self, plan: &SyncPlan) -> Result<(), Failure> {
