@@ -31,8 +31,9 @@ use super::{CommittedObject, FoundObject, ObjectRef};
 use crate::access::audit_record::COPY_SOURCE;
 use crate::access::audited::AuditedKey;
 use crate::access::{self, Caller, WantedAction};
-use crate::attributes::{self, StoredHeaders};
+use crate::attributes::{self, Attributes, StoredHeaders};
 use crate::backend::Backend;
+use crate::backend::records::side_records::writes_lines;
 use crate::backend::records::{WriteOptions, is_shown};
 use crate::error::{BackendResult, OperationError};
 use crate::names::request_id;
@@ -99,6 +100,9 @@ impl ObjectRef<'_> {
         options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
         let content = &source.found.sibling.content;
+        let guards_tags = options.condition.as_ref().is_some_and(|it| it.amendments.is_some());
+        let copied_tags =
+            (guards_tags && writes_lines(self.bucket)).then(|| Attributes::new(&copy.headers).get::<Tags>());
         let headers = if copy.replaces_headers {
             copy.headers
         } else {
@@ -121,6 +125,9 @@ impl ObjectRef<'_> {
         };
         let body = source.body(0..content.size, declared).await?;
         let received = self.receive(body).await.map_err(blame_source)?;
+        if let Some(tags) = &copied_tags {
+            Box::pin(source.require_tags(tags)).await?;
+        }
         let options = WriteOptions {
             event: EventName::COPY,
             ..options
@@ -221,6 +228,17 @@ impl<'a> SourceObject<'a> {
             found,
         };
         Ok((source, tags))
+    }
+
+    /// Reads the side record again, because no condition covers it. A change between this read and the commit is lost.
+    async fn require_tags(&self, copied: &Tags) -> BackendResult<()> {
+        // The first change of tags in a bucket also changes its row.
+        let bucket = self.backend.client.bucket(&self.bucket.name).await?;
+        let object = ObjectRef::unchecked(self.backend, bucket.as_ref().unwrap_or(&self.bucket), self.key);
+        if object.changed_tags().await?.of(&self.found.sibling) != *copied {
+            return Err(OperationError::PreconditionFailed);
+        }
+        Ok(())
     }
 
     fn version(&self) -> Option<VersionName> {

@@ -74,14 +74,14 @@ impl ComparedObject {
 }
 
 /// The comparison of one path.
-pub struct Comparison<'a> {
+pub struct PathComparison<'a> {
     pub stores: &'a Stores,
     pub pairs: &'a EqualPairs,
     pub by: CompareBy,
     pub path: &'a str,
 }
 
-impl Comparison<'_> {
+impl PathComparison<'_> {
     /// `side` is that of the object.
     pub async fn of_file(&self, file: &Path, info: &FileInfo, object: &HfUri, side: SyncSide) -> Result<bool, Failure> {
         let s3 = match side {

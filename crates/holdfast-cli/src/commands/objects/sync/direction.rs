@@ -13,7 +13,7 @@ use holdfast_terminal::progress::TransferBar;
 use crate::commands::objects::conditional_write::write_if_unchanged;
 use crate::commands::objects::ends::Stores;
 use crate::commands::objects::file_tree::join_key;
-use crate::commands::objects::sync::compare::{CompareBy, Comparison, SyncSide};
+use crate::commands::objects::sync::compare::{CompareBy, PathComparison, SyncSide};
 use crate::commands::objects::sync::equal_pairs::{EqualPairs, PairId};
 use crate::commands::objects::sync::listing::FileInfo;
 use crate::commands::objects::transfers::{SkippedObjects, listed_copy_failed};
@@ -54,7 +54,7 @@ impl SyncEnds {
         target: &FileInfo,
         by: CompareBy,
     ) -> Result<bool, Failure> {
-        let compare = Comparison {
+        let compare = PathComparison {
             stores: &self.stores,
             pairs: &self.pairs,
             by,
