@@ -1,5 +1,7 @@
 """An origin whose replica has taken over, and a replica that was built anew (rules J3, M12, M14)."""
 
+import re
+
 import pytest
 from fixtures import contents
 from fixtures.cluster import until
@@ -95,6 +97,132 @@ def test_an_expiry_that_never_arrived_is_not_sent_after_a_failback(sites, is_ver
     wait_for(first, is_sent)
     assert read(b, "photos", "k") == body
     assert (done.returncode, keys_of(a, "photos")) == ((PARTLY, []) if flag == "--keep-removed" else (0, ["k"]))
+
+
+@soak
+@short_days
+@pytest.mark.parametrize("is_null", [True, False], ids=["null object", "object with an id"])
+def test_an_unsent_null_marker_of_an_expiry_never_reaches_the_replica(sites, is_null):  # noqa: F811
+    """The marker survived the failback, and then destroyed or hid the object that clients had retagged at the replica."""
+    a, b, first = versioned_bucket(sites.first), sites.b, sites.first
+    contents.set_versioning(a, "photos", "Suspended" if is_null else "Enabled")
+    put(a, "photos", "k", Tagging="t=expire")
+    contents.set_versioning(a, "photos", "Suspended")
+    body = read(a, "photos", "k")
+    sites.replicate()
+    sites.out.fault = lambda request: error(500, "InternalError") if b'"key":"k"' in (request.body or b"") else request.forward()
+    set_rules(a, BY_TAG)
+    wait_for(first, lambda status: status["writes_waiting"])
+    sites.second.holdfast("replication", "promote", "photos", "--yes")
+    sites.out.fault = Request.forward
+    b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
+
+    assert sites.fail_back("--dry-run", "--keep-removed")[0] == {"k": "withheld" if is_null else "unexpired"}
+    done = first.holdfast(*sites.command, "--yes", "--keep-removed", check=False)
+    wait_for(first, is_sent)
+    assert read(b, "photos", "k") == body
+    assert (done.returncode, keys_of(a, "photos")) == ((PARTLY, []) if is_null else (0, ["k"]))
+
+
+@soak
+@short_days
+@pytest.mark.parametrize(("missing", "removed"), [("--delete-missing", "--restore-removed"), ("--keep-missing", "--keep-removed")])
+def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, missing, removed):  # noqa: F811
+    """After a day alone, the origin kept a marker that a client had removed at the replica, and its rules destroyed the object.
+
+    With `--keep-missing` it removed a marker that the replica may have lost, without asking.
+    """
+    a, first = versioned_bucket(sites.first), sites.first
+    put(a, "photos", "k")
+    a.delete_object(**PHOTOS, Key="k")
+    sites.replicate()
+    sites.promote()
+    sites.second.holdfast("undelete", "hf://photos/k")
+    if missing == "--delete-missing":
+        put(a, "photos", "unsent")
+        wait_for(first, lambda status: status["failure"] and not status["writes_waiting"])
+    refused = first.holdfast(*sites.command, missing, "--yes", check=False)
+    assert refused.returncode == 2 and "1 object that this site has hidden by a delete marker would come back" in refused.stderr
+    is_restored = removed == "--restore-removed"
+    assert sites.fail_back(missing, removed)[0]["k"] == ("undeleted" if is_restored else "hidden")
+    assert ["k" in keys_of(s3, "photos") for s3 in (a, sites.b)] == [is_restored] * 2
+
+
+@soak
+@pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=10", "message_life_ms=1000"])
+def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites):  # noqa: F811
+    """The move was queued like a client's change, so a failback reverted what clients had retagged at the replica."""
+    a, b = sites.a, sites.b
+    a.create_bucket(**PHOTOS)
+    put(a, "photos", "k")
+    sites.replicate()
+    a.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
+    sites.promote()
+    b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
+    log = sites.first.cluster.data / "node-0/log"
+    wait_for_status(log.read_text, lambda text: "keeps all tags and ACLs with its objects" in text)
+    assert sites.fail_back()[0] == {}
+    assert [s3.get_object_tagging(**PHOTOS, Key="k")["TagSet"] for s3 in (a, b)] == [tag_set(t="keep")["TagSet"]] * 2
+
+
+@soak
+@short_days
+def test_a_node_that_cannot_ask_the_replica_says_that_expiry_waits(sites):  # noqa: F811
+    """Only the node with the job of the replication reported a failure, so another one held its expiries in silence."""
+    a, first = sites.a, sites.first
+    a.create_bucket(**PHOTOS)
+    put(a, "photos", "k", Tagging="t=expire")
+    sites.replicate()
+    await_completed(a, "k")
+    # An idle job does not ask for a minute.
+    sites.out.fault = lambda request: error(500, "InternalError") if request.method == "HEAD" else request.forward()
+    set_rules(a, BY_TAG)
+    wait_for_status(first.findings, lambda findings: "cannot reach the replica" in str(findings.get("replication_behind")))
+    sites.out.fault = Request.forward
+    wait_for_status(first.findings, lambda findings: "replication_behind" not in findings and not keys_of(a, "photos"))
+
+
+def replicate_altered(sites, alter):  # noqa: F811
+    """The replica confirms the first pass, but has stored something else."""
+
+    def forward(request):
+        request.body = request.body and alter(request.body)
+        return request.forward()
+
+    sites.out.fault = forward
+    sites.replicate()
+    sites.out.fault = Request.forward
+
+
+@soak
+@one_node
+def test_a_pass_does_not_hide_a_newer_version_that_the_origin_has_lost(sites):  # noqa: F811
+    """An origin that was rolled back sent its old version again, made it current at the replica, and was *up to date*."""
+    old = put(versioned_bucket(sites.first), "photos", "cat")
+    lost = old[:-1] + ("1" if old.endswith("0") else "0")
+
+    def as_successor(body):
+        later = re.sub(rb'(?<="date_ms":)\d{13}', lambda date: b"%d" % (int(date[0]) + 1000), body)
+        return later.replace(old.encode(), lost.encode())
+
+    replicate_altered(sites, as_successor)
+    done = sites.first.holdfast("replication", "sync", "photos", check=False)
+    assert [one["id"] for one in inventory(sites.b, "photos")["cat"]] == [lost, old]
+    assert done.returncode == PARTLY and "cat differs" in done.stdout
+
+
+@soak
+@one_node
+def test_a_new_key_of_the_remote_causes_a_pass(sites):  # noqa: F811
+    """A replica that was restored from a snapshot kept its identity, so it stayed *up to date* without the later writes."""
+    sites.a.create_bucket(**PHOTOS)
+    put(sites.a, "photos", "cat")
+    replicate_altered(sites, lambda body: body.replace(b'"key":"cat"', b'"key":"dog"'))
+    key, store = sites.second.result("key", "create", "first-site", "--rights", "replicate", "--bucket", "photos"), sites.second.store()
+    store.access_key, store.secret_key = key["access_key_id"], key["secret_access_key"]
+    sites.first.holdfast("remote", "set", "offsite", *store.remote_arguments(sites.out.url))
+    wait_for(sites.first, is_sent)
+    assert "cat" in keys_of(sites.b, "photos")
 
 
 def rebuild_replica(second):

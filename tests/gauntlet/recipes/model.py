@@ -102,9 +102,8 @@ def failed_back(base, first, second, has_whole_queue=True):
     else:
         # The manual says who wins only if the second site has written a new object.
         currents = (*first.currents, *second.currents)
-    is_undeleted = None in base.currents and any(content(one) in map(content, base.written) for one in second.currents)
-    if not has_whole_queue and (None in second.currents or is_undeleted):
-        # The first site cannot prove that its object or marker had arrived, so it keeps that (rule M14).
+    if not has_whole_queue and None in second.currents:
+        # The first site cannot prove that its object had arrived, so it keeps that (rule M14).
         currents = (*currents, *first.currents)
     unsent = [version for version in first.kept if version not in base.kept]
     return History((), second.kept, distinct((*first.written, *second.written))).becoming(*currents).keeping(*unsent)

@@ -60,7 +60,8 @@ impl Hooks for FeatureState {
         value: Option<&'a PutValue>,
         by_job: bool,
     ) -> Hook<'a, Box<dyn PendingStore>> {
-        enqueue::may_apply(record.bucket).then(|| enqueue::begin_write(record, value, by_job).boxed())
+        let is_queued = enqueue::may_apply(record.bucket) && !value.is_some_and(enqueue::is_migration);
+        is_queued.then(|| enqueue::begin_write(record, value, by_job).boxed())
     }
 
     fn after_store(&self, record: RecordRef<'_>) -> BackendResult<()> {

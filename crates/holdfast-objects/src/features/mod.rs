@@ -55,7 +55,7 @@ use quotas::meters::UsageMeters;
 use quotas::neighbours::receive_measurements;
 use remotes::clients::RemoteClients;
 use replication::activity::ReplicationActivity;
-use replication::job::Replications;
+use replication::job::{Replications, store_owed_passes};
 use unenforced_policies::watch_policies;
 
 /// What the features keep in the memory of one server.
@@ -117,6 +117,7 @@ pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
     jobs.spawn(backend, AuditExpiry(Arc::clone(backend)));
     jobs.spawn(backend, Imports(Arc::clone(backend)));
     jobs.spawn(backend, Replications::new(backend));
+    jobs.spawn_task(store_owed_passes(Arc::clone(backend)));
     jobs.spawn(backend, MarkReview(Arc::clone(backend)));
     jobs
 }

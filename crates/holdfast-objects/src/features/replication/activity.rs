@@ -6,6 +6,10 @@ use std::time::Instant;
 
 use holdfast_core::types::ids::BucketId;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::REPLICATION_BEHIND;
+use crate::server::conditions::MemberConditions;
 
 #[derive(Default)]
 pub struct ReplicationActivity {
@@ -15,6 +19,9 @@ pub struct ReplicationActivity {
     pub(crate) coverage: Mutex<HashMap<BucketId, (Instant, Arc<ReplicationCoverage>)>>,
     /// The passes that an ended job owed but could not store: for each bucket, the time after which one must begin.
     pub(super) unsaved_passes: Mutex<HashMap<BucketId, u64>>,
+    pub(super) has_unsaved_passes: Notify,
+    /// The buckets whose replica did not answer this node's last lifecycle pass, each with the text for the status.
+    held_expiries: Mutex<BTreeMap<String, String>>,
     /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
     pub(super) replica_contacts: Mutex<HashMap<BucketId, u64>>,
 }
@@ -41,5 +48,27 @@ pub(crate) struct ReplicationCoverage {
 impl ReplicationActivity {
     pub fn running(&self) -> Vec<ReplicationFigures> {
         self.running.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn change_held_expiries(
+        &self,
+        conditions: &MemberConditions,
+        change: impl FnOnce(&mut BTreeMap<String, String>),
+    ) {
+        change(&mut self.held_expiries.lock());
+        self.update_condition(conditions);
+    }
+
+    /// Raises or clears the condition that names this node's troubled buckets.
+    pub(super) fn update_condition(&self, conditions: &MemberConditions) {
+        let (running, held) = (self.running.lock(), self.held_expiries.lock());
+        let of_jobs = running
+            .iter()
+            .filter_map(|(name, it)| Some((name, it.trouble.as_ref()?)));
+        let troubled: BTreeMap<_, _> = held.iter().chain(of_jobs).collect();
+        match troubled.first_key_value() {
+            Some((name, why)) => conditions.raise(REPLICATION_BEHIND, troubled.len() as u64, format!("{name}: {why}")),
+            None => conditions.clear(REPLICATION_BEHIND),
+        };
     }
 }

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_core::registry::bucket_setting_name;
-use holdfast_core::types::amendment::Change;
+use holdfast_core::types::amendment::{Amender, Change};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
@@ -100,6 +100,12 @@ async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedKey, n
 /// Whether the bucket may have replication rules that apply.
 pub(crate) const fn may_apply(bucket: &Bucket) -> bool {
     BucketFeature::Replication.is_in(bucket) && !bucket.settings.has_source()
+}
+
+/// Whether the write only moves tags or an ACL out of a side record. Readers see no change, and a failback would take its
+/// queue entry for a client's change, which overrides the replica's tags (rule M14).
+pub(crate) fn is_migration(value: &PutValue) -> bool {
+    matches!(value, PutValue::Amendment(amendment) if amendment.by == Amender::Migration)
 }
 
 /// Fails a write whose bucket was demoted while it ran, because the failback's listing may have missed it (rule M14).

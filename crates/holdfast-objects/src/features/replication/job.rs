@@ -79,6 +79,39 @@ fn plans(registry: &Registry) -> impl Iterator<Item = ReplicationPlan> {
     ids.filter_map(|id| plan_of(registry, BucketId(u64::from_str_radix(id, 16).ok()?)))
 }
 
+/// Stores the passes that ended jobs have left owing, and retries until that succeeds. It runs apart from the jobs, because
+/// the bucket may have moved to another node. If this node keeps the bucket, its next job takes the pass over.
+pub(crate) async fn store_owed_passes(backend: Arc<Backend>) {
+    let activity = &FeatureState::of(&backend).replication;
+    loop {
+        activity.has_unsaved_passes.notified().await;
+        let mut owed = Vec::from_iter(activity.unsaved_passes.lock().clone());
+        owed.sort_unstable();
+        for (id, after_ms) in owed {
+            if store_owed_pass(&backend, id, after_ms).await.is_ok() {
+                let is_open = |other: &BucketId, ms: &mut u64| *other != id || *ms > after_ms;
+                activity.unsaved_passes.lock().retain(is_open);
+            }
+        }
+        if !activity.unsaved_passes.lock().is_empty() {
+            sleep(RETRY_AFTER).await;
+            activity.has_unsaved_passes.notify_one();
+        }
+    }
+}
+
+/// Adds the pass to the stored progress, where any node's job finds it.
+async fn store_owed_pass(backend: &Backend, id: BucketId, after_ms: u64) -> BackendResult<()> {
+    let plan = plan_of(&backend.client.registry(), id);
+    let Some(plan) = plan.filter(|plan| plan.rules.is_some()) else {
+        return Ok(());
+    };
+    let (read, _) = ReplicationProgress::read_record(backend, id).await?;
+    let mut progress = ReplicationProgress::merged(&read, plan.since_ms);
+    progress.owe_pass(after_ms);
+    progress.write(backend, id, read.record.context().clone()).await
+}
+
 impl Job for Replications {
     const NAME: &'static str = "replication";
     const PAUSE_FACTOR: u32 = 0;
@@ -119,10 +152,6 @@ impl Job for Replications {
             outcome = work => outcome,
             () = is_replaced => Ok(()),
         };
-        // If this node keeps the bucket, its next job inherits the pass, and must not wait for a disk that is full.
-        while self.store_owed_pass(plan.id).await.is_err() && !is_mine(&self.0, &name) {
-            sleep(RETRY_AFTER).await;
-        }
         if let Err(error) = outcome {
             warn!(bucket = self.0.bucket_name(plan.id), %error, "the job of a replication has failed, and will be retried");
             sleep(RETRY_AFTER).await;
@@ -172,29 +201,10 @@ impl Replications {
         Ok(())
     }
 
-    /// Adds the pass that an ended job has left owing to the stored progress, where any node's job finds it.
-    async fn store_owed_pass(&self, id: BucketId) -> BackendResult<()> {
-        let unsaved_passes = &FeatureState::of(&self.0).replication.unsaved_passes;
-        let Some(after_ms) = unsaved_passes.lock().get(&id).copied() else {
-            return Ok(());
-        };
-        let plan = plan_of(&self.0.client.registry(), id);
-        if let Some(plan) = plan.filter(|plan| plan.rules.is_some()) {
-            let (read, _) = ReplicationProgress::read_record(&self.0, id).await?;
-            let mut progress = ReplicationProgress::merged(&read, plan.since_ms);
-            progress.owe_pass(after_ms);
-            progress.write(&self.0, id, read.record.context().clone()).await?;
-        }
-        unsaved_passes.lock().remove(&id);
-        Ok(())
-    }
-
     /// Polls the stored progress until no node has renewed its lease for [`OTHER_JOB_ENDED_AFTER`].
     async fn await_other_jobs(&self, plan: &ReplicationPlan) {
         let (mut known, mut announced) = (Announcements::default(), Instant::now());
         while announced.elapsed() < OTHER_JOB_ENDED_AFTER {
-            // The next round repeats a failed attempt.
-            self.store_owed_pass(plan.id).await.ok();
             let stored = ReplicationProgress::read(&self.0, plan.id, plan.since_ms).await;
             if stored.is_ok_and(|stored| known.merge(&stored.senders).is_some()) {
                 announced = Instant::now();
@@ -260,7 +270,11 @@ mod tests {
         let successor = load().await;
         assert_eq!(successor.progress.lock().unqueued_until_ms, after_ms);
         drop(successor);
-        Replications::new(&backend).store_owed_pass(id).await.unwrap();
+        // No job of the bucket runs on this node any more.
+        tokio::spawn(store_owed_passes(Arc::clone(&backend)));
+        while !FeatureState::of(&backend).replication.unsaved_passes.lock().is_empty() {
+            sleep(POLL).await;
+        }
         let stored = ReplicationProgress::read(&backend, id, 0).await.unwrap();
         assert_eq!(stored.unqueued_until_ms, after_ms);
     }

@@ -25,7 +25,8 @@ const NEWEST_VERSIONS: usize = 32;
 pub(super) struct ReconcileCause<'a> {
     /// A client has removed a version of the key.
     pub(super) follows_removal: bool,
-    /// The replica has stored this version only now, so all others that it has were written earlier or concurrently.
+    /// A queued write has made this version, and the replica has stored it only now. So the replica's other versions were
+    /// written earlier or concurrently.
     pub(super) stored_id: Option<&'a str>,
     /// An operator has ordered the deletion of the replica's surplus, and a lock has prevented it.
     pub(super) follows_prune: bool,

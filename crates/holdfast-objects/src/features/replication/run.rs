@@ -21,7 +21,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::REPLICATION_BEHIND;
 use super::activity::ReplicationFigures;
 use super::announcements::Announcements;
 use super::backlog::ReplicationBacklog;
@@ -242,8 +241,8 @@ impl ReplicationRun {
         Ok(())
     }
 
-    /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused, or of
-    /// the new target that has got them.
+    /// Must precede the deletion of entries. After a crash, the stored progress would otherwise lack the keys that differ, or
+    /// name a former target, which a failback would then believe to have these writes.
     pub(super) async fn save_differences(&self) -> BackendResult<()> {
         let surplus = |progress: &ReplicationProgress| progress.last_pass.as_ref().map(|last| last.surplus);
         let is_saved = {
@@ -321,11 +320,10 @@ impl ReplicationRun {
             .and_then(|orders| orders.keeps_versions)
         {
             Some(pinned) if pinned == keeps_versions => {
-                if let Some(id) = target_id {
-                    self.progress.lock().note_target(&id, self.backend.agreed_ms());
-                }
+                let (id, address) = (target_id.unwrap_or_default(), address.as_deref().unwrap_or_default());
+                self.progress.lock().note_target(&id, self.backend.agreed_ms());
                 self.sender.connect(keeps_versions).await?;
-                self.progress.lock().contacted = rules_digest(address.as_deref().unwrap_or_default());
+                self.progress.lock().note_contact(address, self.backend.agreed_ms());
                 Ok(())
             }
             Some(true) => fail(&format!(
@@ -452,7 +450,8 @@ impl ReplicationRun {
 
     /// Shows the bucket in this node's metrics and conditions, or no longer.
     fn show(&self, figures: Option<ReplicationFigures>) {
-        let (bucket, mut running) = (&self.name, FeatureState::of(&self.backend).replication.running.lock());
+        let activity = &FeatureState::of(&self.backend).replication;
+        let (bucket, mut running) = (&self.name, activity.running.lock());
         let had_trouble = running.remove(bucket).is_some_and(|before| before.trouble.is_some());
         match figures.as_ref().map(|now| &now.trouble) {
             Some(Some(cause)) if !had_trouble => warn!(
@@ -463,18 +462,8 @@ impl ReplicationRun {
             _ => {}
         }
         running.extend(figures.map(|figures| (bucket.clone(), figures)));
-        let mut troubled = running
-            .iter()
-            .filter_map(|(name, it)| Some((name, it.trouble.as_ref()?)));
-        let conditions = &self.backend.conditions;
-        match troubled.next() {
-            Some((name, why)) => conditions.raise(
-                REPLICATION_BEHIND,
-                1 + troubled.count() as u64,
-                format!("{name}: {why}"),
-            ),
-            None => conditions.clear(REPLICATION_BEHIND),
-        };
+        drop(running);
+        activity.update_condition(&self.backend.conditions);
     }
 }
 
@@ -482,7 +471,10 @@ impl Drop for ReplicationRun {
     fn drop(&mut self) {
         self.show(None);
         let unsaved_ms = self.progress.lock().unsaved_pass_ms(self.saved.get_mut());
-        let unsaved_passes = &FeatureState::of(&self.backend).replication.unsaved_passes;
-        unsaved_passes.lock().extend(unsaved_ms.map(|ms| (self.id, ms)));
+        if let Some(after_ms) = unsaved_ms {
+            let activity = &FeatureState::of(&self.backend).replication;
+            activity.unsaved_passes.lock().insert(self.id, after_ms);
+            activity.has_unsaved_passes.notify_one();
+        }
     }
 }

@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
 use super::differences::KeyDifference;
-use super::key_state::{KeyReader, KeyState, KeyWork};
+use super::key_state::{KeyReader, KeyState, KeyWork, tick_of};
 use super::late_requests::LateRequests;
 use super::queued_key::ChangeKind;
 use super::replica_key::ReconcileCause;
@@ -81,14 +81,18 @@ pub(super) struct KeySender {
 struct SentState {
     may_differ: bool,
     current_id: Option<String>,
+    /// A queued write has made our current version. Any other may be older than versions that this cluster has lost.
+    is_current_queued: bool,
     deleted: BTreeSet<String>,
 }
 
 impl SentState {
     fn of(state: &KeyState) -> Self {
+        let top = state.versions.last().filter(|_| !state.is_of_pass);
         Self {
             may_differ: state.may_differ,
             current_id: state.current_id.clone(),
+            is_current_queued: top.is_some_and(|top| tick_of(top) >= state.missing_from),
             deleted: state.deletions.ids().clone(),
         }
     }
@@ -245,7 +249,7 @@ impl KeySender {
         }
         let cause = ReconcileCause {
             follows_removal: work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal),
-            stored_id: current.stored_id.as_deref(),
+            stored_id: current.stored_id.as_deref().filter(|_| sent.is_current_queued),
             follows_prune: !work.surplus.is_empty() && matches!(outcome, Err(SendError::PartlyRefused(..))),
         };
         let may_be_hidden = sent.current_id.is_some() && sent.current_id != current.reported_id;

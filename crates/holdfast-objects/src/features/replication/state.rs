@@ -84,7 +84,7 @@ pub struct ReplicationProgress {
     pub(crate) address: String,
     /// The digest of the remote's address and key id at the last successful contact.
     pub(super) contacted: String,
-    /// The identity of the bucket that the job fills. It is empty if the target has never named one.
+    /// The identity of the bucket that the job fills. It is empty if the target names none.
     pub(super) target_id: String,
     /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
     pub(crate) floor_ms: u64,
@@ -268,19 +268,38 @@ impl ReplicationProgress {
         !self.target_id.is_empty() && self.target_id != id
     }
 
+    /// Whether the remote's address or key has changed since the last successful contact.
+    pub(super) fn is_of_other_remote(&self, address: &str) -> bool {
+        !self.contacted.is_empty() && self.contacted != rules_digest(address)
+    }
+
     /// Demands a pass if the target is not known to be the bucket that the job has filled so far.
     pub(super) fn note_target(&mut self, id: &str, now_ms: u64) {
         if self.target_id != id {
             id.clone_into(&mut self.target_id);
-            self.owe_pass(now_ms);
-            self.replaced_until_ms = 0;
+            self.distrust_target(now_ms);
         }
     }
 
-    /// The time after which a pass must begin because of what this progress knows and `saved` does not.
+    /// Demands a pass if the remote has changed. A target that was restored from a snapshot keeps its identity, so a new key
+    /// may be the only sign that it lacks writes.
+    pub(super) fn note_contact(&mut self, address: &str, now_ms: u64) {
+        if self.is_of_other_remote(address) {
+            self.distrust_target(now_ms);
+        }
+        self.contacted = rules_digest(address);
+    }
+
+    fn distrust_target(&mut self, now_ms: u64) {
+        self.owe_pass(now_ms);
+        self.replaced_until_ms = 0;
+    }
+
+    /// The time after which a pass must begin, if the reason for that pass is missing from the stored progress `saved`.
     pub(super) fn unsaved_pass_ms(&self, saved: &Self) -> Option<u64> {
         let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > saved.unqueued_until_ms);
-        // Another job cannot notice announcements that were never stored.
+        // Another job cannot notice announcements that were never stored, so either job may have overwritten the other's
+        // newer state at the target. Only a pass repairs that.
         let is_unnoticed = self.is_isolated && (self.senders != saved.senders || !saved.is_isolated);
         let announced_ms = self.senders.latest_ms().filter(|_| is_unnoticed);
         let settled_ms = announced_ms.map(|ms| ms + LEASE_SETTLES_WITHIN.as_millis() as u64);
@@ -357,7 +376,7 @@ mod tests {
 
     /// A replica was rebuilt at its address. It counted as up to date, and a failback took all that it lacked for deleted.
     #[test]
-    fn only_another_bucket_needs_a_pass() {
+    fn another_bucket_needs_a_pass() {
         let json = r#"{"surplus_dates": [[1, 2]], "last_pass": {"began_ms": 5}}"#;
         let mut progress: ReplicationProgress = serde_json::from_str(json).unwrap();
         assert!(!progress.is_of_other_target("first"));
@@ -368,6 +387,20 @@ mod tests {
         progress.note_target("second", 20);
         assert_eq!(progress.unqueued_since_ms(), Some(0));
         assert!(progress.is_of_other_target("first"));
+    }
+
+    #[test]
+    fn a_new_key_or_a_vanished_identity_needs_a_pass() {
+        for (id, address, owed_ms) in [("id", "old", 0), ("id", "new", 9), ("", "old", 9)] {
+            let mut progress = ReplicationProgress {
+                target_id: "id".into(),
+                contacted: rules_digest("old"),
+                ..ReplicationProgress::default()
+            };
+            progress.note_target(id, 9);
+            progress.note_contact(address, 9);
+            assert_eq!(progress.unqueued_until_ms, owed_ms, "{id} {address}");
+        }
     }
 
     #[test]

@@ -78,8 +78,8 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
             // The job has not seen these rules yet, and will owe a pass for them.
             progress.unqueued_until_ms = backend.agreed_ms();
         }
-        let address = remote_address(backend, &rules).filter(|_| !progress.contacted.is_empty());
-        let is_new_remote = address.is_some_and(|address| rules_digest(&address) != progress.contacted);
+        let is_new_remote =
+            remote_address(backend, &rules).is_some_and(|address| progress.is_of_other_remote(&address));
         if is_new_remote && progress.failure.is_none() && !rules.is_paused() {
             // The changed remote may lead to another bucket, which the job has not identified yet.
             progress.owe_pass(backend.agreed_ms());

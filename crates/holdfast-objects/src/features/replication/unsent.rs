@@ -24,7 +24,7 @@ use super::queue::lateness_ms;
 use super::queued_key::QueuedKey;
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
 use super::status::coverage_of;
-use super::target::{ReplicationTarget, SendResult, TargetKind, identify_target};
+use super::target::{ReplicationTarget, SendResult, TargetKind, identify_target, remote_address};
 use super::to_replica::greet_replica;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
@@ -60,6 +60,8 @@ pub(crate) struct UnsentVersions {
     queued: HashMap<String, u64>,
     progress: ReplicationProgress,
     role: OriginRole,
+    /// Why this node cannot reach the replica, although the job reports no failure. That job may run on another node.
+    pub(crate) unreported_failure: Option<String>,
 }
 
 impl UnsentVersions {
@@ -125,6 +127,7 @@ impl UnsentVersions {
             queued,
             progress,
             role: OriginRole::Unasked,
+            unreported_failure: None,
         })
     }
 
@@ -151,6 +154,11 @@ impl UnsentVersions {
             ?answer,
             "expiry waits until the replica accepts this origin"
         );
+        let failure = match answer {
+            Ok(outcome) => outcome.err().map(|error| error.to_string()),
+            Err(_) => Some("it does not answer".to_owned()),
+        };
+        self.unreported_failure = failure.filter(|_| self.progress.failure.is_none());
         self.role = OriginRole::Doubtful;
         true
     }
@@ -158,7 +166,9 @@ impl UnsentVersions {
     /// Asks the target whether it is the replica that the job fills, and still takes this bucket's writes.
     async fn is_origin(&self, backend: &Arc<Backend>, bucket: &Bucket) -> SendResult<bool> {
         let (kind, id) = identify_target(backend, &self.rules, bucket.settings.id).await?;
-        if kind != TargetKind::Replica || id.is_some_and(|id| self.progress.is_of_other_target(&id)) {
+        let is_new_remote =
+            remote_address(backend, &self.rules).is_some_and(|it| self.progress.is_of_other_remote(&it));
+        if kind != TargetKind::Replica || is_new_remote || self.progress.is_of_other_target(&id.unwrap_or_default()) {
             return Ok(false);
         }
         let target = ReplicationTarget {
@@ -213,6 +223,7 @@ mod tests {
             queued: HashMap::from([("r/queued".into(), 50)]),
             progress: ReplicationProgress::default(),
             role: OriginRole::Unasked,
+            unreported_failure: None,
         };
         for (key, date_ms, is_held) in [
             ("r/sent", 50, false),

@@ -65,13 +65,13 @@ pub struct FailbackArgs {
     /// Trusted certificates of that cluster, in PEM, if they differ from those of this one
     #[arg(long, value_name = "FILE")]
     from_ca_bundle: Option<PathBuf>,
-    /// Keep the objects that are gone at the replica, because it may have lost them. An undelete there still holds
+    /// Keep the objects that are gone at the replica, because it may have lost them
     #[arg(long)]
     keep_missing: bool,
     /// Delete those objects here, too. With --yes, one of these two flags must decide
     #[arg(long, overrides_with = "keep_missing")]
     delete_missing: bool,
-    /// Do not bring back the versions that were removed, expired or lost here. The replica keeps them
+    /// Do not bring back what was deleted, expired or lost here, although the replica serves it
     #[arg(long)]
     keep_removed: bool,
     /// Bring those versions back. With --yes, one of these two flags must decide
@@ -149,7 +149,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
             } else if let Some(restored) = failback.restored_text().filter(|_| !args.restore_removed) {
                 return Err(Failure::usage(
                     restored,
-                    "add --keep-removed, or --restore-removed if this site may have lost data",
+                    "add --keep-removed, or --restore-removed if this site may have lost data or clients have undeleted objects",
                 ));
             }
             failback.switch(&ours, &theirs).await?;
@@ -229,13 +229,15 @@ impl Failback {
 
     /// Restoring a version may undo a client's removal, so the operator must agree to it.
     fn restored_text(&self) -> Option<String> {
-        let count = self.report.count(WriteFate::Restored);
-        (count > 0).then(|| {
-            format!(
-                "{} that this site has removed or lost would come back",
-                amount(count, "version")
-            )
-        })
+        let kinds = [
+            (WriteFate::Restored, "version", "removed or lost"),
+            (WriteFate::Undeleted, "object", "hidden by a delete marker"),
+        ];
+        let texts = Vec::from_iter(kinds.into_iter().filter_map(|(fate, noun, verb)| {
+            let count = self.report.count(fate);
+            (count > 0).then(|| format!("{} that this site has {verb}", amount(count, noun)))
+        }));
+        (!texts.is_empty()).then(|| texts.join(" and ") + " would come back")
     }
 
     /// Returns the warning that the operator must accept, and the number of deletions.
@@ -361,7 +363,9 @@ impl Failback {
             WriteFate::Removed if !self.deletes_missing && !self.keeps_missing => {
                 ("deleted", "--delete-missing or --keep-missing")
             }
-            WriteFate::Restored if !self.restores_removed => ("restored", "--restore-removed or --keep-removed"),
+            WriteFate::Restored | WriteFate::Undeleted if !self.restores_removed => {
+                ("restored", "--restore-removed or --keep-removed")
+            }
             _ => return Ok(()),
         };
         Err(Failure::new(
@@ -375,7 +379,7 @@ impl Failback {
         let theirs = self.replica.state().await?;
         let mut past = self.origin.past(Some(&theirs)).await?;
         (past.keeps_missing, past.is_new_origin) = (self.keeps_missing, self.is_new_origin);
-        past.keeps_removed = self.keeps_removed && !self.is_new_origin;
+        past.keeps_removed = self.keeps_removed;
         let sender = ReplicaOrigin {
             id: theirs.id,
             bucket: self.replica.name.clone(),

@@ -5,6 +5,7 @@
 //! **Invariants.** One of our versions is deleted or replaced only if the replica is known to have had it, or after it has
 //! been saved. What clients wrote at the replica ends up above ours. A plan that was carried out leaves nothing to do.
 //! An expiry that never arrived does not hold, because clients may have retagged or undeleted its version at the replica.
+//! Unless a client's deletion is queued, only the operator decides whether our marker hides what the replica serves.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub struct SharedPast {
     pub keeps_missing: bool,
     /// Another bucket has filled the replica, so a version that we lack is not one that we have removed.
     pub is_new_origin: bool,
-    /// Set by `--keep-removed`: the origin gets back no version that was written before the promotion.
+    /// Set by `--keep-removed`: the origin keeps its markers, and gets back no version from before the promotion.
     pub keeps_removed: bool,
 }
 
@@ -53,6 +54,10 @@ pub enum WriteFate {
     Overwritten,
     /// Our marker of an expiry never arrived, and would hide what they serve. It is removed.
     Unexpired,
+    /// They serve the object below our marker, which they have removed, lost or never got. It is removed.
+    Undeleted,
+    /// The same, but by the operator's choice the marker stays, and will hide the object at both sites.
+    Hidden,
     /// Our change of tags or ACL never arrived, and stays. It comes with their version, whose values it replaces.
     Amended,
     /// Our tags, ACL or lifted hold may never have arrived, and theirs replace them.
@@ -159,21 +164,49 @@ impl SharedPast {
         self.is_returned(own) || !self.keeps_missing && self.was_sent(own)
     }
 
-    /// Whether our version is the marker of an expiry that never arrived, and would hide the object that they serve.
-    fn is_unsent_expiry(&self, own: &PortableVersion, theirs: &[PortableVersion]) -> bool {
-        let mut writes = self
-            .waiting(&own.key)
-            .filter(|write| write.version == own.id)
-            .peekable();
-        let can_be_undone = |object: &PortableVersion| {
-            if is_null(own) {
-                // A null marker has destroyed its object, which must come back in its place.
-                is_null(object) && !self.keeps_removed
-            } else {
-                theirs.iter().all(|it| it.id != own.id)
-            }
+    /// The fate of our version, if it is a marker that they lack and that conflicts with the object that they serve. Such a
+    /// marker would let lifecycle rules destroy that object. `None`: the rules for all other versions apply.
+    fn marker_fate(
+        &self,
+        own: &PortableVersion,
+        ours: &[PortableVersion],
+        theirs: &[PortableVersion],
+    ) -> Option<WriteFate> {
+        let object =
+            served(theirs).filter(|_| own.is_marker && theirs.iter().all(|it| identity(it) != identity(own)))?;
+        let is_its_write = |write: &&WaitingWrite| write.version == own.id && write.kind != "amendment";
+        let writes = Vec::from_iter(self.waiting(&own.key).filter(is_its_write));
+        let fate = if writes.is_empty() {
+            self.may_be_undeleted(own, object, ours)
+                .then_some(WriteFate::Undeleted)?
+        } else {
+            writes.into_iter().all(is_expiry).then_some(WriteFate::Unexpired)?
         };
-        own.is_marker && served(theirs).is_some_and(can_be_undone) && writes.peek().is_some() && writes.all(is_expiry)
+        match fate {
+            // Our null marker would replace their null object, of which no other copy is left.
+            _ if is_null(own) && is_null(object) && self.withholds(object) => Some(WriteFate::Withheld),
+            // The marker is deleted like every version that is known to have been removed there.
+            WriteFate::Undeleted if self.has_arrived(own) && theirs.iter().all(|it| it.id != own.id) => None,
+            WriteFate::Undeleted if self.keeps_removed => Some(WriteFate::Hidden),
+            _ => Some(fate),
+        }
+    }
+
+    /// Whether our marker is all that hides their object here, and no queued write of a client explains why they serve it.
+    fn may_be_undeleted(&self, marker: &PortableVersion, object: &PortableVersion, ours: &[PortableVersion]) -> bool {
+        let is_newer_object =
+            |own: &PortableVersion| !own.is_marker && own.id != object.id && own.date_ms >= object.date_ms;
+        let deletes = |write: &WaitingWrite| write.kind == "marker" || is_deletion(write) && write.version == object.id;
+        self.is_replicated(marker)
+            && !self.is_new(object)
+            && object.date_ms <= marker.date_ms
+            && !ours.iter().any(is_newer_object)
+            && !self.waiting(&marker.key).any(deletes)
+    }
+
+    /// Whether the operator keeps their version away, if we lack it.
+    fn withholds(&self, theirs: &PortableVersion) -> bool {
+        self.keeps_removed && !self.is_new_origin && !self.is_new(theirs)
     }
 
     /// Whether a client has written their version since the promotion.
@@ -197,11 +230,30 @@ impl SharedPast {
     }
 
     pub fn plan(&self, ours: &[PortableVersion], theirs: &[PortableVersion]) -> KeyPlan {
-        let mut plan = KeyPlan::default();
-        let ours = &self.undo_expiries(ours, theirs, &mut plan);
+        let (mut plan, mut others, mut removed) = (KeyPlan::default(), Vec::new(), Vec::new());
+        for own in ours {
+            let fate = self.marker_fate(own, ours, theirs);
+            match fate {
+                None | Some(WriteFate::Hidden) => others.push(own.clone()),
+                Some(_) => removed.push(own.clone()),
+            }
+            // Their object is listed as withheld, so its marker needs no line.
+            let listed = fate.filter(|fate| *fate != WriteFate::Withheld);
+            plan.fates.extend(listed.map(|fate| (own.clone(), fate)));
+        }
+        self.plan_versions(&others, theirs, &mut plan);
+        // A copy of their null version replaces our null marker by itself.
+        let copies_null = (plan.steps.iter()).any(|step| matches!(step, KeyStep::Copy(it) if is_null(it)));
+        removed.retain(|marker| !copies_null || !is_null(marker));
+        plan.steps.splice(..0, removed.into_iter().map(KeyStep::Delete));
+        plan
+    }
+
+    fn plan_versions(&self, ours: &[PortableVersion], theirs: &[PortableVersion], plan: &mut KeyPlan) {
+        let has_listed_markers = plan.fates.iter().any(|(_, fate)| *fate == WriteFate::Hidden);
         let there: HashMap<_, _> = theirs.iter().enumerate().map(|(at, it)| (identity(it), at)).collect();
         let is_there = |own: &PortableVersion| there.contains_key(&identity(own));
-        let mut kept = self.repeat_deletions(ours, theirs, &mut plan);
+        let mut kept = self.repeat_deletions(ours, theirs, plan);
         let held: HashMap<_, _> = kept.iter().map(|own| (identity(own), *own)).collect();
 
         // Our own versions keep their order. After them come the replica's versions that are above the last shared one.
@@ -213,8 +265,7 @@ impl SharedPast {
             let is_wanted = || self.is_new(it) || self.is_lost(it, &theirs[theirs.len() - 1], top);
             (Some(&at) > common && (held.contains_key(&identity(it)) || is_wanted())).then_some(it)
         });
-        let is_withheld =
-            |it: &&PortableVersion| self.keeps_removed && !self.is_new(it) && !held.contains_key(&identity(it));
+        let is_withheld = |it: &&PortableVersion| self.withholds(it) && !held.contains_key(&identity(it));
         let (withheld, mut later): (Vec<_>, Vec<_>) = later.partition(is_withheld);
         plan.fates
             .extend(withheld.into_iter().map(|it| (it.clone(), WriteFate::Withheld)));
@@ -259,7 +310,8 @@ impl SharedPast {
                 continue;
             };
             let other = there.get(&identity(own)).map(|at| &theirs[*at]);
-            if other.is_none() && !self.has_arrived(own) && self.is_replicated(own) {
+            let is_listed = has_listed_markers && plan.fates.iter().any(|(listed, _)| listed == own);
+            if other.is_none() && !is_listed && !self.has_arrived(own) && self.is_replicated(own) {
                 let fate = if at + 1 == order.len() {
                     WriteFate::Current
                 } else {
@@ -269,32 +321,14 @@ impl SharedPast {
             }
             let amended = other
                 .filter(|_| !own.is_hidden_sibling)
-                .and_then(|other| self.amended(own, other, &mut plan));
+                .and_then(|other| self.amended(own, other, plan));
             plan.steps.extend(match amended {
                 _ if offers_null && is_null(own) => Some(KeyStep::Copy((*version).clone())),
                 Some(amended) => Some(KeyStep::Amend(amended)),
                 None => (at >= offered_from).then(|| KeyStep::Keep(own.clone())),
             });
         }
-        self.list_unsent_deletions(ours, theirs, &mut plan);
-        plan
-    }
-
-    /// Plans the removal of the markers of unsent expiries. Returns our other versions.
-    fn undo_expiries(
-        &self,
-        ours: &[PortableVersion],
-        theirs: &[PortableVersion],
-        plan: &mut KeyPlan,
-    ) -> Vec<PortableVersion> {
-        let (markers, others): (Vec<_>, Vec<_>) =
-            ours.iter().cloned().partition(|own| self.is_unsent_expiry(own, theirs));
-        for marker in markers {
-            plan.steps
-                .extend((!is_null(&marker)).then(|| KeyStep::Delete(marker.clone())));
-            plan.fates.push((marker, WriteFate::Unexpired));
-        }
-        others
+        self.list_unsent_deletions(ours, theirs, plan);
     }
 
     /// Plans the deletion of versions that had reached the replica and are now missing there. Returns the versions that stay.
@@ -304,15 +338,8 @@ impl SharedPast {
         theirs: &[PortableVersion],
         plan: &mut KeyPlan,
     ) -> Vec<&'a PortableVersion> {
-        // Keeping a marker saves no data. If it hides what they serve, it lets our lifecycle rules destroy that object.
-        let newest_object = ours.iter().rfind(|own| !own.is_marker);
-        let undeleted =
-            served(theirs).filter(|object| !self.is_new(object) && newest_object.is_none_or(|own| own.id == object.id));
-        let is_undeleted = |own: &PortableVersion| {
-            own.is_marker && undeleted.is_some_and(|object| object.date_ms <= own.date_ms) && self.was_sent(own)
-        };
         // The values of a null version share their id, so one that has not arrived protects them all.
-        let unsent = ours.iter().filter(|own| !self.has_arrived(own) && !is_undeleted(own));
+        let unsent = ours.iter().filter(|own| !self.has_arrived(own));
         let mut staying: HashSet<&String> = theirs.iter().chain(unsent).map(|it| &it.id).collect();
         for own in ours.iter().filter(|own| lock_of(own).is_active(self.now_ms)) {
             if staying.insert(&own.id) {

@@ -103,6 +103,12 @@ impl FailbackReport {
             WriteFate::Deleted => "the deletion never arrived; it still holds".to_owned(),
             WriteFate::Overwritten => "the deletion never arrived; the replica's object replaces it".to_owned(),
             WriteFate::Unexpired => "the expiry never arrived; it is undone, and the rules judge again".to_owned(),
+            WriteFate::Undeleted => {
+                "the replica has removed, lost or never got the delete marker; the object comes back".to_owned()
+            }
+            WriteFate::Hidden => {
+                "the replica lacks the delete marker; it stays, and hides the object there, too".to_owned()
+            }
             WriteFate::Reverted => {
                 format!("tags {tag_text}, ACL {acl_text} and lock {lock_text} give way to the replica's")
             }

@@ -31,6 +31,7 @@ use super::{Successor, earliest_expiration};
 use crate::access::audited::AuditedKey;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
+use crate::features::FeatureState;
 use crate::features::audit::audit_job_on_key;
 use crate::features::replication::unsent::UnsentVersions;
 use crate::jobs::shard_shares::own_shards;
@@ -148,6 +149,24 @@ impl Lifecycle {
         counter!(UNSAVED).increment(saved.is_err().into());
         pass.saved = Some(Instant::now());
     }
+
+    /// Shows in the status whether this pass has held keys because this node could not reach their replica (rule J3).
+    fn report_held_keys(&self, pass: &Pass) {
+        let bucket = &pass.plan.bucket.name;
+        let cause = pass.unsent.as_ref().and_then(|it| it.unreported_failure.as_deref());
+        if let Some(cause) = cause {
+            warn!(
+                bucket,
+                cause, "expiry waits, because this node cannot reach the replica; check its route to the remote"
+            );
+        }
+        let why = cause.map(|cause| format!("expiry waits, because this node cannot reach the replica: {cause}"));
+        let activity = &FeatureState::of(&self.backend).replication;
+        activity.change_held_expiries(&self.backend.conditions, |held| {
+            held.remove(bucket);
+            held.extend(why.map(|why| (bucket.clone(), why)));
+        });
+    }
 }
 
 impl Job for Lifecycle {
@@ -174,6 +193,10 @@ impl Job for Lifecycle {
             }
         }
         self.checkpoints.retain(|id| ids.contains(&id));
+        let activity = &FeatureState::of(&self.backend).replication;
+        activity.change_held_expiries(&self.backend.conditions, |held| {
+            held.retain(|bucket, _| units.iter().any(|(name, _)| name == bucket));
+        });
         units
     }
 
@@ -238,6 +261,7 @@ impl Job for Lifecycle {
         if pass.saved.is_some() {
             self.save(&mut pass).await;
         }
+        self.report_held_keys(&pass);
         let Pass {
             expired,
             waiting,
