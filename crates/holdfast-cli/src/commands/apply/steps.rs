@@ -20,12 +20,14 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::website::WEBSITE;
 use holdfast_s3::configuration::{ConfigurationKind, KINDS};
+use holdfast_s3::policy::dialect::{AdminRights, Dialect, translate};
 use holdfast_s3::policy::public_access::SWITCHES;
 use serde_json::{Value, json};
 
 use super::description::BucketDescription;
 use super::difference::{ChangedReference, EntryAction, EntryDifference, is_public_acl, is_public_policy, statements};
 use super::grammar::{IDENTITY_FIELDS, defaults_fields};
+use super::identities::dialect_of;
 use super::short_forms::{joined_lifecycle, may_allow_more};
 use super::state::{Section, or_null, strings};
 use super::values::tag_set;
@@ -276,7 +278,12 @@ fn policy_steps(policy: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<
         // The file may not name the text, so a second run could not restore it after an interim one.
         _ if old == new && policy.changes("dialect") => return (Vec::new(), last),
         // The statements of two dialects cannot stand in one text.
-        _ if policy.changes("dialect") => return (vec![ChangeStep::NamedPolicy(deny_all(), json!("aws"))], last),
+        _ if policy.changes("dialect") => {
+            return (
+                vec![ChangeStep::NamedPolicy(between_dialects(&policy.old), json!("aws"))],
+                last,
+            );
+        }
         _ if !may_allow_more(old, new) => return (last, Vec::new()),
         _ if !may_allow_more(new, old) => return (Vec::new(), last),
         _ => interim_named_policy(old, new),
@@ -293,6 +300,21 @@ fn interim_named_policy(old: &Value, new: &Value) -> Value {
     Some(narrower_than_both(old, new))
         .filter(Value::is_object)
         .unwrap_or_else(allow_nothing)
+}
+
+/// A policy in AWS's dialect that denies all of S3 and STS, and elsewhere only what the old one denies. A `Deny` of
+/// everything would end the rights of an operator that holds the policy, and it may be the one that applies the file.
+pub(super) fn between_dialects(old: &Value) -> Value {
+    let stop = json!({ "Effect": "Deny", "Action": ["s3:*", "sts:*"], "Resource": "*" });
+    let mut kept = Vec::new();
+    if dialect_of(old) == Dialect::Aws {
+        kept = statements(&old["policy"]);
+        kept.retain(|statement| statement["Effect"] != "Allow" && *statement != stop);
+    } else if translate(&old["policy"].to_string(), Dialect::Minio).is_ok_and(|it| it.admin == AdminRights::Denied) {
+        return deny_all();
+    }
+    kept.push(stop);
+    json!({ "Version": "2012-10-17", "Statement": kept })
 }
 
 /// The steps of a new user or group.

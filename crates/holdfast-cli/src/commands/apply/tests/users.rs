@@ -1,11 +1,12 @@
 //! Files with users, groups and named policies against invented clusters.
 
+use holdfast_s3::policy::{AccessPolicy, IdentityAction, Permission, PolicyHolder, PolicyRequest};
 use serde_json::{Value, json};
 
 use super::{actions, cluster, difference, marks, refusals, steps};
 use crate::commands::apply::difference::EntryAction::{Delete, NotInFile, Unchanged};
 use crate::commands::apply::overlaps;
-use crate::commands::apply::steps::{ChangeStep, phases};
+use crate::commands::apply::steps::{ChangeStep, between_dialects, phases};
 
 const TEAM: &str = "
     policies.editors = { rights = ['write'], buckets = ['abc'] }
@@ -272,4 +273,34 @@ fn a_dry_run_refuses_what_the_server_would_of_users() {
     }
     live.lacks_identities = true;
     assert!(refusals(&live, "users.bob.kind = 'shared'").contains("does not know this field"));
+}
+
+/// While a policy changed its dialect, it denied everything. That locked out the operator that held it and ran `apply`.
+#[test]
+fn a_change_of_dialect_leaves_an_operator_its_rights() {
+    let request = PolicyRequest {
+        action: IdentityAction::Operate.name(),
+        resource: "box/key",
+        ..PolicyRequest::default()
+    };
+    let get = PolicyRequest {
+        action: "GetObject",
+        ..request
+    };
+    for (dialect, denied, operates) in [
+        ("aws", "s3:PutObject", true),
+        ("aws", "iam:*", false),
+        ("minio", "s3:PutObject", true),
+        ("minio", "admin:*", false),
+    ] {
+        let policy = json!({ "Statement": [{ "Effect": "Deny", "Action": denied, "Resource": "*" }] });
+        let text = between_dialects(&json!({ "dialect": dialect, "policy": policy })).to_string();
+        let interim = AccessPolicy::parse(&text, PolicyHolder::AccessKey).unwrap();
+        assert_eq!(interim.permission(&get), Permission::Denied);
+        assert_eq!(
+            interim.identity_permission(&request) != Permission::Denied,
+            operates,
+            "{text}"
+        );
+    }
 }
