@@ -201,6 +201,8 @@ pub(crate) fn secret_of(key: &[u8; 32], token: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use serde_json::json;
 
     use super::{BYTES_MAX, CarriedClaims, KeyOrigin, SessionToken, TokenDetails, URL_SAFE_NO_PAD};
