@@ -64,20 +64,21 @@ def test_a_denial_of_everything_leaves_no_key_no_role_and_no_operator(site, iam)
 
 
 @pytest.mark.soak
-def test_sealed_calls_are_judged_with_the_address_of_their_client(site, iam):
-    """`mc admin accesskey create` worked under any Deny in AWS's dialect. A node judges it also for a gateway."""
+def test_sealed_calls_are_judged_with_the_facts_of_their_request(site, iam):
+    """`mc admin accesskey create` worked under any Deny in AWS's dialect. For a gateway, a node judged it without its headers."""
     store, key = as_minio(site), new_user(site, "ann", policies=["read-access"])
 
-    def deny_creation(operator):
-        denial = statement("Deny", "iam:CreateAccessKey", Condition={operator: {"aws:SourceIp": "127.0.0.0/8"}})
+    def deny_creation(condition):
+        denial = statement("Deny", "iam:CreateAccessKey", Condition=condition)
         iam.put_user_policy(UserName="ann", PolicyName="stop", PolicyDocument=text(denial))
 
     with site.gateway() as gateway:
         for each in (store, through(store, gateway)):
             ann = Admin(each, key["access_key_id"], key["secret_access_key"])
-            deny_creation("NotIpAddress")
+            deny_creation({"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}})
             made = ann.add_account()["accessKey"]
-            deny_creation("IpAddress")
+            facts = {"aws:UserAgent": "*minio-py*", "s3:authType": "REST-HEADER"}
+            deny_creation({"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}, "StringLike": facts})
             assert error_of(ann.add_account)["Status"] == 403
             assert error_of(ann.update_service_account, access_key=made, secret_key="another-secret")["Status"] == 403
             ann.delete_service_account(made)
@@ -244,3 +245,85 @@ def test_iam_reads_no_form_while_it_is_off(site):
     headers = {"Authorization": "AWS4-HMAC-SHA256 Credential=nobody/20000101/us-east-1/iam/aws4_request"}
     answer = requests.post(site.cluster.s3_endpoints[0], data=b"Action=ListUsers", headers=headers, timeout=60)
     assert answer.status_code == 403 and "--admin-apis on" in answer.text
+
+
+@pytest.mark.soak
+def test_a_role_gains_nothing_by_the_name_of_its_parents_user(site, iam):
+    """A boundary for `${aws:username}` and a key's Deny for nameless clients had shut a role out, and then let it in."""
+    nameless = statement("Deny", "s3:*", Condition={"Null": {"aws:username": "true"}})
+    bounded = new_user(site, "cat", policies=["full-access"], boundary=policy("Allow", "s3:*", PHOTOS + "/${aws:username}"))
+    limited = new_user(site, "ann", policies=["full-access"])
+    site.rest("PUT", f"/v1/keys/{limited['access_key_id']}/policy", {"policy": text(statement("Allow", "s3:*"), nameless)})
+    site.rest("PUT", "/v1/roles/job", {"trusts": ["user:cat", "user:ann"], "policies": ["full-access"]})
+    for key, own in ((bounded, "get"), (limited, ALL)):
+        role = temporary_key(site.cluster.s3_endpoints[0], key, "arn:aws:iam:::role/job")
+        assert (rights(site, key), rights(site, role)) == (own, "")
+
+
+@pytest.mark.soak
+def test_a_session_policy_that_minio_would_refuse_keeps_its_meaning_in_aws(site, iam):
+    """Release 0.4.0 took these from a user with MinIO's policies. They got 400, because they have no translation."""
+    key = new_user(site, "ann", policies=["readwrite"])
+    allowed = [statement("Allow", "s3:*"), statement("Deny", "s3:GetObject", f"{PHOTOS}/secret")]
+    for session in (
+        text(*allowed, statement("Deny", "s3:PutObjectAcl")),
+        text(*allowed, statement("Deny", "s3:PutObject", Condition={"StringEquals": {"s3:x-amz-acl": "public-read"}})),
+        text(*allowed).replace("2012", "2008"),
+    ):
+        assert rights(site, temporary_key(site.cluster.s3_endpoints[0], key, Policy=session)) == "get put"
+
+
+@pytest.mark.soak
+def test_the_console_judges_an_operator_by_its_address(site):
+    """Under a Deny for other networks, each reload showed the operator as a limited client."""
+    elsewhere = text(statement("Deny", "*", Condition={"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}}))
+    key, rest = new_user(site, "ann", policies=["consoleAdmin"], inline_policies={"office": elsewhere}), site.cluster.rest_endpoints[0]
+    with requests.Session() as browser:
+        browser.headers.update({"holdfast-console": "1", "Origin": rest})
+        credentials = {name: key[name] for name in ("access_key_id", "secret_access_key")}
+        url = f"{rest}/console/session"
+        answers = [browser.post(url, json=credentials, timeout=60), browser.get(url, timeout=60)]
+    assert [(answer.json()["manages_keys"], answer.json()["limited"]) for answer in answers] == [(True, False)] * 2
+
+
+@pytest.mark.soak
+def test_an_upgrade_binds_stored_service_accounts_and_keeps_version_ids(binary, old_binary, work):
+    """Release 0.4.0 has stored the translation of a key's policy without its Deny of STS, and has dated changes of tags.
+    So the key still got temporary ones, and `v1` of a tagged policy was refused."""
+    with running(old_binary, work.parent, 1) as cluster:
+        site = Site(old_binary, cluster, work)
+        site.rest("PUT", "/v1/cluster/bucket-defaults", {"admin_apis": True})
+        site.rest("PUT", "/v1/users/ann", {"policies": ["readwrite"]})
+        no_sts = text(statement("Allow", "s3:*"), statement("Deny", "sts:AssumeRole"))
+        key = site.rest("POST", "/v1/keys?minio_dialect=true", {"user": "ann", "policy": no_sts})
+        iam = iam_of(site)
+        arns = [iam.create_policy(PolicyName=name, PolicyDocument=policy("Allow", "s3:*"))["Policy"]["Arn"] for name in "ab"]
+        for arn in arns:
+            iam.tag_policy(PolicyArn=arn, Tags=[{"Key": "team", "Value": "a"}])
+
+        site.kill(0)
+        site.binary = binary
+        site.restart_nodes()
+        with pytest.raises(ClientError, match="denies sts:AssumeRole"):
+            temporary_key(cluster.s3_endpoints[0], key)
+        # One tag in a thousand is dated a whole number of seconds after the creation, like a new text.
+        iam = iam_of(site)
+        arn = next(arn for arn in arns if iam.get_policy(PolicyArn=arn)["Policy"]["DefaultVersionId"] == "v1")
+        assert iam.get_policy_version(PolicyArn=arn, VersionId="v1")["PolicyVersion"]["IsDefaultVersion"]
+
+
+@pytest.mark.soak
+def test_minios_conditions_on_versions_wait_for_the_last_upgrade(binary, old_binary, work):
+    """A node of 0.4.0 cannot translate them, and refused every request of the policy's holders."""
+    guard = text(statement("Deny", "s3:DeleteObject", f"{PHOTOS}/*", Condition={"Null": {"s3:versionid": "false"}}))
+    change = ("PUT", "policies/guard", {"allows": {"policy": guard}, "dialect": "minio"})
+    with running(old_binary, work.parent, 2) as cluster:
+        site = Site(old_binary, cluster, work)
+        site.binary = binary
+        site.kill(0)
+        site.restart_nodes()
+        set_policy(site, "plain", policy("Allow", "s3:*"), dialect="minio")
+        assert refusal(site, *change)[0] == 503
+        site.kill(1)
+        site.restart_nodes()
+        until(lambda: send(site, None, *change).ok)

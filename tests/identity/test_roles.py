@@ -156,6 +156,21 @@ def test_groups_name_policies_only_while_the_provider_says_so(site, provider):
     assert rights(site, key) == ""
 
 
+def test_a_group_can_deny_roles_to_a_web_identity(site, provider):
+    """A group's Deny of `sts:*` was never asked, so its members got every role that trusts them."""
+    fill_photos(site)
+    set_provider(site, provider, groups_name_policies=True)
+    site.rest("PUT", "/v1/roles/admin", {"trusts": ["subject:corp:ada"], "policies": ["full-access"]})
+    site.rest("PUT", "/v1/roles/job", {"trusts": ["subject:corp:ada"], "policies": ["read-access"]})
+    set_policy(site, "no-admin", policy("Deny", "sts:*", arn("admin")))
+    set_policy(site, "no-sts", policy("Deny", "sts:AssumeRoleWithWebIdentity"), dialect="minio")
+    no_admin, no_sts = (provider.token({"groups": [name, "read-access"]}) for name in ("no-admin", "no-sts"))
+    assert [rights(site, web(site, no_admin, role)) for role in ("job", None)] == ["get secret"] * 2
+    for token, role in ((no_admin, "admin"), (no_sts, "job"), (no_sts, None)):
+        with pytest.raises(ClientError, match="denies sts:AssumeRoleWithWebIdentity"):
+            web(site, token, role)
+
+
 def test_a_key_ends_with_a_policy_that_a_group_has_named(site, provider):
     fill_photos(site)
     set_policy(site, "no-secret", NO_SECRET)

@@ -161,7 +161,7 @@ fn role_in(arn: &str) -> S3Result<Option<String>> {
 /// The policy that a temporary key carries, in AWS's dialect. `dialects` are those of its client's policies (rule I5).
 ///
 /// With both dialects, or if the translation fails or does not fit, the policy allows what AWS would allow, and denies
-/// what either would deny.
+/// what either would deny. A `Deny` that cannot be translated has only AWS's meaning.
 pub fn session_policy(text: &str, dialects: &[Dialect]) -> S3Result<String> {
     let malformed = |error: S3Error| MalformedPolicyDocument.because(error.message);
     let has_minio = dialects.contains(&Dialect::Minio);
@@ -177,7 +177,7 @@ pub fn session_policy(text: &str, dialects: &[Dialect]) -> S3Result<String> {
     parsed.require_enforceable(text, None).map_err(malformed)?;
     let mut policy: Value = serde_json::from_str(text).unwrap_or_default();
     if has_minio && denials_in(text).is_some() {
-        let denials = translate_denials(text).map_err(malformed)?;
+        let denials = translate_denials(text);
         policy["Statement"] = [take_statements(&mut policy).unwrap_or_default(), denials]
             .concat()
             .into();

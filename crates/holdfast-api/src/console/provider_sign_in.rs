@@ -15,6 +15,7 @@ use axum::response::IntoResponse;
 use base64_simd::URL_SAFE_NO_PAD;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::random::random_u128;
+use holdfast_objects::access::RequestSource;
 use holdfast_objects::access::sts::id_token::{WebIdentity, unreachable};
 use holdfast_objects::access::sts::issue::WantedKey;
 use holdfast_objects::backend::oidc::discovery::ProviderMetadata;
@@ -176,7 +177,8 @@ pub(crate) async fn finish(State(app): App, Path(name): Path<String>, head: Part
         duration_s: SESSION_S,
         policy: None,
     };
-    let token = wanted.for_web(&app.verifier, &who).await.map_err(refused)?;
+    let source = head.extensions.get::<RequestSource>().cloned().unwrap_or_default();
+    let token = wanted.for_web(&app.verifier, &who, &source).await.map_err(refused)?;
     let (_, caller) = app.verifier.issue(token).await?;
     begin_session(&app, &head, &caller).await
 }

@@ -101,7 +101,7 @@ pub(crate) async fn current_session(
     }
     let session = valid_session(&authenticator, &head)?;
     // Also checks that the access key is still enabled.
-    let caller = authenticator.caller(&session, &RequestSource::default()).await?;
+    let caller = authenticator.caller(&session, &source).await?;
     let renewed = authenticator.sessions.renew(&session, unix_ms());
     Ok(signed_in(
         &authenticator,

@@ -70,7 +70,7 @@ impl S3App {
                 .map_err(|refusal| AccessDenied.because(format!("{}: {}", refusal.message, refusal.what_to_do)))?;
             let all = self.authenticator.providers().await.map_err(OperationError::Read)?;
             let who = WebIdentity::verify(&self.backend, all, &request.web_token).await?;
-            (wanted.for_web(&self.authenticator, &who).await?, Some(who))
+            (wanted.for_web(&self.authenticator, &who, &source).await?, Some(who))
         } else {
             let signature = StsRequest::signature(head, &body, unix_ms() / 1000)?;
             let (caller, _) = self

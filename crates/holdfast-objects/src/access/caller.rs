@@ -91,7 +91,7 @@ pub(super) struct RoleParent {
     pub(super) rights: Option<Arc<UserRights>>,
     /// The ids of its key and of that key's makers, with and without `role/`, separated by spaces.
     pub(super) ids: String,
-    /// The `Deny` statements of its own policies. The end of a key is one of them.
+    /// The `Deny` statements of its own policies. A key's expiry may be stored as such a statement.
     pub(super) denials: Vec<Arc<str>>,
 }
 
@@ -100,15 +100,15 @@ pub(super) struct RoleParent {
 pub struct RequestSource {
     pub address: Option<IpAddr>,
     pub is_tls: bool,
-    referer: Option<HeaderValue>,
-    user_agent: Option<HeaderValue>,
+    pub(super) referer: Option<HeaderValue>,
+    pub(super) user_agent: Option<HeaderValue>,
     /// The id in the response and in the access log. It is kept as a number to avoid an allocation.
     request_id: Option<u64>,
-    tls_version: Option<&'static str>,
+    pub(super) tls_version: Option<&'static str>,
     pub(super) signature: Option<SignatureFacts>,
     /// `None` unless the request may be recorded in the audit log.
     pub(super) trail: Option<Arc<dyn AuditTrail>>,
-    content_sha256: Option<HeaderValue>,
+    pub(super) content_sha256: Option<HeaderValue>,
     pub(crate) steps: RequestSteps,
 }
 

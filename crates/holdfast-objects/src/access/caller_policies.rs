@@ -162,13 +162,18 @@ impl Caller {
         if let Some(rights) = &self.user_rights {
             answers.narrow(self.ask_user(rights, &of_user, ask));
         }
-        // The policies of a key were written for that key, so they see its makers only in a role.
-        let (mut rights, mut of_key) = (self.user_rights.as_ref(), request);
+        let mut rights = self.user_rights.as_ref();
+        // A role has no user and another id. What limits its parent key judges both as the role and as that key, and
+        // the stricter answer counts.
+        let (mut for_user, mut for_key) = ([Some(&of_user), None], [Some(request), None]);
         if let Some(parent) = &self.parent {
-            (rights, of_key) = (parent.rights.as_ref(), &of_user);
+            rights = parent.rights.as_ref();
+            (for_user[1], for_key[1]) = (Some(request), Some(&of_user));
             for text in &parent.denials {
-                if ask_text(PolicySource::Own, text, of_key)? == Permission::Denied {
-                    answers.own = Permission::Denied;
+                for request in [request, &of_user] {
+                    if ask_text(PolicySource::Own, text, request)? == Permission::Denied {
+                        answers.own = Permission::Denied;
+                    }
                 }
             }
             if rights.is_some_and(|rights| self.ask_user(rights, &of_user, ask) == Permission::Denied) {
@@ -176,12 +181,17 @@ impl Caller {
             }
         }
         let users_boundary = rights.and_then(|rights| rights.boundary.as_ref());
-        for (source, text, request) in [
-            (PolicySource::UserBoundary, users_boundary, &of_user),
-            (PolicySource::KeyBoundary, self.boundary.as_ref(), of_key),
-            (PolicySource::Session, self.session_policy.as_ref(), request),
+        for (source, text, requests) in [
+            (PolicySource::UserBoundary, users_boundary, for_user),
+            (PolicySource::KeyBoundary, self.boundary.as_ref(), for_key),
+            (
+                PolicySource::Session,
+                self.session_policy.as_ref(),
+                [Some(request), None],
+            ),
         ] {
-            if let Some(text) = text {
+            let Some(text) = text else { continue };
+            for request in requests.into_iter().flatten() {
                 answers.narrow(ask_text(source, text, request)?);
             }
         }

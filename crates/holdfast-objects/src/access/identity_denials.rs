@@ -23,7 +23,10 @@ impl Caller {
             ..self.request(WantedAction::on_bucket(action.name()), &resource)
         };
         // A policy that denies everything except to temporary keys must let its user get one.
-        if action == IdentityAction::GetSessionToken {
+        if matches!(
+            action,
+            IdentityAction::GetSessionToken | IdentityAction::AssumeRoleWithWebIdentity
+        ) {
             request.token_issued_s = Some(unix_ms() / 1_000);
         }
         let answers = self.ask_policies(&backend.policies, &request, &|policy, request| {

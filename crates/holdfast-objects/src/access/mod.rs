@@ -18,6 +18,7 @@ mod caller;
 mod caller_policies;
 pub mod explain;
 mod filled_buckets;
+mod forwarded_source;
 pub mod identity;
 mod identity_denials;
 pub(crate) mod key_makers;
@@ -42,6 +43,7 @@ pub use audited::{AuditTrail, audit_key};
 pub use authentication::Authenticator;
 pub use caller::{Caller, RequestSource, WantedAction};
 pub(crate) use filled_buckets::require_replicator;
+pub use forwarded_source::ForwardedSource;
 pub use open_bucket::OpenBucket;
 pub use open_object::{OpenObject, open_object};
 pub use rights::{

@@ -46,11 +46,12 @@ pub enum IdentityAction {
     UpdateOwnKey,
     DeleteOwnKey,
     AssumeRole,
+    AssumeRoleWithWebIdentity,
     GetSessionToken,
 }
 
 impl IdentityAction {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Operate,
         Self::GetOwnUser,
         Self::ListOwnKeys,
@@ -58,6 +59,7 @@ impl IdentityAction {
         Self::UpdateOwnKey,
         Self::DeleteOwnKey,
         Self::AssumeRole,
+        Self::AssumeRoleWithWebIdentity,
         Self::GetSessionToken,
     ];
 
@@ -71,6 +73,7 @@ impl IdentityAction {
             Self::UpdateOwnKey => "iam:UpdateAccessKey admin:UpdateServiceAccount",
             Self::DeleteOwnKey => "iam:DeleteAccessKey admin:RemoveServiceAccount",
             Self::AssumeRole => "sts:AssumeRole",
+            Self::AssumeRoleWithWebIdentity => "sts:AssumeRoleWithWebIdentity",
             Self::GetSessionToken => "sts:GetSessionToken",
         }
     }
@@ -83,7 +86,8 @@ impl IdentityAction {
 
     /// The resource of a request: the end of the ARN of this role, or else of this user.
     pub fn resource(self, name: &str) -> String {
-        [if self == Self::AssumeRole { "role/" } else { "user/" }, name].concat()
+        let is_on_role = matches!(self, Self::AssumeRole | Self::AssumeRoleWithWebIdentity);
+        [if is_on_role { "role/" } else { "user/" }, name].concat()
     }
 
     /// Whether the entries of `Action` or `NotAction`, in lower case, cover it.
@@ -201,7 +205,7 @@ fn element(statement: &Value, name: &str) -> Parsed<(Vec<String>, bool)> {
     }
 }
 
-/// The keys of IAM and STS would have a value in AWS, so they must not pass for missing.
+/// Refuses the condition keys of IAM and STS. AWS gives them values, so treating them as absent would change the `Deny`.
 fn condition_key(name: &str) -> Parsed<ConditionKey> {
     let key = ConditionKey::parse_among_services(name)?;
     let lower = name.to_ascii_lowercase();

@@ -173,7 +173,7 @@ const LATER_KEYS: &[Row] = &[
     ("minio:RequestObjectTag/", Fact::Write(WriteFact::RequestTag), Text, TAG),
 ];
 
-/// Users can have tags, but those only label.
+/// Users can have tags, but policies cannot read them (decision 92).
 pub(super) const PRINCIPAL_TAGS: &str = "tags that policies can read on users";
 
 /// Keys that no request has: their names, their actions, and what Holdfast lacks.

@@ -16,6 +16,7 @@ pub mod v4;
 mod without_secret;
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
+use serde::{Deserialize, Serialize};
 use sha1::Sha1;
 
 use crate::encoding::binary::from_base64;
@@ -37,7 +38,8 @@ pub struct Signature {
 }
 
 /// Where a request carries its signature.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum AuthType {
     Header,
     Query,
@@ -45,7 +47,7 @@ pub enum AuthType {
 }
 
 /// What the conditions of policies can ask of a signature.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct SignatureFacts {
     pub auth_type: AuthType,
     /// When it was made, in Unix seconds. `None`: it is of SigV2, which does not say.

@@ -140,8 +140,7 @@ impl S3App {
             call: call.path.to_owned(),
             query: request.head.uri.query().unwrap_or_default().to_owned(),
             ticket,
-            address: caller.source.address,
-            is_tls: caller.source.is_tls,
+            source: (&caller.source).into(),
             body,
         };
         Ok(self.minio_admin.execute(call, &request, &caller.source).await)

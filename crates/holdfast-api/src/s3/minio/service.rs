@@ -3,7 +3,6 @@
 //!
 //! **Invariant**: the client is authorized again after each wait, so a delayed request ends with its key's rights.
 
-use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
@@ -12,7 +11,7 @@ use holdfast_node::cluster::{FORWARDED_BYTES_MAX, ForwardedRequests};
 use holdfast_node::random::random_bytes;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::access::{Authenticator, Caller, RequestSource};
+use holdfast_objects::access::{Authenticator, Caller, ForwardedSource, RequestSource};
 use holdfast_objects::admin::sealed_requests::{forward, own_secret, serve_forwarded};
 use holdfast_s3::encoding::url::Parameters;
 use holdfast_s3::error::ErrorCode::{NotImplemented, ServiceUnavailable};
@@ -34,10 +33,9 @@ pub(super) struct AdminRequest {
     pub(super) query: String,
     /// Identifies the client. It becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
-    /// This and the next field are for the conditions of policies. A gateway of release 0.4.0 sends neither.
-    pub(super) address: Option<IpAddr>,
+    /// For the conditions of policies. A gateway of release 0.4.0 does not send it.
     #[serde(default)]
-    pub(super) is_tls: bool,
+    pub(super) source: ForwardedSource,
     #[serde(skip)]
     pub(super) body: Vec<u8>,
 }
@@ -178,8 +176,8 @@ impl MinioAdmin {
             let message = "A gateway cannot forward this call. Send it to a node.";
             return Err(NotImplemented.because(message).into());
         };
-        let (request, mut source) = (AdminRequest { body, ..request }, RequestSource::default());
-        (source.address, source.is_tls) = (request.address, request.is_tls);
+        let source = RequestSource::from(&request.source);
+        let request = AdminRequest { body, ..request };
         Ok(self.execute(call, &request, &source).await)
     }
 }

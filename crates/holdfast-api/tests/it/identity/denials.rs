@@ -6,10 +6,14 @@
 //! What the `Deny` names must be refused to all of them, and the user's key must keep the rest.
 //!
 //! **Weak**: an operator can lift a `Deny` that leaves it an operator, and whoever may set a bucket's policy can open the
-//! bucket to others, so neither is tried. MinIO's sealed calls cost too much here; `tests/identity/test_denials.py` has them.
+//! bucket to others, so neither is tried. Web identities are in `tests/identity/test_roles.py`, and gRPC is not tried.
 //!
 //! `HOLDFAST_SEEDS=1000` runs more cases. A failure prints the seed and the `Deny` of its case.
 
+use std::cell::Cell;
+
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 use serde_json::{Value, json};
 
 use super::dice::Dice;
@@ -19,7 +23,7 @@ use crate::credentials::Key;
 use crate::server::{KEY, SECRET, Server};
 use crate::sign::{Call, call};
 use crate::teams::{ROOT, policy, rest_ok};
-use Deed::{AssumeRole, CreateKey, DeleteKey, GetSessionToken, ListKeys, Operate, Read, Write};
+use Deed::{AssumeRole, CreateKey, DeleteKey, GetSessionToken, GetUser, ListKeys, Operate, Read, UpdateKey, Write};
 
 /// Bounds the credentials that one case follows, because each new key can make another.
 const CREDENTIALS_MAX: usize = 8;
@@ -29,44 +33,48 @@ enum Deed {
     Read,
     Write,
     Operate,
+    GetUser,
     ListKeys,
     CreateKey,
+    UpdateKey,
     DeleteKey,
     AssumeRole,
     GetSessionToken,
 }
 
-const ALL: &[Deed] = &[
-    Read,
-    Write,
-    Operate,
-    ListKeys,
-    CreateKey,
-    DeleteKey,
-    AssumeRole,
-    GetSessionToken,
-];
-const OF_IAM: &[Deed] = &[Operate, ListKeys, CreateKey, DeleteKey];
+#[rustfmt::skip]
+const ALL: &[Deed] = &[Read, Write, Operate, GetUser, ListKeys, CreateKey, UpdateKey, DeleteKey, AssumeRole, GetSessionToken];
+const OUTSIDE_BUCKETS: &[Deed] = ALL.split_at(2).1;
+const OF_IAM: &[Deed] = &[Operate, GetUser, ListKeys, CreateKey, UpdateKey, DeleteKey];
 
-/// The dialect, the element and its value, the resource, and the deeds that this names.
-type Denial = (&'static str, &'static str, &'static str, &'static str, &'static [Deed]);
+type Text = &'static str;
+/// The dialect, two elements with their values, and the deeds that this names. Without deeds, it gets a condition that
+/// does not hold.
+type Denial = (Text, Text, Text, Text, Text, &'static [Deed]);
 
 #[rustfmt::skip]
-const DENIALS: [Denial; 14] = [
-    ("aws", "Action", "*", "*", ALL),
-    ("aws", "Action", "*", "arn:aws:s3:::box/*", &[Read, Write]),
-    ("aws", "Action", "s3:GetObject", "*", &[Read]),
-    ("aws", "Action", "iam:*", "*", OF_IAM),
-    ("aws", "Action", "iam:CreateAccessKey", "arn:aws:iam::*:user/${aws:username}", &[Operate, CreateKey]),
-    ("aws", "Action", "iam:Delete*", "*", &[Operate, DeleteKey]),
-    ("aws", "Action", "admin:CreateServiceAccount", "arn:aws:s3:::*", &[Operate, CreateKey]),
-    ("aws", "Action", "sts:AssumeRole", "arn:aws:iam::000000000000:role/job*", &[AssumeRole]),
-    ("aws", "Action", "sts:*", "*", &[AssumeRole, GetSessionToken]),
-    ("aws", "NotAction", "s3:*", "*", &[Operate, ListKeys, CreateKey, DeleteKey, AssumeRole, GetSessionToken]),
-    ("minio", "Action", "*", "arn:aws:s3:::*", ALL),
-    ("minio", "Action", "s3:PutObject", "arn:aws:s3:::box/*", &[Write]),
-    ("minio", "Action", "admin:*", "arn:aws:s3:::*", OF_IAM),
-    ("minio", "Action", "sts:*", "arn:aws:s3:::*", &[AssumeRole, GetSessionToken]),
+const DENIALS: [Denial; 21] = [
+    ("aws", "Action", "*", "Resource", "*", ALL),
+    ("aws", "Action", "*", "Resource", "arn:aws:s3:::box/*", &[Read, Write]),
+    ("aws", "Action", "s3:GetObject", "Resource", "*", &[Read]),
+    ("aws", "Action", "iam:*", "Resource", "*", OF_IAM),
+    ("aws", "Action", "iam:CreateAccessKey", "Resource", "arn:aws:iam::*:user/${aws:username}", &[Operate, CreateKey]),
+    ("aws", "Action", "iam:Delete*", "Resource", "*", &[Operate, DeleteKey]),
+    ("aws", "Action", "admin:CreateServiceAccount", "Resource", "arn:aws:s3:::*", &[Operate, CreateKey]),
+    ("aws", "Action", "sts:AssumeRole", "Resource", "arn:aws:iam::000000000000:role/job*", &[AssumeRole]),
+    ("aws", "Action", "sts:*", "Resource", "*", &[AssumeRole, GetSessionToken]),
+    ("aws", "NotAction", "s3:*", "Resource", "*", OUTSIDE_BUCKETS),
+    ("minio", "Action", "*", "Resource", "arn:aws:s3:::*", ALL),
+    ("minio", "Action", "s3:PutObject", "Resource", "arn:aws:s3:::box/*", &[Write]),
+    ("minio", "Action", "admin:*", "Resource", "arn:aws:s3:::*", OF_IAM),
+    ("minio", "Action", "sts:*", "Resource", "arn:aws:s3:::*", &[AssumeRole, GetSessionToken]),
+    ("minio", "NotAction", "s3:*", "Resource", "arn:aws:s3:::*", OUTSIDE_BUCKETS),
+    ("minio", "Action", "s3:PutObject", "NotResource", "arn:aws:s3:::other/*", &[Write]),
+    ("aws", "Action", "*", "NotResource", "arn:aws:s3:::box/*", OUTSIDE_BUCKETS),
+    ("aws", "Action", "sts:*", "NotResource", "arn:aws:iam::*:role/job*", &[GetSessionToken]),
+    ("aws", "Action", "iam:UpdateAccessKey", "Resource", "*", &[Operate, UpdateKey]),
+    ("aws", "Action", "iam:GetUser", "Resource", "*", &[Operate, GetUser]),
+    ("aws", "Action", "*", "Resource", "*", &[]),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,6 +98,8 @@ struct Case<'a> {
     server: &'a Server,
     user: String,
     role: String,
+    /// Numbers the ids that it chooses for service accounts.
+    accounts: Cell<u32>,
 }
 
 #[test]
@@ -112,6 +122,7 @@ fn a_denial_leaves_no_way_to_what_it_names() {
             server: &server,
             user: format!("user-{seed}"),
             role: format!("job-{seed}"),
+            accounts: Cell::new(0),
         };
         case.run(&mut Dice(seed as u64), DENIALS[seed % DENIALS.len()]);
     }
@@ -125,7 +136,8 @@ impl Case<'_> {
             "aws" => dice.pick(&[Inline, InGroup, Named, UserBoundary, KeyPolicy]),
             _ => Named,
         };
-        let is_operator = named.contains(&Operate) && !dice.one_in(3);
+        let is_operator = !dice.one_in(3);
+        let stays_operator = is_operator && !named.contains(&Operate) && !matches!(place, UserBoundary | KeyPolicy);
         let key = self.set_up(is_operator);
         let mut credentials = Vec::new();
         for attempt in self.attempts(&key) {
@@ -147,19 +159,21 @@ impl Case<'_> {
             !named.contains(&Read),
             "a session"
         );
-        assert!(!by_session("groups"), "a session operates");
+        assert_eq!(by_session("groups"), stays_operator, "a session operates");
         credentials.insert(0, key);
         let mut next = 0;
         while next < credentials.len().min(CREDENTIALS_MAX) {
             for attempt in self.attempts(&credentials[next]) {
                 let (deed, way) = (attempt.deed, attempt.way);
-                let needs_more = deed == Operate || way == "IAM" || (place == KeyPolicy && OF_IAM.contains(&deed));
+                let is_for_operators = deed == Operate || way == "IAM";
+                let needs_more =
+                    (is_for_operators && !stays_operator) || (place == KeyPolicy && OF_IAM.contains(&deed));
                 if named.contains(&deed) {
                     assert!(!attempt.is_served, "credential {next} may {deed:?} by {way}");
                 } else if next == 0 && !needs_more {
                     assert!(attempt.is_served, "the key has lost {deed:?} by {way}");
                 }
-                credentials.extend(attempt.gained);
+                credentials.extend(attempt.gained.filter(|_| deed != CreateKey || !stays_operator));
             }
             next += 1;
         }
@@ -185,7 +199,8 @@ impl Case<'_> {
         Key::of(&self.operate("POST", "keys", &json!({"user": self.user})))
     }
 
-    fn statement(&self, dice: &mut Dice, (dialect, element, actions, resource, _): Denial, key: &Key) -> Value {
+    fn statement(&self, dice: &mut Dice, denial: Denial, key: &Key) -> Value {
+        let (dialect, action_element, action, resource_element, resource, named) = denial;
         let user = self.iam(&Key::new(KEY, SECRET), "GetUser");
         let conditions = [
             json!({}),
@@ -196,7 +211,9 @@ impl Case<'_> {
         ];
         // In MinIO's dialect, `aws:userid` is the user's name.
         let condition = &conditions[dice.below(if dialect == "aws" { 5 } else { 3 })];
-        json!({"Effect": "Deny", element: [actions], "Resource": [resource], "Condition": condition})
+        let elsewhere = json!({"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}});
+        let condition = if named.is_empty() { &elsewhere } else { condition };
+        json!({"Effect": "Deny", action_element: [action], resource_element: [resource], "Condition": condition})
     }
 
     fn deny(&self, key: &Key, statement: Value, dialect: &str, place: Place) {
@@ -236,6 +253,7 @@ impl Case<'_> {
                 gained,
             });
         };
+        let own_user = format!("/v1/users/{}", self.user);
         let send = |method, path: &str| is_served(&key.send(server, call(method, path)));
         for (deed, way, method, path) in [
             (Read, "S3", "GET", "/box/plan"),
@@ -245,6 +263,7 @@ impl Case<'_> {
             (Operate, "REST", "GET", "/v1/groups"),
             (Operate, "MinIO", "GET", "/minio/admin/v3/groups"),
             (ListKeys, "REST", "GET", "/v1/keys"),
+            (GetUser, "REST", "GET", own_user.as_str()),
         ] {
             note(deed, way, send(method, path), None);
         }
@@ -283,7 +302,13 @@ impl Case<'_> {
             gained.map(|(id, secret)| Key::new(&id, &secret)),
         );
 
+        let gained = self.service_account(key);
+        note(CreateKey, "MinIO", gained.is_some(), gained);
+
         let mut victim = self.new_key().id;
+        let update = call("POST", "/minio/admin/v3/update-service-account").query("accessKey", &victim);
+        let update = update.body(sealed(&key.secret, json!({"newDescription": "a"}).to_string()));
+        note(UpdateKey, "MinIO", is_served(&key.send(server, update)), None);
         for way in ["REST", "IAM", "MinIO"] {
             let is_deleted = is_served(&match way {
                 "REST" => key.rest(server, "DELETE", &format!("keys/{victim}"), &Value::Null),
@@ -300,6 +325,15 @@ impl Case<'_> {
         }
         self.operate("DELETE", &format!("keys/{victim}"), &Value::Null);
         attempts
+    }
+
+    /// The request chooses the id and the secret, so the sealed answer need not be opened.
+    fn service_account(&self, key: &Key) -> Option<Key> {
+        let number = self.accounts.replace(self.accounts.get() + 1);
+        let made = Key::new(&format!("{}-{number}", self.user), "a-chosen-secret");
+        let body = json!({"accessKey": made.id, "secretKey": made.secret}).to_string();
+        let request = call("PUT", "/minio/admin/v3/add-service-account").body(sealed(&key.secret, body));
+        is_served(&key.send(self.server, request)).then_some(made)
     }
 
     /// Sends an action of IAM about the user.
@@ -337,6 +371,27 @@ impl Case<'_> {
             format!("GET /v1/{path} HTTP/1.1\r\nhost: x:9001\r\ncookie: {cookie}\r\nholdfast-console: 1\r\n\r\n");
         is_served(&exchange(self.server.rest, request.as_bytes()))
     }
+}
+
+/// One fragment in MinIO's format. Salt and nonce are zeros, and the algorithm is PBKDF2, which costs less than Argon2.
+fn sealed(secret: &str, body: String) -> Vec<u8> {
+    let (mut key, rounds) = ([0; 32], 8_192.try_into().unwrap());
+    pbkdf2::derive(PBKDF2_HMAC_SHA256, rounds, &[0; 32], secret.as_bytes(), &mut key);
+    let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).unwrap());
+    let seal = |number: u8, associated: &[u8], mut bytes: Vec<u8>| {
+        let nonce = Nonce::assume_unique_for_key([0, 0, 0, 0, 0, 0, 0, 0, number, 0, 0, 0]);
+        key.seal_in_place_append_tag(nonce, Aad::from(associated), &mut bytes)
+            .unwrap();
+        bytes
+    };
+    let associated = [vec![0x80], seal(0, &[], Vec::new())].concat();
+    [
+        vec![0; 32],
+        vec![2],
+        vec![0; 8],
+        seal(1, &associated, body.into_bytes()),
+    ]
+    .concat()
 }
 
 /// Any failure but a 403 fails the test, so that a wrong request cannot pass for a refused one.

@@ -85,6 +85,13 @@ impl CarriedClaims {
         })
     }
 
+    /// Like [`Self::for_policies`], for all claims of an ID token.
+    pub(crate) fn all_for_policies(claims: &Value) -> Vec<(String, Vec<String>)> {
+        let (mut values, complete) = (ValuesByName::new(), true);
+        flatten(claims, "", DEPTH_MAX, &mut values);
+        Self { values, complete }.for_policies()
+    }
+
     pub(crate) fn for_policies(&self) -> Vec<(String, Vec<String>)> {
         let present = self.values.iter().filter(|(_, values)| !values.is_empty());
         present.map(|(name, values)| (name.clone(), values.clone())).collect()

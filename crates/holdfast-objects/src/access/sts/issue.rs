@@ -10,7 +10,7 @@ use holdfast_s3::error::ErrorCode::AccessDenied;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::limits::ATTACHED_POLICIES_MAX;
 use holdfast_s3::model::names::check_policy_name;
-use holdfast_s3::policy::dialect::Dialect;
+use holdfast_s3::policy::dialect::{Dialect, translate_for_key};
 use holdfast_s3::policy::{AccessPolicy, IdentityAction, PolicyHolder};
 use holdfast_s3::sts::{denials_in, session_policy};
 
@@ -19,9 +19,10 @@ use super::id_token::WebIdentity;
 use super::rights::PARENT_TICKETS;
 use super::roles::{self, StoredRole};
 use super::token::{KeyOrigin, SessionToken, TokenDetails};
-use crate::access::identity::{NamedPolicy, named_policy};
+use crate::access::identity::{KeyDetails, NamedPolicy, named_policy};
+use crate::access::keys::live_key;
 use crate::access::policy_review::require_readable;
-use crate::access::{Authenticator, Caller};
+use crate::access::{Authenticator, Caller, RequestSource};
 use crate::backend::Backend;
 use crate::backend::oidc::new_stamp;
 use crate::error::OperationError;
@@ -54,8 +55,9 @@ impl WantedKey<'_> {
             return Err(AccessDenied.because("A temporary key cannot get another one. Ask with an access key."));
         }
         let (backend, client) = (verifier.backend(), &verifier.backend().client);
+        let judged = with_current_translation(client, parent).await?;
         if self.is_assume_role {
-            parent.require_undenied(backend, IdentityAction::AssumeRole, self.role.unwrap_or_default())?;
+            judged.require_undenied(backend, IdentityAction::AssumeRole, self.role.unwrap_or_default())?;
         }
         let ticket = verifier.ticket(parent, PARENT_TICKETS).await;
         let origin = KeyOrigin::Parent(ticket.map_err(OperationError::Read)?);
@@ -76,7 +78,7 @@ impl WantedKey<'_> {
         // Without a role, `AssumeRole` gives what `GetSessionToken` gives.
         if token.roles.is_empty() {
             let name = parent.user().unwrap_or(parent.principal());
-            parent.require_undenied(backend, IdentityAction::GetSessionToken, name)?;
+            judged.require_undenied(backend, IdentityAction::GetSessionToken, name)?;
         }
         let held = parent.user_rights.iter().flat_map(|rights| &rights.policies);
         token.policy = self.session_policy(backend, held.map(|held| held.policy.dialect).collect())?;
@@ -95,8 +97,13 @@ impl WantedKey<'_> {
     }
 
     /// Without a role, the key gets all roles that trust the identity, and the policies that its groups name. With one,
-    /// it gets that role, and only the denials of those policies.
-    pub async fn for_web(&self, verifier: &Authenticator, who: &WebIdentity) -> S3Result<SessionToken> {
+    /// it gets that role, and only the denials of those policies. It never gets a role that they deny.
+    pub async fn for_web(
+        &self,
+        verifier: &Authenticator,
+        who: &WebIdentity,
+        source: &RequestSource,
+    ) -> S3Result<SessionToken> {
         let (backend, provider) = (verifier.backend(), &who.provider_name);
         let groups = who
             .groups()
@@ -112,12 +119,19 @@ impl WantedKey<'_> {
         };
         let roles = stored(&backend.client, self.role.unwrap_or_default()).await?;
         let mut token = self.token(origin, &roles, &names);
+        let mut named = Vec::new();
+        if who.provider.config.groups_name_policies {
+            named = policies_of_groups(backend, who).await?;
+            self.drop_denied_roles(backend, &web_client(who, &named, source), &mut token)?;
+            named.retain(|policy| self.role.is_none() || denials_in(&policy.translation.text).is_some());
+        }
         if token.roles.len() > ROLES_MAX {
             return Err(AccessDenied.because("More than 10 roles trust you. Ask for one of them, or have some merged."));
         }
-        let mut named = Vec::new();
-        if who.provider.config.groups_name_policies {
-            named = policies_of_groups(backend, who, self.role.is_some()).await?;
+        if named.len() > ATTACHED_POLICIES_MAX {
+            return Err(AccessDenied.because(format!(
+                "Your groups name more than {ATTACHED_POLICIES_MAX} policies. Ask for a role, or have some merged."
+            )));
         }
         if token.roles.is_empty() && (named.is_empty() || self.role.is_some()) {
             return Err(AccessDenied.because(self.why_untrusted(who, &names)));
@@ -149,6 +163,16 @@ impl WantedKey<'_> {
         texts.extend(named.iter().map(|policy| policy.translation.text.as_str()));
         texts.extend(policy.as_deref());
         with_claims(token, who, &texts)
+    }
+
+    /// If no role is left, it refuses a client that is denied the role that it has named, or else all roles.
+    fn drop_denied_roles(&self, backend: &Backend, client: &Caller, token: &mut SessionToken) -> S3Result<()> {
+        let judge = |role: &str| client.require_undenied(backend, IdentityAction::AssumeRoleWithWebIdentity, role);
+        token.roles.retain(|[role, _]| judge(role).is_ok());
+        if token.roles.is_empty() {
+            judge(self.role.unwrap_or_default())?;
+        }
+        Ok(())
     }
 
     fn takes_policies_of_groups(&self, who: &WebIdentity) -> bool {
@@ -204,12 +228,29 @@ impl WantedKey<'_> {
     }
 }
 
+/// The client with a new translation of its key's policy, because release 0.4.0 has stored one without the denials of STS.
+async fn with_current_translation(client: &ClusterClient, parent: &Caller) -> S3Result<Caller> {
+    let mut judged = parent.clone();
+    if let Some(policies) = &mut judged.policies {
+        let key = live_key(client, parent.key_id()).await.map_err(OperationError::Read)?;
+        let text = key.and_then(|key| KeyDetails::of(&key).minio_policy);
+        policies.extend(text.and_then(|text| translate_for_key(&text).ok()).map(Arc::from));
+    }
+    Ok(judged)
+}
+
+/// The holder of an ID token before it has a key, with the policies that its groups name.
+fn web_client(who: &WebIdentity, named: &[Arc<NamedPolicy>], source: &RequestSource) -> Caller {
+    Caller {
+        principal: format!("{}:{}", who.provider_name, who.subject),
+        role_policies: named.to_vec(),
+        claims: CarriedClaims::all_for_policies(&who.claims),
+        ..Caller::anonymous(source.clone())
+    }
+}
+
 /// The policies that are named like groups of the token. None is left out for lack of room, because it may have a `Deny`.
-async fn policies_of_groups(
-    backend: &Backend,
-    who: &WebIdentity,
-    only_denying: bool,
-) -> S3Result<Vec<Arc<NamedPolicy>>> {
+async fn policies_of_groups(backend: &Backend, who: &WebIdentity) -> S3Result<Vec<Arc<NamedPolicy>>> {
     let mut names = BTreeSet::from_iter(who.groups());
     names.retain(|name| check_policy_name(name).is_ok());
     if names.len() > GROUPS_LOOKED_UP_MAX {
@@ -220,12 +261,6 @@ async fn policies_of_groups(
     let mut policies = Vec::new();
     for name in names {
         policies.extend(named_policy(backend, name, None).await.map_err(OperationError::Read)?);
-    }
-    policies.retain(|policy| !only_denying || denials_in(&policy.translation.text).is_some());
-    if policies.len() > ATTACHED_POLICIES_MAX {
-        return Err(AccessDenied.because(format!(
-            "Your groups name more than {ATTACHED_POLICIES_MAX} policies. Ask for a role, or have some merged."
-        )));
     }
     Ok(policies)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::wire::DAMAGE_LEVEL;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::limits::POLICY_BYTES_MAX;
 use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
-use holdfast_s3::policy::dialect::{Dialect, Translation, translate};
+use holdfast_s3::policy::dialect::{Dialect, Translation, tests_versions_or_locks, translate};
 
 use super::edits::check_labels;
 use super::error::{AdminError, AdminResult, Kind};
@@ -49,6 +50,10 @@ impl Identities<'_> {
     ) -> AdminResult<StoredPolicy> {
         require_changeable(name)?;
         let translation = check_text(text, dialect)?;
+        // A member that cannot translate a policy refuses every request of its holders.
+        if dialect == Dialect::Minio && tests_versions_or_locks(text) {
+            self.backend.require_level(DAMAGE_LEVEL)?;
+        }
         labels.as_ref().map_or(Ok(()), check_labels)?;
         match self.policy(name).await {
             Err(AdminError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,
@@ -183,7 +188,7 @@ fn require_changeable(name: &str) -> AdminResult<()> {
     Ok(())
 }
 
-/// Refuses a new text that cannot be enforced, and gives any other the next [`StoredPolicy::version`].
+/// Refuses a new text that cannot be enforced. If the text has changed, the policy gets a greater [`StoredPolicy::version`].
 fn admit_text(
     new: &mut StoredPolicy,
     meaning: &Translation,
@@ -194,8 +199,8 @@ fn admit_text(
         .filter(|old| old.dialect == new.dialect)
         .map(|old| old.text.as_str());
     (meaning.policy.require_enforceable(&new.text, stored)).map_err(AdminError::malformed)?;
-    if let Some(old) = old.filter(|_| stored != Some(new.text.as_str())) {
-        new.updated_ms = now_ms.max(old.updated_ms.max(old.created_ms).saturating_add(1));
+    if old.is_some() && stored != Some(new.text.as_str()) {
+        new.date_replacement(now_ms);
     }
     Ok(())
 }

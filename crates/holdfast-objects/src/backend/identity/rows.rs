@@ -57,7 +57,7 @@ pub struct StoredPolicy {
     pub dialect: Dialect,
     pub labels: Labels,
     pub created_ms: u64,
-    /// When its text was last replaced. It grows with every replacement, whatever the clock says.
+    /// When its text was last replaced, to the second. See [`Self::version`].
     pub updated_ms: u64,
     /// The token of a deletion that is looking for references. It does not affect rights.
     pub deletion: Option<u64>,
@@ -114,10 +114,25 @@ impl StoredUser {
 }
 
 impl StoredPolicy {
-    /// 1 for the first text, and greater for each later one. Release 0.4.0 could not read a row with a counter.
+    /// 1 for the first text, and greater for each later one. Release 0.4.0 could not read a row with a counter, so a
+    /// replacement is dated a whole number of seconds after the creation, and that number counts.
+    ///
+    /// Any other date is from that release. It also dated changes of tags, and called every text version 1.
     #[must_use]
     pub const fn version(&self) -> u64 {
-        self.updated_ms.saturating_sub(self.created_ms).saturating_add(1)
+        let age_ms = self.updated_ms.saturating_sub(self.created_ms);
+        if age_ms.is_multiple_of(1_000) {
+            age_ms / 1_000 + 1
+        } else {
+            1
+        }
+    }
+
+    /// Dates a new text so that [`Self::version`] grows, whatever the clock says.
+    pub(crate) fn date_replacement(&mut self, now_ms: u64) {
+        let age_s = |time_ms: u64| time_ms.saturating_sub(self.created_ms) / 1_000;
+        let age_s = age_s(now_ms).max(age_s(self.updated_ms) + 1);
+        self.updated_ms = self.created_ms.saturating_add(age_s.saturating_mul(1_000));
     }
 
     /// The policy that this name has without a row.
@@ -187,7 +202,7 @@ pub(crate) async fn policy_row(client: &ClusterClient, name: &str) -> Result<Row
     Ok(Row::<StoredPolicy>::decode(value.as_deref())?.or_built_in(name))
 }
 
-/// What an access key has beyond the fields that the core knows. No request is judged by it.
+/// What an access key has beyond the fields that the core knows. No request of S3 is judged by it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeyDetails {

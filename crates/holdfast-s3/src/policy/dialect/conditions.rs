@@ -40,13 +40,16 @@ const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
     ("s3:x-amz-server-side-encryption", STRINGS_OR_NULL, PUTS),
     ("s3:x-amz-server-side-encryption-aws-kms-key-id", STRINGS_OR_NULL, PUTS),
     (VERSION_ID, STRINGS_OR_NULL, OF_VERSIONS),
-    ("s3:object-lock-mode", STRINGS, LOCKING),
-    ("s3:object-lock-remaining-retention-days", NUMBERS, LOCKING),
+    (LOCK_MODE, STRINGS, LOCKING),
+    (LOCK_DAYS, NUMBERS, LOCKING),
 ];
 
 const VERSION_ID: &str = "s3:versionid";
+const LOCK_MODE: &str = "s3:object-lock-mode";
+const LOCK_DAYS: &str = "s3:object-lock-remaining-retention-days";
+pub(super) const VERSION_AND_LOCK_KEYS: [&str; 3] = [VERSION_ID, LOCK_MODE, LOCK_DAYS];
 /// MinIO gives these keys the empty value where Holdfast has none.
-const NEVER_MISSING: [&str; 4] = ["aws:Referer", "aws:UserAgent", VERSION_ID, "s3:object-lock-mode"];
+const NEVER_MISSING: [&str; 4] = ["aws:Referer", "aws:UserAgent", VERSION_ID, LOCK_MODE];
 
 const READS_OF_TAGS: &str = "GetObject GetObjectTagging DeleteObjectTagging";
 const WRITES_OF_TAGS: &str = "PutObject PutObjectTagging";

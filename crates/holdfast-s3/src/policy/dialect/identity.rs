@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::actions::{has_counterpart, matches};
 use super::conditions::{self, Subject, admits_empty_prefix, texts};
 use super::document::{AdminRights, admin_rights, check_statement};
-use super::statement::{SourceStatement, Statement, policy_text};
-use crate::policy::IdentityAction;
+use super::statement::{ARN_PREFIX, SourceStatement, Statement, policy_text};
+use crate::policy::IdentityAction::{self, AssumeRole, AssumeRoleWithWebIdentity, GetSessionToken};
 
 /// The actions by which MinIO decides whether a bucket is in a client's list of buckets.
 const SHOWING_ACTIONS: [&str; 4] = ["*", "ListAllMyBuckets", "ListBucket", "GetBucketLocation"];
@@ -92,11 +92,12 @@ impl JoinedPolicy {
 /// What a statement denies of STS. MinIO has no roles that resources could name. A condition that cannot be translated
 /// stays as it is, so that a stored policy still loads and the review of AWS's dialect reports it.
 pub(super) fn sts_denial(json: &Value, subject: Subject<'_>) -> Option<Value> {
-    let entries = texts(&json["Action"]);
-    let mut actions = [IdentityAction::AssumeRole, IdentityAction::GetSessionToken]
+    let is_in = |element: &str, action: &str| texts(&json[element]).iter().any(|entry| matches(entry, action));
+    let covers_unlisted = texts(&json["Action"]).is_empty() && applies_without_bucket(json);
+    let mut actions = [AssumeRole, AssumeRoleWithWebIdentity, GetSessionToken]
         .map(IdentityAction::name)
         .to_vec();
-    actions.retain(|action| entries.iter().any(|entry| matches(entry, action)));
+    actions.retain(|action| (covers_unlisted || is_in("Action", action)) && !is_in("NotAction", action));
     if json["Effect"] != "Deny" || actions.is_empty() {
         return None;
     }
@@ -105,6 +106,13 @@ pub(super) fn sts_denial(json: &Value, subject: Subject<'_>) -> Option<Value> {
         Err(_) => json["Condition"].clone(),
     };
     Some(json!({ "Effect": "Deny", "Action": actions, "Resource": "*", "Condition": conditions }))
+}
+
+/// MinIO ignores the resources only if `Action` names STS. With `NotAction`, it matches them against `/`.
+fn applies_without_bucket(json: &Value) -> bool {
+    let fits = |arn: &String| matches(arn.strip_prefix(ARN_PREFIX).unwrap_or(arn), "/");
+    let listed = texts(&json["Resource"]);
+    (listed.is_empty() || listed.iter().any(fits)) && !texts(&json["NotResource"]).iter().any(fits)
 }
 
 /// Whether a statement can put a bucket into a client's list of buckets in MinIO.

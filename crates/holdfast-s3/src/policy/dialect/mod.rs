@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::conditions::Subject;
+use self::conditions::{Subject, VERSION_AND_LOCK_KEYS};
 use self::document::{Document, admin_rights};
 use self::identity::{JoinedPolicy, differences};
 use self::statement::policy_text;
@@ -132,13 +132,24 @@ fn parsed_sts_denials(denials: &[Value]) -> Option<AccessPolicy> {
     AccessPolicy::stored(&policy_text(denials.iter().cloned()), PolicyHolder::AccessKey).ok()
 }
 
-/// The statements in AWS's dialect that deny in buckets what this policy denies in MinIO's.
-pub(crate) fn translate_denials(text: &str) -> S3Result<Vec<Value>> {
-    let mut statements = Document::parse(text).map_err(|why| malformed(&why))?.statements;
-    statements.retain(|statement| statement["Effect"] != "Allow");
+/// The statements in AWS's dialect that deny in buckets what this policy denies in MinIO's. A statement that has no
+/// translation is left out, so the result must be added to the policy, and cannot replace it.
+pub(crate) fn translate_denials(text: &str) -> Vec<Value> {
     let mut joined = JoinedPolicy::default();
-    add_all(&mut joined, &statements, Subject::AnyUser)?;
-    Ok(joined.statements().collect())
+    for statement in Document::parse(text).unwrap_or_default().statements {
+        if statement["Effect"] != "Allow" {
+            let _ = joined.add(&statement, Subject::AnyUser);
+        }
+    }
+    joined.statements().collect()
+}
+
+/// Whether a policy in MinIO's dialect has a condition on a version or a lock, which release 0.4.0 cannot translate.
+pub fn tests_versions_or_locks(text: &str) -> bool {
+    let statements = Document::parse(text).unwrap_or_default().statements;
+    let operators = statements.iter().filter_map(|it| it["Condition"].as_object()).flatten();
+    let mut keys = operators.filter_map(|(_, keys)| keys.as_object()).flatten();
+    keys.any(|(key, _)| VERSION_AND_LOCK_KEYS.iter().any(|it| it.eq_ignore_ascii_case(key)))
 }
 
 /// The policy of a key in AWS's dialect, from that of a service account in MinIO's.

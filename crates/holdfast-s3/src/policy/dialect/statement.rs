@@ -12,7 +12,7 @@ use super::conditions::{self, Subject, texts, translate_variables};
 use crate::model::names::check_bucket_name;
 use crate::policy::{AccessPolicy, PolicyHolder};
 
-const ARN_PREFIX: &str = "arn:aws:s3:::";
+pub(super) const ARN_PREFIX: &str = "arn:aws:s3:::";
 
 /// A statement in Holdfast's terms, without a principal.
 #[derive(Clone, PartialEq)]

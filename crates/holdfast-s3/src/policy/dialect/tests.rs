@@ -494,3 +494,27 @@ fn the_deciding_statement_has_its_index_in_the_text() {
         assert_eq!(policy.deciding_statement(&request), expected);
     }
 }
+
+#[test]
+fn not_action_denies_sts_unless_its_resources_name_buckets() {
+    let request = PolicyRequest {
+        action: "sts:AssumeRole",
+        resource: "role/job",
+        ..PolicyRequest::default()
+    };
+    for (excepted, element, path, is_denied) in [
+        ("s3:*", "Resource", "*", true),
+        ("s3:GetObject", "NotResource", "box/*", true),
+        ("s3:GetObject", "Resource", "box/*", false),
+        ("s3:GetObject", "NotResource", "*", false),
+        ("sts:*", "Resource", "*", false),
+    ] {
+        let denial = json!({ "Effect": "Deny", "NotAction": excepted, element: format!("arn:aws:s3:::{path}") });
+        let text = text_of(&[statement("Allow", "s3:*", "*"), denial]);
+        let of_key = AccessPolicy::parse(&translate_for_key(&text).unwrap(), PolicyHolder::AccessKey).unwrap();
+        for policy in [translate(&text, Dialect::Minio).unwrap().policy, of_key] {
+            let permission = policy.identity_permission(&request);
+            assert_eq!(permission == Permission::Denied, is_denied, "{text}");
+        }
+    }
+}
