@@ -141,11 +141,16 @@ def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, mi
     if missing == "--delete-missing":
         put(a, "photos", "unsent")
         wait_for(first, lambda status: status["failure"] and not status["writes_waiting"])
-    refused = first.holdfast(*sites.command, missing, "--yes", check=False)
+    command = [*sites.command[:-1], missing, "--yes"]
+    refused = first.holdfast(*command, check=False)
     assert refused.returncode == 2 and "1 object that this site has hidden by a delete marker would come back" in refused.stderr
-    is_restored = removed == "--restore-removed"
-    assert sites.fail_back(missing, removed)[0]["k"] == ("undeleted" if is_restored else "hidden")
-    assert ["k" in keys_of(s3, "photos") for s3 in (a, sites.b)] == [is_restored] * 2
+    done = first.holdfast(*command, removed, check=False)
+    if removed == "--restore-removed":
+        assert done.returncode == 0 and keys_of(a, "photos") == keys_of(sites.b, "photos") == ["k", "unsent"]
+    else:
+        # The replica refuses the marker until it has forgotten its removal.
+        assert done.returncode == PARTLY and "the replica lacks the delete marker; it stays" in done.stdout
+        assert not keys_of(a, "photos")
 
 
 @soak

@@ -107,7 +107,7 @@ impl FailbackReport {
                 "the replica has removed, lost or never got the delete marker; the object comes back".to_owned()
             }
             WriteFate::Hidden => {
-                "the replica lacks the delete marker; it stays, and hides the object there, too".to_owned()
+                "the replica lacks the delete marker; it stays, and will hide the object there, too".to_owned()
             }
             WriteFate::Reverted => {
                 format!("tags {tag_text}, ACL {acl_text} and lock {lock_text} give way to the replica's")
