@@ -426,6 +426,19 @@ def copy_of_settings(op: str, name: str) -> None:
     ok("promote_replica", bucket=given["bucket"])
 
 
+@probe("get_replication_end", "target_id")
+def ledger_of_another_target(op: str, name: str) -> None:
+    bucket, target = (ok("create_bucket", bucket=fresh())["name"] for _ in range(2))
+    rules = {"Role": "itself", "Rules": [{"Status": "Enabled", "Destination": {"Bucket": target}}]}
+    ok("replace_bucket_configuration", {".configuration": rules}, bucket=bucket, kind="replication")
+    own_id, deadline = ok(op, bucket=target)["id"], time.monotonic() + 60
+    while not ok(op, {name: own_id}, bucket=bucket)["ledger"]["has_passed"]:
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+    assert not ok(op, {name: "another/bucket"}, bucket=bucket)["ledger"]["has_passed"]
+    ok("remove_bucket_configuration", bucket=bucket, kind="replication")
+
+
 @probe("get_replication_end", "after")
 def page_of_the_queue(op: str, name: str) -> None:
     bucket = ok("create_bucket", bucket=fresh())["name"]

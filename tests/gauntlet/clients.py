@@ -8,13 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import count
 
-from gauntlet.oracle import ANY, Version, Violation, by_id, current, replaced
+from gauntlet.oracle import ANY, EXPIRING_TAG, Version, Violation, by_id, current, replaced
 from gauntlet.s3 import CUSTOMER_SUFFIX, Unknown, customer_headers, digest, headers_of, timestamp
 
 BUCKETS = ("plain", "strict", "versioned", "locked", "imported")
 WITH_VERSIONS = ("versioned", "locked", "imported")
 WITH_LIFECYCLE = ("plain", "versioned")
-EXPIRING_TAG = "expire"
 LIMITED_BUCKET, QUOTA_BYTES = "limited", 50_000
 # The sizes cover each way to store a body: inline, in a shared file, as a replicated chunk, and as erasure-coded fragments.
 SIZES = (0, 300, 300, 5_000, 5_000, 40_000, 200_001, 270_000)

@@ -10,6 +10,8 @@ clients go on reading it, but write other keys. So doubts never accumulate, and 
 from typing import NamedTuple
 from unittest.mock import ANY
 
+EXPIRING_TAG = "expire"
+
 
 class Violation(Exception):
     """The product has broken a promise."""

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from gauntlet.clients import EXPIRING_TAG
-from gauntlet.oracle import MARKER, Version
-from gauntlet.recipes import disasters
+from fixtures import manual
+
+from gauntlet.oracle import EXPIRING_TAG, MARKER, Version
 from gauntlet.recipes.model import History, Rules, failed_back
 
 OLD = Version("1", "etag-1", "old/3", "first write", tag="keep")
@@ -29,8 +29,8 @@ def assert_judges(history, right, wrong):
 
 
 def test_every_section_of_the_page_has_a_story():
-    source = Path(disasters.__file__).read_text()
-    assert [heading for heading in disasters.BLOCKS if f'BLOCKS["{heading}"]' not in source] == []
+    source = (Path(__file__).parent / "recipes/disasters.py").read_text()
+    assert [heading for heading in manual.blocks_by_heading("operate/disasters.md") if f'BLOCKS["{heading}"]' not in source] == []
 
 
 def test_lost_altered_and_unwritten_versions_are_seen():

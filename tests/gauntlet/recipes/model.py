@@ -10,8 +10,7 @@ keeps three lists for each key, and `age` widens them by all that the rules may 
 
 from dataclasses import dataclass, field, replace
 
-from gauntlet.clients import EXPIRING_TAG
-from gauntlet.oracle import ANY, Version, current
+from gauntlet.oracle import ANY, EXPIRING_TAG, Version, current
 
 
 @dataclass(frozen=True)
