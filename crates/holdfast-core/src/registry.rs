@@ -41,8 +41,6 @@ pub const SETTING_BYTES_MAX: usize = 30 * 1024;
 pub const USER_PREFIX: &str = "user/";
 /// The beginning of the setting of each role. Nodes keep older gateways from dropping its named policies (rule I7).
 pub const ROLE_PREFIX: &str = "role/";
-/// What the setting of a role contains if, and only if, the role has named policies.
-pub const NAMED_POLICIES_MARK: &str = r#""policies":"#;
 /// The value that a deleted user, group, policy or role leaves in its setting.
 pub const IDENTITY_TOMBSTONE: &str = "null";
 

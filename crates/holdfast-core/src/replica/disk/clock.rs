@@ -1,7 +1,7 @@
 //! The tick clock: a hybrid logical clock under a bound that is on disk before any tick below it is
 //! used (rule D1).
 //!
-//! The bound makes sure that no tick is issued twice, whatever the clock does and whatever was
+//! The bound makes sure that no dot is issued twice, whatever the clock does and whatever was
 //! lost. New lives begin above the bound of the last run; a copy that continues its life holds all
 //! earlier ticks of it. The bound is raised ahead of need, and only while ticks are issued, so an
 //! idle node does not write.
@@ -64,7 +64,7 @@ pub(crate) struct Clock {
 pub(crate) struct BoundNotDurable;
 
 impl Clock {
-    /// Starts lives above all that earlier runs may have issued, and ticks at the time when the bound was written.
+    /// New lives begin above the bound of earlier runs. Their ticks begin no earlier than the time at which it was written.
     pub(crate) const fn start(bound: Tick) -> Self {
         Self {
             floor: bound,
@@ -113,8 +113,8 @@ impl Clock {
         self.first_tick_max = self.first_tick_max.max(tick);
     }
 
-    /// The bound that must be written before a tick of the past is forgotten, so that later runs issue higher ticks,
-    /// too. `None`: the present bound is high enough.
+    /// The bound that must be written before this node erases a tombstone with this tick, so that writes after a restart
+    /// rank above the tombstone. `None`: the present bound is high enough.
     pub(crate) fn bound_to_forget(&self, wall_ms: u64, tick: Tick) -> Option<Tick> {
         let is_covered = Self::start(self.written).first_tick_max >= tick;
         (!is_covered).then(|| Tick::from_millis(wall_ms.max(tick.millis() + 1) + BOUND_AHEAD_MS))
