@@ -23,6 +23,9 @@ pub const POLICY_UNENFORCED: &str = "policy_unenforced";
 /// A search visits every key and user, so a burst of changes shares one search in this time.
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
 
+/// Takes the name and the text of a stored row, and says whether a policy in it cannot be enforced.
+type FlawCheck = fn(&str, &str) -> bool;
+
 /// A text of the registry that holds policies.
 struct StoredText<'a> {
     kind: &'static str,
@@ -74,7 +77,7 @@ fn stored_texts(registry: &Registry) -> Vec<StoredText<'_>> {
             has_flaws,
         });
     };
-    let settings: [(_, _, fn(&str, &str) -> bool); 4] = [
+    let settings: [(_, _, FlawCheck); 4] = [
         ("policy", POLICY_PREFIX, |_, text| {
             let translation = live::<StoredPolicy>(text).and_then(|row| translate_stored(&row.text, row.dialect).ok());
             translation.is_some_and(|translation| translation.policy.has_flaws())
