@@ -86,7 +86,7 @@ fn certificate_problem(fault: TlsFault) -> Option<(&'static str, &'static str)> 
         TlsFault::NotTls => return None,
         TlsFault::Expired => (
             "the node's certificate has expired",
-            "replace the files of --tls-cert and --tls-key on the node, and send it SIGHUP",
+            "replace the files of --tls-cert and --tls-key on the node, which reads them within 10 s",
         ),
         TlsFault::OtherName => (
             "the node's certificate is for another host name",

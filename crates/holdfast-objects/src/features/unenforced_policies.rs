@@ -31,8 +31,7 @@ struct StoredText<'a> {
     kind: &'static str,
     name: &'a str,
     text: &'a Arc<str>,
-    /// Takes the name and the text.
-    has_flaws: fn(&str, &str) -> bool,
+    has_flaws: FlawCheck,
 }
 
 pub(super) async fn watch_policies(backend: Arc<Backend>, mut changes: watch::Receiver<()>) {

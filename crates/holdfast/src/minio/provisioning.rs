@@ -224,6 +224,14 @@ mod tests {
     }
 
     #[test]
+    fn an_unknown_access_leaves_its_bucket_private_with_a_warning() {
+        let (mut variables, mut warnings) = (MinioVariables::of("DEFAULT_BUCKETS=aaa:open"), Vec::new());
+        let wanted = translate(&mut variables, &mut NodeSettings::default(), &mut warnings);
+        assert!(wanted.is_ok_and(|wanted| wanted.public_buckets.is_empty()));
+        assert!(matches!(&warnings[..], [warning] if warning.contains("so aaa is private")));
+    }
+
+    #[test]
     fn webhooks_keep_their_ids_and_tokens_or_are_turned_off() {
         let line = "NOTIFY_WEBHOOK_ENABLE=on|NOTIFY_WEBHOOK_ENDPOINT=http://a|NOTIFY_WEBHOOK_AUTH_TOKEN=Basic x|\
                     NOTIFY_WEBHOOK_ENABLE_My_b=true|NOTIFY_WEBHOOK_ENDPOINT_My_b=http://b|\

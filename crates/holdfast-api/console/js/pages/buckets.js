@@ -85,7 +85,7 @@ function copies({ n, w, r }, signal) {
   const cell = h("span", { title: `A write needs ${w} copies on disk, a read asks ${r}` });
   const draw = () => {
     const nodes = live.view?.role === "node" ? live.view.members.filter((one) => !/spare|gone/.test(one.role)).length : n;
-    const text = nodes < n ? `${nodes} of ${n} copies${nodes === 1 ? ": one lost disk loses everything" : ""}` : counted(n, "copy", "copies");
+    const text = nodes < n && nodes > 1 ? `${nodes} of ${n} copies` : counted(Math.min(nodes, n), "copy", "copies");
     if (cell.textContent !== text) cell.textContent = text;
   };
   on("view", draw, signal);
