@@ -97,6 +97,12 @@ class AuditStatus(TypedDict):
     waiting_since: NotRequired[str | None]
 
 
+class AuthorityCertificate(TypedDict):
+    """What clients of nodes with `--tls-auto` must trust"""
+    certificate: str
+    status: Success
+
+
 class BackupBucket(TypedDict):
     """A bucket as a backup finds it"""
     bytes: int
@@ -114,6 +120,7 @@ class BackupSettings(TypedDict):
     gaps: NotRequired[list[str]]
     now_ms: int
     status: Success
+    encryption_key_fingerprints: NotRequired[dict[str, str]]
 
 
 class BackupReport(TypedDict):
@@ -1622,10 +1629,10 @@ FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
     "deletion_refused", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off",
     "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting",
-    "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
-    "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
-    "repairing", "single_copy", "shared_drive", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed",
-    "fewer_nodes_than_copies",
+    "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced",
+    "import_stalled", "import_outdated", "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring",
+    "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive", "converting", "strays", "disk_unused", "space_held",
+    "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -1667,6 +1674,7 @@ class Recovery(TypedDict):
 
 class RecoveryRequest(TypedDict):
     """Accepts a proposal"""
+    admit: NotRequired[bool]
     give_up: NotRequired[bool]
     id: str
 
@@ -1927,8 +1935,10 @@ class RewindPlan(TypedDict):
     bucket: str
     changes: list[RewindChange]
     examined: int
+    kept_since: NotRequired[str]
     next: NotRequired[str | None]
     status: Success
+    unknown: NotRequired[list[str]]
 
 
 class Role(TypedDict):

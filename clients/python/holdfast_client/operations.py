@@ -582,7 +582,8 @@ class Operations(Transport):
     def begin_maintenance(self, member: str) -> models.Maintained:
         """Put a member in maintenance
 
-        All members learn that it is down on purpose. This lasts until somebody ends it. Needs an operator.
+        All members learn that it is down on purpose. The mark ends once the member has run for an hour, or when its disk fails. Needs
+        an operator.
         """
         return self._json(Request("POST", "/v1/cluster/members/{}/maintenance", [member]))
 
@@ -725,13 +726,16 @@ class Operations(Transport):
 
     def create_key(
         self, body: models.NewKey | None = None, *, reuse: bool | None = None, once: bool | None = None, minio_dialect: bool | None = None,
+        description: str | None = None,
     ) -> models.KeyCreated:
         """Create an access key
 
         Only this response contains the secret. The id of a deleted key is refused, unless `reuse` is set. Needs an operator. A user's
         key without a policy may create keys for that user, which expire no later than itself.
         """
-        return self._json(Request("POST", "/v1/keys", query={"reuse": reuse, "once": once, "minio_dialect": minio_dialect}, json=body))
+        return self._json(Request(
+            "POST", "/v1/keys", query={"reuse": reuse, "once": once, "minio_dialect": minio_dialect, "description": description}, json=body,
+        ))
 
     def delete_key(self, id: str) -> models.KeyChanged:
         """Delete an access key
@@ -1019,12 +1023,12 @@ class Operations(Transport):
         """List replicated buckets and replicas"""
         return self._json(Request("GET", "/v1/replication"))
 
-    def get_replication_end(self, bucket: str, *, after: str | None = None) -> models.ReplicationEnd:
+    def get_replication_end(self, bucket: str, *, after: str | None = None, target_id: str | None = None) -> models.ReplicationEnd:
         """Show one end of a replication
 
         The answer names the writes that wait for the bucket's target. It is 503 if nodes that may hold some are down.
         """
-        return self._json(Request("GET", "/v1/replication/{}", [bucket], query={"after": after}))
+        return self._json(Request("GET", "/v1/replication/{}", [bucket], query={"after": after, "target_id": target_id}))
 
     def order_replication_pass(self, bucket: str, body: models.OrderPass) -> models.OrderedPass:
         """Compare a bucket with its target
@@ -1096,6 +1100,13 @@ class Operations(Transport):
         Returns no values. Needs an operator.
         """
         return self._json(Request("GET", "/v1/secrets"))
+
+    def get_authority(self) -> models.AuthorityCertificate:
+        """Get the certificate of the cluster's authority
+
+        Clients of nodes with `--tls-auto` need it again after the secret `certificates` was replaced. Needs an operator.
+        """
+        return self._json(Request("GET", "/v1/secrets/authority"))
 
     def secret_fingerprints(self) -> models.SecretFingerprints:
         """Get fingerprints of stored secrets
