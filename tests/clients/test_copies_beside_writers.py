@@ -426,3 +426,17 @@ def test_the_cache_of_sync_does_not_pile_up(site):
         put_in_parts(s3, "source", f"{day}/a", b"%d" % day)
         site.holdfast("sync", f"hf://source/{day}", "hf://target")
     assert len(files(cache)) == 4 and "unused.json" not in files(cache)
+
+
+@pytest.mark.soak
+def test_a_retried_copy_in_place_is_applied_once(site):
+    """The retry read another count of amendments, so it seemed to be another write, and added a second version."""
+    s3, where = site.s3(), {"Bucket": "files", "Key": "k"}
+    s3.create_bucket(Bucket="files")
+    s3.put_bucket_versioning(Bucket="files", VersioningConfiguration={"Status": "Enabled"})
+    etag = s3.put_object(**where, Body=b"body")["ETag"]
+    s3.put_object_tagging(**where, Tagging={"TagSet": [{"Key": "t", "Value": "keep"}]})
+    s3.meta.events.register("needs-retry.s3.CopyObject", lambda attempts, **_: 0 if attempts == 1 else None)
+    answer = s3.copy_object(**where, CopySource=where, MetadataDirective="REPLACE", IfMatch=etag)
+    assert answer["ResponseMetadata"]["RetryAttempts"] == 1
+    assert len(s3.list_object_versions(Bucket="files")["Versions"]) == 2

@@ -52,15 +52,6 @@ pub(crate) fn for_body(request: RequestId, sha256: &[u8; 32]) -> RequestId {
     of_hash(&hasher)
 }
 
-/// The request id of a copy onto itself that has read this many amendments of its object.
-pub(crate) fn for_amendments(request: RequestId, amendments: u64) -> RequestId {
-    let mut hasher = blake3::Hasher::new();
-    hasher
-        .update(&request.0.to_le_bytes())
-        .update(&amendments.to_le_bytes());
-    of_hash(&hasher)
-}
-
 /// The name under which clients know a write. It is a hash, so that it reveals nothing that the writer has sent.
 #[must_use]
 pub fn write_name(request: RequestId) -> String {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::DAMAGE_LEVEL;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -36,7 +36,6 @@ use crate::backend::Backend;
 use crate::backend::records::side_records::writes_lines;
 use crate::backend::records::{WriteOptions, is_shown};
 use crate::error::{BackendResult, OperationError};
-use crate::names::request_id;
 use crate::operations::ingest::IncomingBody;
 
 impl ObjectRef<'_> {
@@ -67,11 +66,10 @@ impl ObjectRef<'_> {
     fn guard_copied_tags(self, source: &SourceObject<'_>, options: &mut WriteOptions) {
         if (source.bucket.settings.id, source.key) == (self.bucket.settings.id, self.key)
             && let Some(condition) = options.condition.as_mut().filter(|it| it.if_match.is_some())
-            && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL)
+            // Release 0.4.0 would take a retry that has read another count for another write (rule C8).
+            && !self.backend.server.view().has_member_below(DAMAGE_LEVEL)
         {
             condition.amendments = Some(source.found.amendments);
-            // A retry may read another count, and a round refuses a known request with another condition (rule C8).
-            options.request = request_id::for_amendments(options.request, source.found.amendments);
         }
     }
 

@@ -191,10 +191,12 @@ fn fingerprint(content: &Content, put: &Put) -> u64 {
     bytes.flag(content.is_deletion());
     bytes.u64(content.size);
     bytes.str(&content.etag);
-    put.condition
-        .as_deref()
-        .unwrap_or(&WriteCondition::default())
-        .write(&mut bytes);
+    // The server reads the count of amendments anew for each attempt, and a first attempt that succeeded has changed it.
+    let condition = WriteCondition {
+        amendments: None,
+        ..put.condition.as_deref().cloned().unwrap_or_default()
+    };
+    condition.write(&mut bytes);
     if matches!(put.value, PutValue::Removal { .. } | PutValue::Amendment(_)) {
         put.value.write(&mut bytes);
     }
