@@ -126,6 +126,30 @@ def test_an_unsent_null_marker_of_an_expiry_never_reaches_the_replica(sites, is_
 
 @soak
 @short_days
+def test_a_failback_uncovers_no_older_version_in_place_of_a_withheld_one(sites):  # noqa: F811
+    """`--keep-removed` removed the null marker of an unsent expiry, so the origin served the version below it."""
+    a, b, first = versioned_bucket(sites.first), sites.b, sites.first
+    put(a, "photos", "k")
+    contents.set_versioning(a, "photos", "Suspended")
+    put(a, "photos", "k", Tagging="t=expire")
+    body = read(a, "photos", "k")
+    sites.replicate()
+    sites.out.fault = lambda request: error(500, "InternalError") if b'"key":"k"' in (request.body or b"") else request.forward()
+    set_rules(a, BY_TAG)
+    wait_for(first, lambda status: status["writes_waiting"])
+    sites.second.holdfast("replication", "promote", "photos", "--yes")
+    sites.out.fault = Request.forward
+    b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
+
+    refused = first.holdfast(*sites.command, "--yes", "--keep-removed", check=False)
+    assert refused.returncode == 1 and "would bring back an older version" in refused.stderr
+    assert keys_of(a, "photos") == []
+    first.holdfast(*sites.command, "--yes", "--restore-removed")
+    assert read(a, "photos", "k") == read(b, "photos", "k") == body
+
+
+@soak
+@short_days
 @pytest.mark.parametrize(("missing", "removed"), [("--delete-missing", "--restore-removed"), ("--keep-missing", "--keep-removed")])
 def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, missing, removed):  # noqa: F811
     """After a day alone, the origin kept a marker that a client had removed at the replica, and its rules destroyed the object.

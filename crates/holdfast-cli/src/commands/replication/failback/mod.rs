@@ -402,6 +402,14 @@ impl Failback {
             }
             let Some(key) = key else { break };
             let plan = past.plan(&here.take(&key), &there.take(&key));
+            if plan.uncovers_older {
+                return Err(Failure::new(
+                    format!(
+                        "{key:?} has expired here, but the replica serves it, and --keep-removed would bring back an older version"
+                    ),
+                    "use --restore-removed, or first delete that object at the replica",
+                ));
+            }
             for (version, fate) in &plan.fates {
                 if copies {
                     self.require_consent(version, *fate)?;

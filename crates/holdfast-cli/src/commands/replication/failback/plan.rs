@@ -96,6 +96,8 @@ pub struct KeyPlan {
     pub saved: Vec<PortableVersion>,
     pub steps: Vec<KeyStep>,
     pub fates: Vec<(PortableVersion, WriteFate)>,
+    /// The steps would make an older object of ours current in place of their withheld one, so they must not run.
+    pub uncovers_older: bool,
 }
 
 type VersionIdentity<'a> = (&'a str, Option<(&'a str, u64, u64)>);
@@ -182,12 +184,13 @@ impl SharedPast {
         } else {
             writes.into_iter().all(is_expiry).then_some(WriteFate::Unexpired)?
         };
+        // Our null marker must not stay: it would replace their null object, of which no other copy is left.
+        let are_both_null = is_null(own) && is_null(object);
         match fate {
-            // Our null marker would replace their null object, of which no other copy is left.
-            _ if is_null(own) && is_null(object) && self.withholds(object) => Some(WriteFate::Withheld),
-            // The marker is deleted like every version that is known to have been removed there.
+            _ if are_both_null && self.withholds(object) => Some(WriteFate::Withheld),
+            // A marker that had arrived was removed there, so `repeat_deletions` deletes it.
             WriteFate::Undeleted if self.has_arrived(own) && theirs.iter().all(|it| it.id != own.id) => None,
-            WriteFate::Undeleted if self.keeps_removed => Some(WriteFate::Hidden),
+            WriteFate::Undeleted if self.keeps_removed && !are_both_null => Some(WriteFate::Hidden),
             _ => Some(fate),
         }
     }
@@ -204,7 +207,7 @@ impl SharedPast {
             && !self.waiting(&marker.key).any(deletes)
     }
 
-    /// Whether the operator keeps their version away, if we lack it.
+    /// Whether `--keep-removed` forbids copying this version back.
     fn withholds(&self, theirs: &PortableVersion) -> bool {
         self.keeps_removed && !self.is_new_origin && !self.is_new(theirs)
     }
@@ -231,8 +234,10 @@ impl SharedPast {
 
     pub fn plan(&self, ours: &[PortableVersion], theirs: &[PortableVersion]) -> KeyPlan {
         let (mut plan, mut others, mut removed) = (KeyPlan::default(), Vec::new(), Vec::new());
+        let mut is_withheld = false;
         for own in ours {
             let fate = self.marker_fate(own, ours, theirs);
+            is_withheld |= fate == Some(WriteFate::Withheld);
             match fate {
                 None | Some(WriteFate::Hidden) => others.push(own.clone()),
                 Some(_) => removed.push(own.clone()),
@@ -241,6 +246,7 @@ impl SharedPast {
             let listed = fate.filter(|fate| *fate != WriteFate::Withheld);
             plan.fates.extend(listed.map(|fate| (own.clone(), fate)));
         }
+        plan.uncovers_older = is_withheld && served(&others).is_some() && served(ours).is_none();
         self.plan_versions(&others, theirs, &mut plan);
         // A copy of their null version replaces our null marker by itself.
         let copies_null = (plan.steps.iter()).any(|step| matches!(step, KeyStep::Copy(it) if is_null(it)));
