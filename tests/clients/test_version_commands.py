@@ -156,6 +156,7 @@ def test_an_odd_key_is_not_taken_for_another(holdfast):
     assert holdfast("cat", odd) == odd
     holdfast("rm", "--version-id", "null", odd)
     assert holdfast.contents("photos") == {"ab": plain}
+    holdfast.put("hf://photos/a $(b)", "hidden")
     holdfast("rm", "hf://photos/a $(b)")
     assert "`holdfast undelete 'hf://photos/a $(b)'`" in holdfast("cat", "hf://photos/a $(b)", status=3)
 
