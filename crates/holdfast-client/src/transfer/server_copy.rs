@@ -76,7 +76,12 @@ async fn copy_once(
     // Users rotate a key by giving the bucket another one and copying in place, and then delete the old key.
     let keeps_key = is_key_at_stake
         && (from == to || has_key(s3, to, key).await?)
-        && has_default_key(s3, to, probes).await == Some(false);
+        && !has_default_key(s3, to, probes).await.ok_or_else(|| {
+            Error::new(
+                format!("{from} has a named key, and the store does not say whether the bucket has one of its own"),
+                "try again, or choose the copy's key with `--encryption source` or `--encryption bucket`",
+            )
+        })?;
     let mut headers = uncopied_headers(&source);
     headers.retain(|(name, _)| match name.as_str() {
         WEBSITE_REDIRECT => from == to,

@@ -115,7 +115,7 @@ impl StoredUser {
 
 impl StoredPolicy {
     /// 1 for the first text, and greater for each later one. Release 0.4.0 could not read a row with a counter, so a
-    /// replacement is dated a whole number of seconds after the creation, and that number counts.
+    /// replacement is dated a whole number of seconds after the creation. The version is 1 plus that number.
     ///
     /// Any other date is from that release. It also dated changes of tags, and called every text version 1.
     #[must_use]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::registry::{IDENTITY_TOMBSTONE, bucket_setting_name};
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState};
-use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::{DAMAGE_LEVEL, IDENTITY_LEVEL};
 use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::REMOTE_ADDRESSES;
 use serde_json::{Value, json};
@@ -71,6 +71,9 @@ pub async fn restore(
         saved.check_policies()?;
         if saved.needs_identity_level() {
             backend.require_level(IDENTITY_LEVEL)?;
+        }
+        if saved.identities.tests_versions_or_locks() {
+            backend.require_level(DAMAGE_LEVEL)?;
         }
     }
     let mut restore = AccessRestore {
