@@ -90,7 +90,7 @@ fn certificate_problem(fault: TlsFault) -> Option<(&'static str, &'static str)> 
         ),
         TlsFault::OtherName => (
             "the node's certificate is for another host name",
-            "use a host name from the certificate in the endpoint",
+            "use a host name from the certificate in the endpoint; if it has no subjectAltName, make one that has",
         ),
         TlsFault::Untrusted => (
             "the certificate is not trusted",

@@ -67,9 +67,8 @@ impl Viewpoint {
 
 /// The advice for a key that has matched nothing, if it looks like a pattern.
 pub fn pattern_advice(key: &str) -> Option<&'static str> {
-    key.contains(['*', '?']).then_some(
-        "* and ? are no wildcards in a key; `holdfast find --name` and `holdfast sync --include` take patterns",
-    )
+    key.contains(['*', '?'])
+        .then_some("* and ? are no wildcards in a key; `holdfast find --name` takes patterns")
 }
 
 async fn page_at(

@@ -57,8 +57,8 @@ pub struct SyncArgs {
     /// cheaper. What another program does write meanwhile can be lost
     #[arg(long)]
     pub sole_writer: bool,
-    /// Skip paths that match, both for copying and for deleting. * and ? also match slashes; may be
-    /// repeated
+    /// Skip paths that match as a whole, both for copying and for deleting. * and ? also match slashes. Write a
+    /// folder as NAME/; may be repeated
     #[arg(long, value_name = "PATTERN")]
     pub exclude: Vec<String>,
     /// Do not skip these paths, even if --exclude matches; may be repeated
@@ -111,10 +111,7 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
     if let Direction::Within { from, to } = &direction {
         refuse_overlap(&stores, from, to)?;
     }
-    let patterns = PathFilter {
-        exclude: sync.exclude,
-        include: sync.include,
-    };
+    let patterns = PathFilter::new(sync.exclude, sync.include);
     let pairs = load_pairs(&direction, &patterns, &stores);
     let mut syncer = Syncer {
         ends: Arc::new(SyncEnds {

@@ -11,6 +11,16 @@ pub struct PathFilter {
 }
 
 impl PathFilter {
+    /// An `--exclude` that ends in a slash covers all that is in that folder, since no synced path ends in one. An
+    /// `--include` does not, because rsync's `--include '*/'` selects no files.
+    pub fn new(exclude: Vec<String>, include: Vec<String>) -> Self {
+        let with_contents = |pattern: String| if pattern.ends_with('/') { pattern + "*" } else { pattern };
+        Self {
+            exclude: exclude.into_iter().map(with_contents).collect(),
+            include,
+        }
+    }
+
     pub fn includes(&self, path: &str) -> bool {
         let any = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, path));
         !any(&self.exclude) || any(&self.include)
@@ -71,6 +81,14 @@ mod tests {
         }
         let (pattern, path) = ("*a".repeat(200), "a".repeat(5_000) + "b");
         assert!(!matches(&pattern, &path), "and in time");
+    }
+
+    /// `--exclude cache/` matched nothing, so `--delete` removed what it was meant to protect.
+    #[test]
+    fn an_excluded_folder_covers_its_contents() {
+        let patterns = PathFilter::new(vec!["cache/".to_owned()], vec!["*/".to_owned()]);
+        let paths = ["cache/a", "cache/sub/b", "cache", "cached/a"];
+        assert_eq!(paths.map(|path| patterns.includes(path)), [false, false, true, true]);
     }
 
     #[test]

@@ -296,7 +296,7 @@ impl Failback {
             let there = if is_open_there {
                 "takes writes"
             } else {
-                "may be too, until you promote it again"
+                "may be too, until you run the command again; to give up, promote that one first"
             };
             let state = format!("hf://{} is read-only, and {} {there}", self.origin.name, self.target);
             return Err(failure.changes(Changes::Partial(state)));
