@@ -31,8 +31,8 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInCountsBesideHome, &[Plain], &[Pause, SlowDisk, FalseNews], 1),
     (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 2),
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 4),
-    (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 22),
-    (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 43),
+    (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 4),
+    (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 40),
     (Planted::PresentLifeForgotten, &[Collection], &[PowerCut], 1),
     (Planted::AbandonedKept, &[Collection], &[Kill], 0),
     (Planted::WrittenWhileReadUncounted, &[Plain], &[Kill, SlowDisk, Partition], 19),
@@ -77,13 +77,13 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::TwoFragmentsOnOneDisk, &[FiveCopies], &[ShiftingOutage], 0),
     (Planted::FragmentStandInIgnoresHosts, &[FiveCopies, Hosts], &[HostPowerCut, Kill], 27),
     (Planted::FallbackNeedsThreeHosts, &[FiveCopies, BudgetSpent], &[HostCutOff], 9),
-    (Planted::FillingWaitsForThree, &[FiveCopies, BudgetSpent], &[Kill], 9),
-    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 11),
+    (Planted::FillingWaitsForThree, &[FiveCopies, BudgetSpent], &[Kill], 8),
+    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 3),
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 1),
     (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 14),
-    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 5),
+    (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 6),
 ];
 
 #[must_use]
