@@ -275,8 +275,11 @@ def test_a_call_goes_to_another_node_only_when_that_is_safe(cluster, site, clien
         fresh(url).put_object("kept", "one", b"1")
         assert failure(Unavailable, fresh(url).put_object, "kept", "one", io.BytesIO(b"2")).state_changed is False
 
-    os.kill(json.loads((cluster.data / "node-0/process.json").read_text())["pid"], signal.SIGSTOP)
+    pid = json.loads((cluster.data / "node-0/process.json").read_text())["pid"]
+    os.kill(pid, signal.SIGSTOP)
     try:
+        # The signal is asynchronous, so under load a thread could still answer.
+        until(lambda: all("\nState:\tT" in thread.read_text() for thread in Path(f"/proc/{pid}/task").glob("*/status")))
         assert fresh(timeout_s=3).stats()["node"]["name"] == "node-1"
         assert failure(Unavailable, fresh(timeout_s=1).put_object, "kept", "two", b"2").state_changed is None
     finally:

@@ -102,15 +102,16 @@ def test_a_rewind_undoes_a_mistake_and_destroys_nothing(holdfast, work):
 
 
 @pytest.mark.soak
-def test_versions_are_read_undeleted_and_removed_by_id(holdfast, work):
+def test_versions_are_read_undeleted_and_removed_by_id(holdfast, cluster, work):
     holdfast("bucket", "set", "photos", "--versioning")
     uri, large = "hf://photos/film", random.Random(1).randbytes(20 * MIB)
     (work / "large").write_bytes(large)
     holdfast("cp", "large", uri)
     holdfast.put(uri, "second")
     holdfast.put(f"{uri}-other", "a longer key")
-    for _ in range(2):
-        holdfast("rm", uri)
+    holdfast("rm", uri)
+    # `rm` adds no marker above another, but S3's clients do.
+    cluster.s3().delete_object(Bucket="photos", Key="film")
     history = holdfast.json("history", uri)
     assert [(one["latest"], one["delete_marker"]) for one in history] == [(True, True), (False, True), (False, False), (False, False)]
     marker, _, second, first = (one["version_id"] for one in history)
