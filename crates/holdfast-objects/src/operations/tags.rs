@@ -83,11 +83,23 @@ impl ObjectRef<'_> {
         for _ in 0..CHANGE_ATTEMPTS_MAX {
             let found = self.get(WantedBodies::None).await?;
             let change = Change::Tags(tags.encode());
-            if self.amend((found.version, &found.sibling), change, false).await? {
+            let is_amended = self.amend((found.version, &found.sibling), change, false).await?;
+            if is_amended && !self.is_covered_by_copy(&found).await {
                 return Ok(found);
             }
         }
         Err(CONTENDED)
+    }
+
+    /// Whether another version with the same bytes has become current since `found` was read as the current one. A copy in
+    /// place that committed just before our amendment has the old tags, so it must be amended, too (rule J5).
+    async fn is_covered_by_copy(self, found: &FoundObject) -> bool {
+        if self.version.is_some() || !self.bucket.settings.versioning.has_versions() {
+            return false;
+        }
+        // The amendment has taken effect, so a failed read must not fail the request.
+        let current = self.get(WantedBodies::None).await;
+        current.is_ok_and(|now| now.version != found.version && now.sibling.content.etag == found.sibling.content.etag)
     }
 
     async fn write_tag_line(self, tags: &Tags) -> BackendResult<FoundObject> {
