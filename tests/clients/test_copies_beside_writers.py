@@ -440,3 +440,19 @@ def test_a_retried_copy_in_place_is_applied_once(site):
     answer = s3.copy_object(**where, CopySource=where, MetadataDirective="REPLACE", IfMatch=etag)
     assert answer["ResponseMetadata"]["RetryAttempts"] == 1
     assert len(s3.list_object_versions(Bucket="files")["Versions"]) == 2
+
+
+@pytest.mark.soak
+def test_a_change_of_tags_follows_a_copy_in_place_that_overtakes_it(site):
+    """The change read the old version, the copy committed, and the change then reached only the version below the copy."""
+    tagger, copier, tags = site.s3(), site.s3(), [{"Key": "t", "Value": "keep"}]
+    tagger.create_bucket(Bucket="photos")
+    tagger.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
+    with ThreadPoolExecutor(1) as pool:
+        for number in range(100):
+            at = {"Bucket": "photos", "Key": f"k{number}"}
+            etag = tagger.put_object(**at, Body=b"x", Tagging="t=expire")["ETag"]
+            copy = pool.submit(copier.copy_object, **at, CopySource=at, MetadataDirective="REPLACE", IfMatch=etag)
+            tagger.put_object_tagging(**at, Tagging={"TagSet": tags})
+            assert copy.exception() is None or copy.exception().response["Error"]["Code"] == "PreconditionFailed"
+            assert tagger.get_object_tagging(**at)["TagSet"] == tags
