@@ -54,7 +54,7 @@ pub struct ApiConfig {
     pub presigned_v2: bool,
     /// Certificate and key. `None`: plain HTTP.
     pub tls: Option<TlsFiles>,
-    /// Certificates for host names that the one of `tls` does not cover.
+    /// Additional certificates, selected by SNI for host names that the main certificate in `tls` does not cover.
     pub further_certificates: Vec<TlsFiles>,
     /// The file that contains the master key. `None`: the cluster stores one itself.
     pub master_key_file: Option<PathBuf>,

@@ -66,7 +66,7 @@ async fn copy_once(
 ) -> Result<CopiedObject, Error> {
     let s3 = &target.s3;
     let source = match s3.send(head(from)?).await {
-        // Only the answer to a GET says why it has failed.
+        // The response to a HEAD has no error body, so we repeat a failed one as a GET to learn the cause.
         Err(error) if error.kind != ErrorKind::Unavailable => s3.send(S3Request::version(Method::Get, from)?).await,
         answer => answer,
     }?;

@@ -11,7 +11,8 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 
 impl Caller {
-    /// Refuses an action that any policy of the client denies. `name` is the role to assume, and else the client's user.
+    /// Refuses an action that any policy of the client denies. `name` is the action's resource: the role for
+    /// `AssumeRole`, and otherwise the client's user.
     pub(crate) fn require_undenied(&self, backend: &Backend, action: IdentityAction, name: &str) -> BackendResult<()> {
         if !self.has_policy() {
             return Ok(());

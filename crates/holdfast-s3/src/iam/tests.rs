@@ -130,7 +130,7 @@ fn answers_escape_text_and_encode_documents() {
     assert_eq!(error_answer(&NoSuchEntity.because("Gone."), "1").status(), 404);
 }
 
-/// An operator that kept its rights under such a `Deny` could still do the action.
+/// Operators pass every check of IAM, so a `Deny` of a served action must end their operator rights, or it would have no effect.
 #[test]
 fn a_denial_of_any_served_action_unmakes_an_operator() {
     use crate::policy::{AccessPolicy, IdentityAction, Permission, PolicyHolder, PolicyRequest};

@@ -33,7 +33,7 @@ pub(super) struct AdminRequest {
     pub(super) query: String,
     /// Identifies the client. It becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
-    /// For the conditions of policies. A gateway of release 0.4.0 does not send it.
+    /// The facts about the client's request that policy conditions test. A gateway of release 0.4.0 omits this field.
     #[serde(default)]
     pub(super) source: ForwardedSource,
     #[serde(skip)]

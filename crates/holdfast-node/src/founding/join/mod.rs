@@ -146,7 +146,7 @@ pub async fn join_existing(config: JoinConfig, own: ClusterId) -> Result<Founded
     }
 }
 
-/// Waits until a seed proves the credential for another cluster than `own`.
+/// Polls the seed addresses until one authenticates with our join credential and belongs to a cluster other than `own`.
 async fn find_other_cluster(config: &JoinConfig, own: ClusterId) -> SeedAddress {
     let own_address = &config.description.node_address;
     loop {

@@ -16,7 +16,7 @@ use crate::runtime::RunningNode;
 
 /// A waiting node asks every three seconds. The rest of this time lets an admitted one start.
 const REQUEST_VALID_FOR: Duration = Duration::from_secs(30);
-/// An approval outlasts some retries, because the node's answer may be lost.
+/// An operator's approval stays valid for several join attempts, because our reply to the joining node may be lost.
 const APPROVAL_VALID_FOR: Duration = Duration::from_secs(120);
 
 /// A node that has proved the cluster secret, and has the address of a member.

@@ -30,7 +30,8 @@ pub(super) struct Counterparts {
     pub(super) policies: Stamps,
     groups: Stamps,
     pub(super) users: Stamps,
-    /// The users that exist here or have a row in the backup, but no counterpart. Their keys, quotas and trusts are left out.
+    /// The names under which the backup's user has no matching user in this cluster, such as a namesake's. The restore
+    /// skips their keys, quotas and role trusts.
     pub(super) strangers: BTreeSet<String>,
     /// Whether this cluster has exactly the backup's policies now.
     pub(super) has_same_policies: bool,

@@ -38,5 +38,5 @@ pub use job::report_halt;
 
 /// Imports keep failing, or wait for an operator. The condition counts their buckets.
 pub const IMPORT_STALLED: &str = "import_stalled";
-/// MinIO has used a volume after its import. The detail names the volume.
+/// The condition that MinIO has written to a volume after the volume was imported. Its detail is the volume's path.
 pub const IMPORT_OUTDATED: &str = "import_outdated";

@@ -176,7 +176,7 @@ impl SyncEnds {
         Ok(moved)
     }
 
-    /// It succeeds, too, if another program has deleted the path.
+    /// Deletes a path of the target. A path that another program has already deleted counts as a success.
     pub async fn delete(&self, path: &str, seen: &FileInfo) -> Result<(), Error> {
         match &self.direction {
             Direction::Up { to, .. } | Direction::Within { to, .. } => {

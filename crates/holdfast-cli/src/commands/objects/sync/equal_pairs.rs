@@ -18,9 +18,10 @@ use crate::commands::objects::sync::listing::FileInfo;
 /// File systems round times. A file that is younger than this could be written again without a new `ctime`.
 const SETTLED_AFTER_S: u64 = 2;
 
-/// A sync of `/snapshots/DATE` has another file each day. So only the most recently used files of a prefix are kept.
+/// The most cache files for one bucket prefix; the least recently used are deleted. A sync from `/snapshots/DATE` would
+/// otherwise leave a new cache file each day.
 const FILES_PER_PREFIX_MAX: usize = 4;
-/// A monthly sync still finds its file.
+/// Unused cache files are deleted at this age, which is long enough for a monthly sync.
 const UNUSED_FILE_AGE_MAX: Duration = Duration::from_secs(40 * 86_400);
 
 /// A hash of a path, and of the states of its two sides.
