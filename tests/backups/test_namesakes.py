@@ -62,6 +62,12 @@ def test_a_body_is_not_reused_if_its_key_cannot_be_looked_up(archive: Archive, n
     assert gap.startswith("photos/erased ")
 
 
+def unusual_warnings(output: str) -> list[str]:
+    """Leaves out what every restore under a new name says on a single node."""
+    usual = ("by name does not hold", "asks for 3 copies", "--master-key-file")
+    return [line for line in output.splitlines() if "warning" in line and not any(text in line for text in usual)]
+
+
 @pytest.mark.soak
 def test_a_restore_warns_of_erased_objects_although_a_new_key_has_the_name(site: Site, archive: Archive) -> None:
     """The warning came only while no key had the name, so erased objects returned without a word."""
@@ -69,12 +75,12 @@ def test_a_restore_warns_of_erased_objects_although_a_new_key_has_the_name(site:
     put(photos(site), "photos", "erased", ServerSideEncryption="aws:kms", SSEKMSKeyId="alias/shredded")
     archive.create()
     restore = ["restore", "--bucket", "photos", "--as", "copy"]
-    assert "uses the encryption key" not in archive.said(*restore, "--dry-run")
+    assert not unusual_warnings(archive.said(*restore, "--dry-run"))
     site.holdfast("encryption-key", "delete", "shredded", "--yes")
     assert "the encryption key shredded was deleted here" in archive.said(*restore, "--dry-run")
     site.holdfast("encryption-key", "create", "shredded")
     assert "copy uses the encryption key shredded, and the key of that name here is not the backup's" in archive.said(*restore)
-    assert "uses the encryption key" not in archive.said(*restore)
+    assert not unusual_warnings(archive.said(*restore))
 
 
 @pytest.mark.soak

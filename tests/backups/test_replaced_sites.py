@@ -8,7 +8,7 @@ from fixtures.cluster import until
 from fixtures.comparison import inventory, read
 from fixtures.contents import put, put_many, tag_set
 from fixtures.faulty_proxy import Request, error
-from fixtures.site import wait_for_status
+from fixtures.site import Site, wait_for_status
 from test_failback import PHOTOS, Sites, sites  # noqa: F401
 from test_replication import PARTLY, assert_equal, is_sent, keys_of, replicate, versioned_bucket, wait_for
 
@@ -149,6 +149,23 @@ def test_a_failback_uncovers_no_older_version_in_place_of_a_withheld_one(sites):
 
 
 @soak
+def test_a_repeated_undeletion_uncovers_no_older_version_either(sites):  # noqa: F811
+    """The origin had removed the version below the marker, and so served one that neither site had served."""
+    a, b, first = versioned_bucket(sites.first), sites.b, sites.first
+    a.put_object(**PHOTOS, Key="k", Body=b"older")
+    newer = a.put_object(**PHOTOS, Key="k", Body=b"newer")["VersionId"]
+    marker = a.delete_object(**PHOTOS, Key="k")["VersionId"]
+    sites.replicate()
+    a.delete_object(**PHOTOS, Key="k", VersionId=newer)
+    sites.promote()
+    b.delete_object(**PHOTOS, Key="k", VersionId=marker)
+
+    refused = first.holdfast(*sites.command, "--yes", "--keep-removed", check=False)
+    assert refused.returncode == 1 and "would bring back an older version" in refused.stderr
+    assert (keys_of(a, "photos"), read(b, "photos", "k")) == ([], b"newer")
+
+
+@soak
 @short_days
 @pytest.mark.parametrize(("missing", "removed"), [("--delete-missing", "--restore-removed"), ("--keep-missing", "--keep-removed")])
 def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, missing, removed):  # noqa: F811
@@ -179,17 +196,20 @@ def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, mi
 
 @soak
 @pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=10", "message_life_ms=1000"])
-def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites):  # noqa: F811
+def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites, old_binary):  # noqa: F811
     """The move was queued like a client's change, so a failback reverted what clients had retagged at the replica."""
     a, b = sites.a, sites.b
     a.create_bucket(**PHOTOS)
     put(a, "photos", "k")
     sites.replicate()
-    a.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
-    sites.promote()
+    # Only an earlier release still writes side records.
+    with Site(old_binary, sites.first.cluster, sites.first.work).gateway() as gateway:
+        sites.first.s3(gateway).put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
+        sites.promote()
     b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
     log = sites.first.cluster.data / "node-0/log"
     wait_for_status(log.read_text, lambda text: "keeps all tags and ACLs with its objects" in text)
+    assert "Moved" in log.read_text(), "the bucket had no lines to move"
     assert sites.fail_back()[0] == {}
     assert [s3.get_object_tagging(**PHOTOS, Key="k")["TagSet"] for s3 in (a, b)] == [tag_set(t="keep")["TagSet"]] * 2
 

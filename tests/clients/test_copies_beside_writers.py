@@ -13,6 +13,7 @@ from fixtures.faulty_proxy import Answer, answer_of, error, proxying
 pytestmark = pytest.mark.cluster(nodes=1)
 PARTLY = 6
 MIB = 1 << 20
+SAME_TAGS = "x-holdfast-if-same-tags"
 UNDER_KEY = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "invoices"}
 
 
@@ -442,17 +443,49 @@ def test_a_retried_copy_in_place_is_applied_once(site):
     assert len(s3.list_object_versions(Bucket="files")["Versions"]) == 2
 
 
-@pytest.mark.soak
-def test_a_change_of_tags_follows_a_copy_in_place_that_overtakes_it(site):
-    """The change read the old version, the copy committed, and the change then reached only the version below the copy."""
+@pytest.mark.parametrize("is_versioned", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("encryption", [{}, pytest.param(UNDER_KEY, marks=pytest.mark.soak)], ids=["same ETag", "new ETag"])
+def test_a_change_of_tags_follows_a_copy_in_place_that_overtakes_it(site, is_versioned, encryption):
+    """The change read the old object, the copy committed, and the change then reached only what the copy had replaced."""
     tagger, copier, tags = site.s3(), site.s3(), [{"Key": "t", "Value": "keep"}]
     tagger.create_bucket(Bucket="photos")
-    tagger.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
+    site.holdfast("encryption-key", "create", "invoices")
+    if is_versioned:
+        tagger.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
     with ThreadPoolExecutor(1) as pool:
         for number in range(100):
             at = {"Bucket": "photos", "Key": f"k{number}"}
             etag = tagger.put_object(**at, Body=b"x", Tagging="t=expire")["ETag"]
-            copy = pool.submit(copier.copy_object, **at, CopySource=at, MetadataDirective="REPLACE", IfMatch=etag)
+            copy = pool.submit(copier.copy_object, **at, CopySource=at, MetadataDirective="REPLACE", IfMatch=etag, **encryption)
             tagger.put_object_tagging(**at, Tagging={"TagSet": tags})
+            assert copy.exception() is None or copy.exception().response["Error"]["Code"] == "PreconditionFailed"
+            assert tagger.get_object_tagging(**at)["TagSet"] == tags
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("is_versioned", [False, True])
+def test_a_copy_in_parts_onto_itself_undoes_no_change_of_tags(site, is_versioned):
+    """Only the client compared the tags, before it sent the completion."""
+    tagger, copier, tags = site.s3(), site.s3(), [{"Key": "t", "Value": "keep"}]
+    tagger.create_bucket(Bucket="photos")
+    if is_versioned:
+        tagger.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
+    copier.meta.events.register("before-sign.s3.CompleteMultipartUpload", lambda request, **_: request.headers.add_header(SAME_TAGS, "true"))
+
+    def begin(key):
+        at = {"Bucket": "photos", "Key": key}
+        etag = tagger.put_object(**at, Body=b"x", Tagging="t=expire")["ETag"]
+        upload = at | {"UploadId": copier.create_multipart_upload(**at, Tagging="t=expire")["UploadId"]}
+        part = {"PartNumber": 1, "ETag": copier.upload_part_copy(**upload, PartNumber=1, CopySource=at)["CopyPartResult"]["ETag"]}
+        return at, lambda: copier.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]}, IfMatch=etag)
+
+    _, complete = begin("undisturbed")
+    assert complete()["ETag"].endswith('-1"')
+    with ThreadPoolExecutor(1) as pool:
+        for number in range(100):
+            at, complete = begin(f"k{number}")
+            copy = pool.submit(complete) if number else None
+            tagger.put_object_tagging(**at, Tagging={"TagSet": tags})
+            copy = copy or pool.submit(complete)
             assert copy.exception() is None or copy.exception().response["Error"]["Code"] == "PreconditionFailed"
             assert tagger.get_object_tagging(**at)["TagSet"] == tags

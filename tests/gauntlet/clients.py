@@ -37,12 +37,12 @@ class Inapplicable(Exception):
 
 
 @contextmanager
-def writing(key, state, adds_version=False):
+def writing(key, state, may_rank_low=False):
     """Tells the oracle the outcome of the enclosed request. `state` is the key's state if the request takes effect."""
     try:
         yield
     except Unknown:
-        if adds_version and key.has_versions and not key.name.endswith(CONDITIONAL_SUFFIX):
+        if may_rank_low and key.has_versions and not key.name.endswith(CONDITIONAL_SUFFIX):
             key.doubt(*key.with_lower_rank(state[-1]))
         key.doubt(state)
         raise
@@ -123,7 +123,7 @@ class Client:
         return version._replace(is_held=draw([False, False, True]), retention=retention)
 
     def create(self, key, version, request):
-        with writing(key, key.after_put(version), adds_version=True):
+        with writing(key, key.after_put(version), may_rank_low=self.store.has_early_ticks()):
             reply = request()
         etag = reply.headers["etag"] or reply.xml().findtext("ETag")
         # A slow copy or completion sends its headers before the version id is known.
@@ -131,7 +131,7 @@ class Client:
         key.acknowledge((*key.state[:-1], version._replace(id=version_id, etag=etag)))
 
     def hide(self, key, request):
-        with writing(key, key.after_delete(), adds_version=True):
+        with writing(key, key.after_delete(), may_rank_low=self.store.has_early_ticks()):
             reply = request()
         if key.has_versions:
             key.acknowledge((*key.state[:-1], key.state[-1]._replace(id=reply.version_id())))

@@ -50,6 +50,7 @@ class Nemesis:
             self.tally.fault("upgrade", server.host)
             server.power_off() if server is servers[0] else server.stop()
             server.binary = binary
+            self.cluster.store.early_ticks_until = time.monotonic() + 20
             self.cluster.store.is_upgraded = server is servers[-1]
             server.power_on()
             self.cluster.settle()

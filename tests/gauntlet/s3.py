@@ -95,6 +95,11 @@ class Store:
         self.tally, self.machines, self.signer, self.timeout_s = tally, machines, signer, timeout_s
         # While a machine runs the last release, an internal error only counts as an unknown outcome.
         self.is_upgraded = True
+        self.early_ticks_until = 0.0
+
+    def has_early_ticks(self):
+        """Whether a node of release 0.4.0 may have dated a version in the future, which it does for 20 s after a start."""
+        return not self.is_upgraded or time.monotonic() < self.early_ticks_until
 
     def send(self, method, path, body=b"", headers=None, ok=(200, 204), is_rest=False, **parameters):
         query = urlencode({name: value for name, value in parameters.items() if value is not None}, quote_via=quote)

@@ -62,6 +62,8 @@ def test_the_sizes_of_policies_and_names(site):
         assert_refused(site, "10240", "PATCH", holder, {"inline_policies": {"second": policy_of_size(5 * 1024 + 1)}})
     assert_refused(site, "128", "PUT", "policies/" + "p" * 129, READ)
     assert_refused(site, "128", "PUT", "groups/" + "g" * 129, {})
+    for path, body in [("policies/app:read", READ), ("groups/Data%20Team", {}), ("users/j%C3%BCrgen", {})]:
+        assert_refused(site, "letters", "PUT", path, body)
 
 
 @pytest.mark.heavy

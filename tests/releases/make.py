@@ -57,7 +57,7 @@ def store_versions(s3, environment):
     s3.create_bucket(Bucket="versioned", ObjectOwnership="ObjectWriter")
     null = put_kept("versioned", "text", b"before versioning", Tagging="made=first")
     s3.put_object_tagging(Bucket="versioned", Key="text", Tagging={"TagSet": [{"Key": "made", "Value": "beside"}]})
-    step("tags that are still moving", "s3 get_object_tagging", {"TagSet": [{"Key": "made", "Value": "beside"}]}, **null)
+    step("tags that changed before versioning", "s3 get_object_tagging", {"TagSet": [{"Key": "made", "Value": "beside"}]}, **null)
     set_versioning("versioned", "Enabled")
     amended = put_kept("versioned", "text", b"holdfast" * 5000, Tagging="made=first", ACL="public-read")
     s3.put_object_tagging(**amended, Tagging={"TagSet": [{"Key": "made", "Value": "later"}]})

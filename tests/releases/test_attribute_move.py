@@ -4,6 +4,7 @@ The bucket `shared` of that release's archive has changed tags, deleted tags, a 
 """
 
 import json
+import os
 import re
 import subprocess
 import urllib.error
@@ -87,7 +88,6 @@ def test_a_bucket_moves_when_it_gets_versioning(binary, archive):
     with started(binary, archive, is_fast=False) as cluster:
         s3 = cluster.s3()
         assert_attributes(cluster, TAGS, UNSIGNED_STATUS)
-        assert {file.read_text() for file in cluster.data.glob("*/data/store/FORMAT")} == {"holdfast-store 1\n"}
         enable_versioning(cluster, BUCKET)
         assert_attributes(cluster, TAGS, UNSIGNED_STATUS)
         # A change during the move wins over its line, and the job must not undo it.
@@ -103,9 +103,24 @@ def test_a_bucket_moves_when_it_gets_versioning(binary, archive):
         assert_attributes(cluster, TAGS, statuses, VersionId="null")
 
 
-def test_other_buckets_follow_a_day_after_the_first_use_of_versions(binary, archive):
+def test_a_backup_reads_side_records(binary, archive):
+    with started(binary, archive, is_fast=False) as cluster:
+        # With this many keys, the export lists the side records instead of reading each.
+        for number in range(8):
+            cluster.s3().put_object(Bucket=BUCKET, Key=str(number))
+        environment = os.environ | cluster.environment
+        place = [archive / "backups", "--key-file", archive / "backup-key"]
+        for command in (["backup", "key", place[2]], ["backup", "create", *place, "--new-archive"], ["restore", *place, "--bucket", BUCKET, "--as", "copy"]):
+            subprocess.run([binary, *command], env=environment, check=True, capture_output=True)
+        assert not log_lines(cluster, "Moved")
+        restored = {key: cluster.s3().get_object_tagging(Bucket="copy", Key=key)["TagSet"] for key in TAGS}
+        assert {key: {tag["Key"]: tag["Value"] for tag in tags} for key, tags in restored.items()} == TAGS
+        grants = {key: len(cluster.s3().get_object_acl(Bucket="copy", Key=key)["Grants"]) for key in UNSIGNED_STATUS}
+        assert grants == {key: 2 if status == 200 else 1 for key, status in UNSIGNED_STATUS.items()}
+
+
+def test_other_buckets_move_by_themselves(binary, archive):
     with started(binary, archive, is_fast=True) as cluster:
-        enable_versioning(cluster, "empty")
         await_move(cluster, TAGS, UNSIGNED_STATUS)
         s3 = cluster.s3()
         assert "Status" not in s3.get_bucket_versioning(Bucket=BUCKET)

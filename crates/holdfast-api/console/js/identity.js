@@ -41,7 +41,7 @@ export function ticks(label, chosen = [], known) {
   const unknown = without(chosen, known.map(({ name }) => name)).map((name) => ({ name }));
   const all = [...unknown, ...known].sort((a, b) => Number(a.built_in ?? false) - Number(b.built_in ?? false));
   const [list, rest] = [h("div"), h("small", { role: "status" })];
-  const filter = text(`Find ${label.toLowerCase()}`, { type: "search", on: { input: draw } });
+  const filter = text(`Find ${label.toLowerCase()}`, { type: "search", on: { input: draw, keydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && event.preventDefault() } });
   /** @type {(item: Named) => HTMLElement} */
   const box = ({ name, makes_operator: makesOperator }) => {
     const { node, input, value } = checkbox(name, ticked.has(name));

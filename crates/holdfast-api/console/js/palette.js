@@ -4,6 +4,7 @@
 import { get } from "./api.js";
 import { h, put } from "./dom.js";
 import { findInBuckets } from "./files/find.js";
+import { isFolderMarker } from "./files/listing.js";
 import { visible } from "./files/names.js";
 import { bytes, counted } from "./format.js";
 import { live } from "./live.js";
@@ -84,7 +85,7 @@ export function open({ session, signOut }) {
   }
 
   function objectEntry({ bucket, key, size }) {
-    const isFolder = key.endsWith("/") && !size;
+    const isFolder = isFolderMarker(key, size);
     const path = isFolder ? paths.bucket(bucket, { prefix: key }) : paths.object(bucket, key);
     return { title: `${bucket}/${visible(key)}`, kind: isFolder ? "folder" : bytes(size), act: () => go(path) };
   }

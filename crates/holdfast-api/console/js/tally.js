@@ -3,6 +3,7 @@
 
 import { get } from "./api.js";
 import { h, put } from "./dom.js";
+import { isFolderMarker } from "./files/listing.js";
 import { bytes, counted } from "./format.js";
 import { explain } from "./notice.js";
 import { restPath } from "./versions.js";
@@ -25,15 +26,16 @@ function tally(read, words, leaving) {
   let totals = { count: 0, bytes: 0, markers: 0 };
   /** @type {object | null} */
   let position = {};
+  let [wasAsked, isStale] = [false, false];
 
   /** @type {(isCounting: boolean, note?: string) => void} */
   function show(isCounting, note = "") {
     // Screen readers hear the result, and not each step.
     element.ariaBusy = String(isCounting);
-    put(figures, position && "At least ", words(totals), note && `. ${note}`);
+    put(figures, position && "At least ", words(totals), isStale && ", before the last changes", note && `. ${note}`);
     if (!position && document.activeElement === action) element.focus();
-    [progress.hidden, action.hidden] = [!isCounting, !position];
-    put(action, isCounting ? "Stop counting" : "Count more");
+    [progress.hidden, action.hidden] = [!isCounting, !position && !isStale];
+    put(action, isCounting ? "Stop counting" : isStale ? "Count again" : "Count more");
   }
 
   /** @param {number} pages */
@@ -42,6 +44,8 @@ function tally(read, words, leaving) {
     const own = running = new AbortController();
     const [signal, isAsked] = [AbortSignal.any([own.signal, leaving]), pages > 1];
     let note = "";
+    wasAsked ||= isAsked;
+    if (isStale) [totals, position, isStale] = [{ count: 0, bytes: 0, markers: 0 }, {}, false];
     try {
       for (let left = pages; position && left > 0; left -= 1) {
         if (isAsked) show(true);
@@ -61,6 +65,9 @@ function tally(read, words, leaving) {
   }
 
   function restart() {
+    // A count that somebody has waited for is kept, and marked as outdated.
+    isStale = wasAsked;
+    if (isStale) return show(!progress.hidden);
     [totals, position] = [{ count: 0, bytes: 0, markers: 0 }, {}];
     action.hidden = true;
     run(1);
@@ -76,7 +83,7 @@ function tally(read, words, leaving) {
 export const folderTally = (bucket, prefix, leaving) => tally(async (position, signal) => {
   /** @type {import("./files/listing.js").Page} */
   const { objects, next } = await get(restPath(bucket, "objects"), { prefix, ...position }, signal);
-  return { sizes: objects.filter(({ key, size }) => size > 0 || !key.endsWith("/")).map(({ size }) => size), markers: 0, next: next ? { after: next } : null };
+  return { sizes: objects.filter(({ key, size }) => !isFolderMarker(key, size)).map(({ size }) => size), markers: 0, next: next ? { after: next } : null };
 }, (totals) => `${counted(totals.count, "object")}, ${bytes(totals.bytes)}`, leaving);
 
 /** @type {(bucket: string, key: string, leaving: AbortSignal) => Tally} */

@@ -38,7 +38,7 @@ function protectionOf({ protection, members_are_disks: areDisks, members, backup
   const isReduced = disks < healthyDisks || hosts < healthyHosts;
   // One disk is a choice, and only a backup can protect it.
   if (!isReduced && members.filter(({ role }) => role === "serving").length === 1 && members.every(({ up, role }) => up || role !== "serving")) {
-    const isBackedUp = backup?.last_whole && !isBackupOld(findings);
+    const isBackedUp = backup?.last_whole && !isBackupOld(findings) && !findings.some(({ kind }) => kind === "single_copy");
     return isBackedUp ? ["good", "One disk and a backup", "Losing the disk would lose what was written since the backup."]
       : ["away", "One disk", "Only a recent backup would survive its loss."];
   }

@@ -218,14 +218,6 @@ async fn an_acl_ends_with_its_version() {
     let mut headers = http::HeaderMap::new();
     headers.insert("x-amz-acl", http::HeaderValue::from_static("public-read"));
     let public = RequestedAcl::from_headers(&headers).unwrap().unwrap();
-    let side = backend
-        .client_for(operator)
-        .bucket("_beside")
-        .await
-        .unwrap()
-        .unwrap()
-        .settings;
-    let mut bytes = Vec::new();
     for _ in 0..2 {
         object.put(body("abc"), Vec::new(), options()).await.unwrap();
         assert!(matches!(
@@ -234,9 +226,10 @@ async fn an_acl_ends_with_its_version() {
         ));
         object.set_acl(&Caller::default(), &public).await.unwrap();
         ObjectRef::of(&opened).get(WantedBodies::None).await.unwrap();
-        bytes.push(backend.client_for(operator).count(side).await.unwrap().bytes);
     }
-    assert!(bytes[0] > 0 && bytes[0] == bytes[1], "{bytes:?}");
-    object.delete(options()).await.unwrap();
-    assert_eq!(backend.client_for(operator).count(side).await.unwrap().objects, 0);
+    let side = backend.client_for(operator).bucket("_beside").await.unwrap().unwrap();
+    assert_eq!(
+        backend.client_for(operator).count(side.settings).await.unwrap().objects,
+        0
+    );
 }

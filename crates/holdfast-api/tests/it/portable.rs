@@ -313,7 +313,7 @@ fn no_received_version_replaces_a_locked_null_version() {
 }
 
 #[test]
-fn siblings_and_side_records_return() {
+fn siblings_and_changed_tags_return() {
     let source = &cluster(Versioning::Off, ImportState::Never);
     let target = &cluster(Versioning::Off, ImportState::Restoring);
     let path = "/v1/buckets/things/objects/k";
@@ -322,8 +322,6 @@ fn siblings_and_side_records_return() {
     for body in [&b"hidden"[..], b"shown"] {
         assert_eq!(request(source, "PUT", path, &seen, body).status, 201);
     }
-    // With this many keys, the export lists the side records instead of reading each.
-    (0..8).for_each(|number| drop(ok(call("PUT", &format!("/things/{number}")), source)));
     let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
     ok(call("PUT", "/things/k").query("tagging", "").body(tags), source);
     restore(source, target);

@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use holdfast_s3::encoding::binary::hex;
+use holdfast_s3::model::evidence::IF_SAME_TAGS_HEADER;
 use jiff::Timestamp;
 use reqwest::{Client, Response, Url};
 use rusty_s3::{Bucket, UrlStyle};
@@ -215,9 +216,10 @@ impl S3Client {
         }
     }
 
-    /// Adds `If-Match`, unless the caller has already set one.
-    pub(crate) fn also_matching(&self, etag: &str) -> Self {
+    /// Adds the conditions of a copy onto itself. An `If-Match` that the caller has set stays.
+    pub(crate) fn for_copy_in_place(&self, etag: &str) -> Self {
         let mut conditions = self.conditions.clone();
+        conditions.push((IF_SAME_TAGS_HEADER, "true".to_owned()));
         if conditions.iter().all(|(name, _)| *name != "if-match") {
             conditions.push(("if-match", etag.to_owned()));
         }

@@ -89,7 +89,7 @@ async fn copy_once(
     });
     let mut target = target.clone();
     if from == to {
-        target.s3 = Arc::new(s3.also_matching(&etag));
+        target.s3 = Arc::new(s3.for_copy_in_place(&etag));
     }
     let attempt = ObjectCopy {
         from,
@@ -191,7 +191,7 @@ impl ObjectCopy<'_> {
         let completed = async {
             let etags: Vec<_> = parts.buffered(PARTS_AT_ONCE).try_collect().await?;
             if from == to {
-                // The condition of a completion does not cover tags, so we read them again just before it.
+                // A put of the same bytes may have changed the metadata, and only Holdfast 0.5.0 compares the tags.
                 let s3 = &self.target.s3;
                 let (mut before, mut now) = (kept, kept_headers(s3, from, &s3.send(head(from)?).await?).await?);
                 before.sort();

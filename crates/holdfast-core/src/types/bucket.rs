@@ -72,13 +72,22 @@ pub struct BucketVersions {
 /// Where a bucket stores tags and ACLs that were changed after an object was written. Times are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AttributeStore {
-    /// In side records in a hidden bucket, where release 0.2.0 reads them.
+    /// In side records in a hidden bucket, if a release up to 0.4.0 has changed any. The first amendment ends this state.
     #[default]
     Beside,
     /// New changes are amendments (rule V6), and a job converts the remaining side records to amendments.
     Moving { since_ms: u64 },
     /// All tags and ACLs are stored with their objects. Side records are no longer read, and the job deletes them.
     Moved { since_ms: u64 },
+}
+
+impl AttributeStore {
+    /// Ends the writing of side records, unless it has ended before.
+    pub const fn begin_move(&mut self, now_ms: u64) {
+        if matches!(self, Self::Beside) {
+            *self = Self::Moving { since_ms: now_ms };
+        }
+    }
 }
 
 impl BucketSettings {

@@ -52,8 +52,9 @@ impl Etags {
     }
 }
 
-/// `None`: the record shows nothing.
-pub(crate) fn amendment_count(record: &Record) -> Option<u64> {
+/// The value for [`WriteCondition::amendments`]. `None`: the record shows nothing.
+#[must_use]
+pub fn amendment_count(record: &Record) -> Option<u64> {
     let numbers = record.siblings().iter().map(|sibling| sibling.content.revision.number);
     record.shown().map(|_| numbers.map(u64::from).sum())
 }

@@ -166,10 +166,11 @@ impl PendingRuling<'_> {
         } else {
             None
         };
-        // A guest must not be able to ask for a stale read.
-        let got = object
-            .read_for_client(r.map(|r| r.max(bucket.settings.r)), bodies)
-            .await?;
+        // A guest must not be able to ask for a stale read. The read must also meet the majority that has stored a
+        // changed ACL or tag, even if the bucket's R is lower.
+        let r_min = bucket.settings.r.max(bucket.settings.n.div_ceil(2));
+        let r = r.or((r_min > bucket.settings.r).then_some(r_min));
+        let got = object.read_for_client(r.map(|r| r.max(r_min)), bodies).await?;
         let mut siblings: Vec<&Sibling> = match shown {
             ShownSiblings::Newest => got.record.visible().into_iter().collect(),
             ShownSiblings::All => got.record.siblings().iter().collect(),

@@ -1,23 +1,16 @@
 //! The body of a side record: for each sibling whose attribute was changed, a line with its identity, its
 //! dot and the value.
 
-use bytes::Bytes;
-use holdfast_core::types::dot_text::{dot_text, parse_dot};
 use holdfast_core::types::ids::RequestId;
-use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::types::record::Sibling;
 
 use super::{Attributes, MutableAttribute};
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SideLines(String);
 
-/// Identifies a sibling by its request id and ETag. A retry of a put keeps both, but changes the dot (rules D4,
-/// D7).
-fn identity(sibling: &Sibling) -> String {
-    format!("{:032x}/{}", sibling.request.0, sibling.content.etag)
-}
-
-/// Whether an identity names this sibling. Request ids are not compared as text, because a retry may have another nonce.
+/// A line names its sibling by request id and ETag, because a retry of a put changes the dot (rules D4, D7). Request ids
+/// are not compared as text, because a retry may have another nonce.
 fn is_identity_of(identity: &str, sibling: &Sibling) -> bool {
     identity.split_once('/').is_some_and(|(request, etag)| {
         etag == sibling.content.etag && u128::from_str_radix(request, 16).map(RequestId) == Ok(sibling.request)
@@ -36,10 +29,6 @@ impl SideLines {
         Some(Self(str::from_utf8(body).ok()?.to_owned()))
     }
 
-    pub(crate) fn encode(self) -> Bytes {
-        self.0.into()
-    }
-
     /// The sibling's value from its line, or else from its headers. An amended header supersedes the line.
     pub(crate) fn value_of<A: MutableAttribute>(&self, sibling: &Sibling) -> A {
         match self
@@ -54,32 +43,5 @@ impl SideLines {
     pub(crate) fn text_of(&self, sibling: &Sibling) -> Option<&str> {
         let mut lines = self.0.lines().map(fields);
         lines.find_map(|[id, _, value]| is_identity_of(id, sibling).then_some(value))
-    }
-
-    /// Drops the lines of siblings that the object's record has superseded.
-    pub(crate) fn still_in(&self, record: &Record) -> Self {
-        self.filtered(|[id, dot, _]| {
-            let is_seen = parse_dot(dot).is_some_and(|dot| record.context().covers(dot));
-            !is_seen || record.siblings().iter().any(|live| is_identity_of(id, live))
-        })
-    }
-
-    pub(crate) fn with<A: MutableAttribute>(&self, sibling: &Sibling, value: &A) -> Self {
-        let changed = identity(sibling);
-        let Self(others) = self.filtered(|[id, ..]| !is_identity_of(id, sibling));
-        Self(format!(
-            "{others}{changed} {} {}\n",
-            dot_text(sibling.dot),
-            value.encode()
-        ))
-    }
-
-    fn filtered(&self, stays: impl Fn([&str; 3]) -> bool) -> Self {
-        Self(
-            self.0
-                .split_inclusive('\n')
-                .filter(|line| stays(fields(line)))
-                .collect(),
-        )
     }
 }

@@ -56,8 +56,9 @@ pub(crate) trait Hooks: Any + Send + Sync {
     /// May fail a write that the homes have stored, and whose [`PendingStore`] has ended.
     fn after_store(&self, record: RecordRef<'_>) -> BackendResult<()>;
 
-    /// Takes the place of the two hooks of the store for a change of this sibling that has not passed them.
-    fn after_indirect_store<'a>(&self, record: RecordRef<'a>, change: IndirectStore, sibling: Dot) -> Hook<'a, ()>;
+    /// Takes the place of the two hooks of the store if an earlier attempt has completed an upload as this version.
+    /// That attempt may have failed before its hooks ran.
+    fn after_repeated_completion<'a>(&self, record: RecordRef<'a>, version: VersionId, sibling: Dot) -> Hook<'a, ()>;
 
     /// Runs after a client's write is stored, and before it is acknowledged.
     fn after_write<'a>(&self, record: RecordRef<'a>, write: FinishedWrite<'a>) -> Hook<'a, ()>;
@@ -133,15 +134,6 @@ impl WriteAdmission {
 /// A write that is on its way to the homes. If it is dropped before it has ended, its outcome is unknown.
 pub(crate) trait PendingStore: Send + Sync {
     fn end<'a>(self: Box<Self>, record: RecordRef<'a>, outcome: &'a BackendResult<PutOutcome>) -> HookFuture<'a, ()>;
-}
-
-/// A change that is stored, although this request has not written the object's record.
-#[derive(Clone, Copy)]
-pub(crate) enum IndirectStore {
-    /// The tags or the ACL have changed in a side record. Only a null version has one.
-    SideRecord,
-    /// An earlier attempt has completed the upload as this version, and may have failed before its hooks ran.
-    RepeatedCompletion(VersionId),
 }
 
 /// What a write has done.

@@ -29,7 +29,7 @@ use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
-use holdfast_node::runtime::{OlderMember, RunningNode};
+use holdfast_node::runtime::RunningNode;
 use holdfast_s3::policy::dialect::Dialect;
 use http::StatusCode;
 
@@ -204,13 +204,7 @@ impl Backend {
         if older.is_empty() {
             return Ok(());
         }
-        let describe = |OlderMember { name, is_seen }| {
-            if is_seen {
-                format!("{name} runs an older release")
-            } else {
-                format!("{name} is down, and its release is unknown")
-            }
-        };
+        let describe = |name| format!("{name} runs an older release");
         let mut reasons: Vec<String> = older.into_iter().map(describe).collect();
         reasons.sort();
         Err(OperationError::OlderMembers(reasons.join("; ")))

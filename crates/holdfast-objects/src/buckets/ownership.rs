@@ -297,7 +297,7 @@ pub async fn set_object_ownership(
         if new.has_acls() {
             access.ownership.of_objects = Some(new as u8);
         } else if ownership_of(access).has_acls() && (drops_acl || !acl_of(access).is_shared()) {
-            // Not `None`, because objects may have side records that their deletion must remove.
+            // Not `None`, because objects may have side records that are still to be moved.
             (access.ownership.of_objects, access.ownership.acl) = (Some(new as u8), None);
         }
     };

@@ -5,7 +5,7 @@
 
 use holdfast_core::layout::{Layout, LayoutRefusal};
 use holdfast_core::registry::bucket_id;
-use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketSettings, BucketState, Conflict, Versioning};
+use holdfast_core::types::bucket::{Bucket, BucketSettings, BucketState, Conflict, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
@@ -131,9 +131,7 @@ impl VersioningChange {
         }
         (new.settings.versioning, new.versions.default_retention) = (versioning, default_retention);
         new.versions.changed_in = old.settings.version + 1;
-        if new.versions.attributes == AttributeStore::Beside {
-            new.versions.attributes = AttributeStore::Moving { since_ms: now_ms };
-        }
+        new.versions.attributes.begin_move(now_ms);
         Ok(new)
     }
 }

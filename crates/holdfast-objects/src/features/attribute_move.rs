@@ -1,15 +1,14 @@
 //! Migrates the changed tags and ACLs of a bucket from side records in `_beside` into the objects' own records
 //! (rule V6). A *line* is the entry of one sibling in a side record.
 //!
-//! The bucket's row says how far the move is ([`AttributeStore`]). A bucket begins it when it gets versioning. Once the
-//! cluster uses versions, the other buckets with lines follow, after a day without an older gateway.
+//! The bucket's row says how far the move is ([`AttributeStore`]). A bucket begins it with its first amendment or with
+//! versioning. This job begins it for the other buckets that may have lines.
 //!
 //! **Invariant**: readers stop reading lines only after a walk that met no failure, while all members were up and held
 //! no hints. The walk fills only headers that no client has amended, so it never undoes a change. All listings and
 //! deletions rest on confirmed reads (rule J1).
 //!
-//! **Weak**: a walk keeps eight bytes for each key with a line in memory. Gateways are sampled once an hour, so one
-//! that runs only in between is not noticed.
+//! **Weak**: a walk keeps eight bytes for each key with a line in memory.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -49,9 +48,6 @@ const MESSAGE_LIVES: u64 = 5;
 /// Side records are kept for an hour after the move, for readers that have cached the bucket's old row. A failed pass
 /// is also retried after an hour.
 const HOURS_PER_DAY: u64 = 24;
-
-/// The cluster setting that records when a node last saw a gateway that lacks versioning, in Unix milliseconds.
-const OLDER_GATEWAY_SETTING: &str = "older-gateway-seen";
 
 /// The move has ended, and the bucket has no lines.
 const DONE: AttributeStore = AttributeStore::Moved { since_ms: 0 };
@@ -191,7 +187,10 @@ impl AttributeMove {
     async fn begin_if_due(&self, pass: &mut Pass, bucket: &Bucket) -> BackendResult<ControlFlow<()>> {
         let backend = &*self.backend;
         let (due_ms, stage) = match pass.from {
-            AttributeStore::Beside => (older_gateway_seen_ms(backend).await? + backend.lifecycle_day_ms, None),
+            AttributeStore::Beside => {
+                backend.require_versions_level()?;
+                (0, None)
+            }
             AttributeStore::Moving { since_ms } => (
                 since_ms + MESSAGE_LIVES * self.message_life_ms,
                 Some(Stage::Collect(String::new())),
@@ -281,8 +280,14 @@ async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
         .filter(|sibling| !sibling.content.is_deletion())
     {
         let changes = [
-            (AmendedHeader::Tags, tags.text_of(sibling).map(Change::Tags)),
-            (AmendedHeader::Acl, acls.text_of(sibling).map(Change::Acl)),
+            (
+                AmendedHeader::Tags,
+                tags.text_of(sibling).map(str::to_owned).map(Change::Tags),
+            ),
+            (
+                AmendedHeader::Acl,
+                acls.text_of(sibling).map(str::to_owned).map(Change::Acl),
+            ),
         ];
         for (header, change) in changes {
             if let Some(change) = change.filter(|_| !sibling.content.is_amended(header)) {
@@ -300,44 +305,14 @@ async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
     Ok(())
 }
 
-/// Postpones the move while this node serves an older gateway, which could not read a bucket after it has moved.
-pub(crate) async fn watch_gateways(backend: Arc<Backend>) {
-    let Some(node) = backend.running_node() else {
-        return;
-    };
-    let is_waiting = |bucket: &Arc<Bucket>| bucket.versions.attributes == AttributeStore::Beside;
-    loop {
-        await_registry(&backend, |registry| unfinished(registry).any(is_waiting)).await;
-        if node.has_gateway_without_versions() {
-            let now = |_: Option<&Arc<str>>| Some(unix_ms().to_string().into());
-            // A failure is ignored, because this is retried every hour and the move waits for a whole day.
-            let _ = backend.client.change_setting(OLDER_GATEWAY_SETTING, now).await;
-        }
-        tokio::time::sleep(Duration::from_millis(hour_ms(&backend))).await;
-    }
-}
-
-/// When an older gateway was last seen. The first call in a cluster stores the current time, because no node has
-/// watched for such gateways before.
-async fn older_gateway_seen_ms(backend: &Backend) -> BackendResult<u64> {
-    let or_now = |seen: Option<&Arc<str>>| Some(seen.cloned().unwrap_or_else(|| unix_ms().to_string().into()));
-    let seen = backend.client.change_setting(OLDER_GATEWAY_SETTING, or_now).await?;
-    Ok(seen.and_then(|seen| seen.parse().ok()).unwrap_or_else(unix_ms))
-}
-
-/// The buckets that have lines, or may. A cluster that has never used versions keeps its lines, so that it can go back
-/// to an earlier release.
+/// The buckets that have lines, or may.
 fn unfinished(registry: &Registry) -> impl Iterator<Item = &Arc<Bucket>> {
-    let uses_versions = registry.buckets().any(|bucket| bucket.needs_versions_level());
-    registry
-        .buckets()
-        .filter(move |bucket| match bucket.versions.attributes {
-            AttributeStore::Beside => {
-                uses_versions
-                    && (BucketFeature::ChangedTags.is_in(bucket) || bucket.access.ownership.of_objects.is_some())
-            }
-            state => state != DONE,
-        })
+    registry.buckets().filter(|bucket| match bucket.versions.attributes {
+        AttributeStore::Beside => {
+            BucketFeature::ChangedTags.is_in(bucket) || bucket.access.ownership.of_objects.is_some()
+        }
+        state => state != DONE,
+    })
 }
 
 /// Whether all members are up and hold no hints. Only then is every sibling on its homes, where a walk finds it.

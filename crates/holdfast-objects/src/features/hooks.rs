@@ -21,9 +21,7 @@ use super::quotas::WriteQuotas;
 use super::replication::enqueue;
 use super::{FeatureState, audit, events, imports, quotas};
 use crate::backend::Backend;
-use crate::backend::hooks::{
-    FinishedWrite, Hook, HookFuture, Hooks, IndirectStore, PendingStore, WriteAdmission, WriteDemand,
-};
+use crate::backend::hooks::{FinishedWrite, Hook, HookFuture, Hooks, PendingStore, WriteAdmission, WriteDemand};
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 
@@ -68,8 +66,8 @@ impl Hooks for FeatureState {
         enqueue::refuse_if_demoted(record)
     }
 
-    fn after_indirect_store<'a>(&self, record: RecordRef<'a>, change: IndirectStore, sibling: Dot) -> Hook<'a, ()> {
-        enqueue::may_apply(record.bucket).then(|| enqueue::queue_stored(record, change, sibling).boxed())
+    fn after_repeated_completion<'a>(&self, record: RecordRef<'a>, version: VersionId, sibling: Dot) -> Hook<'a, ()> {
+        enqueue::may_apply(record.bucket).then(|| enqueue::queue_completed(record, version, sibling).boxed())
     }
 
     fn after_write<'a>(&self, record: RecordRef<'a>, write: FinishedWrite<'a>) -> Hook<'a, ()> {

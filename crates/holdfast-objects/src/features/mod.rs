@@ -42,7 +42,7 @@ use std::sync::Arc;
 use crate::backend::{Backend, BackendConfig};
 use crate::jobs::Jobs;
 use crate::server::Server;
-use attribute_move::{AttributeMove, watch_gateways};
+use attribute_move::AttributeMove;
 use audit::buffer::AuditBuffer;
 use audit::jobs::{AuditDelivery, AuditExpiry};
 use events::delivery::EventDelivery;
@@ -109,7 +109,6 @@ pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
         };
         jobs.spawn(backend, attribute_move);
         jobs.spawn_task(timekeeper::keep_time(Arc::clone(backend)));
-        jobs.spawn_task(watch_gateways(Arc::clone(backend)));
     }
     jobs.spawn_task(receive_measurements(Arc::clone(backend), node.datagrams()));
     jobs.spawn(backend, EventDelivery::new(backend));

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::DAMAGE_LEVEL;
+use holdfast_core::types::condition::WriteCondition;
+use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -31,9 +32,8 @@ use super::{CommittedObject, FoundObject, ObjectRef};
 use crate::access::audit_record::COPY_SOURCE;
 use crate::access::audited::AuditedKey;
 use crate::access::{self, Caller, WantedAction};
-use crate::attributes::{self, Attributes, StoredHeaders};
+use crate::attributes::{self, StoredHeaders};
 use crate::backend::Backend;
-use crate::backend::records::side_records::writes_lines;
 use crate::backend::records::{WriteOptions, is_shown};
 use crate::error::{BackendResult, OperationError};
 use crate::operations::ingest::IncomingBody;
@@ -54,8 +54,9 @@ impl ObjectRef<'_> {
         let (source, tags) = SourceObject::find(self.backend, caller, from, !copy.replaces_tags).await?;
         if let Some(tags) = tags {
             self.inherit_tags(caller, wanted, &tags, &mut copy.headers).await?;
-            if from.version.is_none() {
-                self.guard_copied_tags(&source, &mut options);
+            if from.version.is_none() && (source.bucket.settings.id, source.key) == (self.bucket.settings.id, self.key)
+            {
+                self.guard_copied_tags(&source.found, options.condition.as_deref_mut());
             }
         }
         self.copy_sibling(&source, copy, options).await
@@ -63,13 +64,11 @@ impl ObjectRef<'_> {
 
     /// Makes a conditional copy onto itself fail if the object is amended after it was read (rule J5). A change of tags
     /// keeps the ETag, so `If-Match` alone would let the copy restore the old tags.
-    fn guard_copied_tags(self, source: &SourceObject<'_>, options: &mut WriteOptions) {
-        if (source.bucket.settings.id, source.key) == (self.bucket.settings.id, self.key)
-            && let Some(condition) = options.condition.as_mut().filter(|it| it.if_match.is_some())
-            // Release 0.4.0 would take a retry that has read another count for another write (rule C8).
-            && !self.backend.server.view().has_member_below(DAMAGE_LEVEL)
+    pub(super) fn guard_copied_tags(self, source: &FoundObject, condition: Option<&mut WriteCondition>) {
+        if let Some(condition) = condition.filter(|it| it.if_match.is_some())
+            && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL)
         {
-            condition.amendments = Some(source.found.amendments);
+            condition.amendments = source.amendments;
         }
     }
 
@@ -98,9 +97,6 @@ impl ObjectRef<'_> {
         options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
         let content = &source.found.sibling.content;
-        let guards_tags = options.condition.as_ref().is_some_and(|it| it.amendments.is_some());
-        let copied_tags =
-            (guards_tags && writes_lines(self.bucket)).then(|| Attributes::new(&copy.headers).get::<Tags>());
         let headers = if copy.replaces_headers {
             copy.headers
         } else {
@@ -123,9 +119,6 @@ impl ObjectRef<'_> {
         };
         let body = source.body(0..content.size, declared).await?;
         let received = self.receive(body).await.map_err(blame_source)?;
-        if let Some(tags) = &copied_tags {
-            Box::pin(source.require_tags(tags)).await?;
-        }
         let options = WriteOptions {
             event: EventName::COPY,
             ..options
@@ -226,17 +219,6 @@ impl<'a> SourceObject<'a> {
             found,
         };
         Ok((source, tags))
-    }
-
-    /// Reads the side record again, because no condition covers it. A change between this read and the commit is lost.
-    async fn require_tags(&self, copied: &Tags) -> BackendResult<()> {
-        // The first change of tags in a bucket also changes its row.
-        let bucket = self.backend.client.bucket(&self.bucket.name).await?;
-        let object = ObjectRef::unchecked(self.backend, bucket.as_ref().unwrap_or(&self.bucket), self.key);
-        if object.changed_tags().await?.of(&self.found.sibling) != *copied {
-            return Err(OperationError::PreconditionFailed);
-        }
-        Ok(())
     }
 
     fn version(&self) -> Option<VersionName> {

@@ -54,7 +54,6 @@ impl ObjectRef<'_> {
             None,
         )
         .await?;
-        self.unjudged().tidy_side_records().await;
         Ok(DeletedObject {
             outcome,
             is_marker: version.is_some(),

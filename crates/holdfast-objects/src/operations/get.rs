@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use holdfast_core::types::bucket::Conflict;
+use holdfast_core::types::condition::amendment_count;
 use holdfast_core::types::content::{BodyForm, Manifest, ManifestPart};
 use holdfast_core::types::ids::{Dot, VersionId};
 use holdfast_core::types::record::Sibling;
@@ -32,7 +33,7 @@ pub struct FoundObject {
     /// How many siblings the key has, this one included (rule Q3).
     pub sibling_count: usize,
     /// How often those siblings have been amended in all, as a condition counts it (rule V9).
-    pub(super) amendments: u64,
+    pub(super) amendments: Option<u64>,
     /// A small body, or the manifest of a large one. Empty if the read wanted no bodies.
     row: Bytes,
     /// Set by [`ObjectRef::unlock`].
@@ -176,13 +177,12 @@ impl ObjectRef<'_> {
 impl FoundObject {
     pub fn new(got: &GetOutcome, sibling: &Sibling) -> Self {
         let row = got.bodies.iter().find(|(dot, _)| *dot == sibling.dot);
-        let revisions = got.record.siblings().iter().map(|its| its.content.revision.number);
         Self {
             sibling: sibling.clone(),
             version: got.record.version(),
             key: None,
             sibling_count: got.record.sibling_count(),
-            amendments: revisions.map(u64::from).sum(),
+            amendments: amendment_count(&got.record),
             row: row.map(|(_, row)| row.clone()).unwrap_or_default(),
         }
     }

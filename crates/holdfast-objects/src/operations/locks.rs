@@ -21,10 +21,10 @@ use crate::access::audit_record::WITH_BYPASS;
 use crate::access::rights::Ruling;
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
-use crate::backend::records::side_records::CONTENDED;
 use crate::buckets::versioning::mode_name;
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::sibling_name;
+use crate::operations::write::CONTENDED;
 
 impl ObjectRef<'_> {
     /// Adds the lock that a request gives a new object to the headers that are stored.

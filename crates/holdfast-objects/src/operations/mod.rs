@@ -27,7 +27,7 @@ mod put;
 mod response_body;
 mod restore;
 mod tags;
-mod write;
+pub(crate) mod write;
 
 pub use delete::{DeletedObject, delete_many};
 pub use get::{ChosenSibling, FoundObject};

@@ -1,5 +1,5 @@
 //! The ACLs of objects. The first one of a sibling is among its headers, and a later one amends it
-//! (rule V6), or lies in a side record in a bucket that does not amend yet.
+//! (rule V6). Earlier releases may have stored that in a side record.
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
@@ -9,12 +9,11 @@ use holdfast_s3::model::acl::{Acl, AclPermission, Grantee, ObjectOwnership, Requ
 use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
+use super::write::CONTENDED;
 use crate::access::open_object::ShownSiblings;
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::{self, Caller, WantedAction};
-use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
-use crate::backend::hooks::IndirectStore;
-use crate::backend::records::side_records::{CONTENDED, writes_lines};
+use crate::attributes::{self, Attribute, Attributes};
 use crate::buckets::ownership::{check_acl, ignores_acls, requested_acl};
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::sibling_name;
@@ -97,11 +96,6 @@ impl ObjectRef<'_> {
             return Ok(version);
         }
         for _ in 0..CHANGE_ATTEMPTS_MAX {
-            let side = if writes_lines(self.bucket) {
-                Some(self.unjudged().side_record(Acl::FIELD).await?)
-            } else {
-                None
-            };
             let got = self
                 .judged_record(None, WantedBodies::None, ShownSiblings::Newest)
                 .await?;
@@ -110,25 +104,8 @@ impl ObjectRef<'_> {
             // The owner never changes, so the one in the stored header is always correct.
             let acl = requested.resolve(Attributes::of(sibling).get::<Acl>().owner, bucket_owner)?;
             self.check_acl(caller, &acl).await?;
-            // Only a side record is sure to be current. The sibling may come from homes that have missed an amendment.
-            if side.as_ref().is_some_and(|side| side.value_of::<Acl>(sibling) == acl) {
-                // An earlier attempt may have failed before it queued the key.
-                self.unjudged()
-                    .after_indirect_store(IndirectStore::SideRecord, sibling)
-                    .await?;
-                return Ok(sibling_name(version, sibling));
-            }
             self.before_change(EventName::PUT_ACL).await?;
-            let is_set = match side {
-                Some(side) => side.set(backend, &got.record, sibling, &acl).await?,
-                None => self.amend((version, sibling), Change::Acl(acl.encode()), false).await?,
-            };
-            if is_set {
-                if writes_lines(self.bucket) {
-                    self.unjudged()
-                        .after_indirect_store(IndirectStore::SideRecord, sibling)
-                        .await?;
-                }
+            if self.amend((version, sibling), Change::Acl(acl.encode()), false).await? {
                 self.after_change(EventName::PUT_ACL, version, sibling).await?;
                 return Ok(sibling_name(version, sibling));
             }

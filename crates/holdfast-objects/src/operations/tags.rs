@@ -1,5 +1,5 @@
 //! The tags of objects. Those of a put are among the sibling's headers, and later ones amend those
-//! (rule V6), or lie in a side record in a bucket that does not amend yet.
+//! (rule V6). Earlier releases may have stored them in a side record.
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
@@ -9,15 +9,13 @@ use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::ObjectTags;
 
+use super::write::CONTENDED;
 use super::{FoundObject, ObjectRef};
 use crate::access::{self, Caller, WantedAction};
-use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
-use crate::backend::configurations::BucketFeature;
-use crate::backend::hooks::IndirectStore;
-use crate::backend::records::side_records::{CONTENDED, ChangedTags, writes_lines};
+use crate::attributes::{self, Attribute};
+use crate::backend::records::side_records::ChangedTags;
 use crate::error::BackendResult;
 use crate::names::versions::sibling_name;
-use crate::storage::hidden_buckets::HiddenBucket;
 
 impl ObjectRef<'_> {
     /// Adds the tags of a new object to the headers that are stored.
@@ -70,11 +68,7 @@ impl ObjectRef<'_> {
         };
         self.before_change(event).await?;
         let tags = tags.unwrap_or_default();
-        let FoundObject { version, sibling, .. } = if writes_lines(self.bucket) {
-            self.write_tag_line(&tags).await?
-        } else {
-            self.amend_tags(&tags).await?
-        };
+        let FoundObject { version, sibling, .. } = self.amend_tags(&tags).await?;
         self.after_change(event, version, &sibling).await?;
         Ok(sibling_name(version, &sibling))
     }
@@ -91,41 +85,15 @@ impl ObjectRef<'_> {
         Err(CONTENDED)
     }
 
-    /// Whether another version with the same bytes has become current since `found` was read as the current one. A copy in
-    /// place that committed just before our amendment has the old tags, so it must be amended, too (rule J5).
+    /// Whether another version of the same size has become current since `found` was read as the current one. A copy in
+    /// place that committed just before our amendment has the old tags, so it must be amended, too (rule J5). Its ETag
+    /// differs if either version has parts or a named key.
     async fn is_covered_by_copy(self, found: &FoundObject) -> bool {
         if self.version.is_some() || !self.bucket.settings.versioning.has_versions() {
             return false;
         }
         // The amendment has taken effect, so a failed read must not fail the request.
         let current = self.get(WantedBodies::None).await;
-        current.is_ok_and(|now| now.version != found.version && now.sibling.content.etag == found.sibling.content.etag)
-    }
-
-    async fn write_tag_line(self, tags: &Tags) -> BackendResult<FoundObject> {
-        if !BucketFeature::ChangedTags.is_in(self.bucket) {
-            // Tools delete tags that were never there. That must not make every later read of tags in the bucket
-            // fetch a side record.
-            let found = self.get(WantedBodies::None).await?;
-            if Attributes::of(&found.sibling).get::<Tags>() == *tags {
-                return Ok(found);
-            }
-            HiddenBucket::Side.create(&self.backend.client).await?;
-            self.backend
-                .use_feature(self.bucket, BucketFeature::ChangedTags)
-                .await?;
-        }
-        for _ in 0..CHANGE_ATTEMPTS_MAX {
-            let side = self.unjudged().side_record(Tags::FIELD).await?;
-            let got = self.record(None, WantedBodies::None).await?;
-            let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
-            if side.set(self.backend, &got.record, sibling, tags).await? {
-                self.unjudged()
-                    .after_indirect_store(IndirectStore::SideRecord, sibling)
-                    .await?;
-                return Ok(FoundObject::new(&got, sibling));
-            }
-        }
-        Err(CONTENDED)
+        current.is_ok_and(|now| now.version != found.version && now.sibling.content.size == found.sibling.content.size)
     }
 }

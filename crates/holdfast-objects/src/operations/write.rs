@@ -25,6 +25,12 @@ use crate::error::{BackendResult, OperationError};
 use crate::names::request_id::write_name;
 use crate::names::versions::sibling_name;
 
+/// The error for a change that lost to concurrent changes in every attempt.
+pub(crate) const CONTENDED: OperationError = OperationError::Write(WriteError {
+    state: StateChange::Unchanged,
+    fault: WriteFault::Contended,
+});
+
 impl ObjectRef<'_> {
     pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
         match self.write_once(value.clone(), options.clone()).await {
@@ -120,6 +126,7 @@ impl ObjectRef<'_> {
                 .audit(|record| record.version = sibling_name(version, sibling).to_string());
         }
         check_size(sibling, &change)?;
+        self.unjudged().close_side_records().await?;
         let amendment = Amendment {
             version,
             sibling: sibling.request,
@@ -145,16 +152,18 @@ pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> 
     error
 }
 
-/// Amended headers have the same limit as those of a put.
+/// Amended headers have the same limit as those of a put. Migrated ones may exceed it, and can still be made smaller.
 fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
     let (name, text) = match change {
         Change::Tags(text) => (Tags::HEADER, text),
         Change::Acl(text) => (Acl::HEADER, text),
         Change::Retention(_) | Change::LegalHold(_) => return Ok(()),
     };
+    if text.len() <= object_headers::get(&sibling.content.headers, name).map_or(0, str::len) {
+        return Ok(());
+    }
     let mut headers = sibling.content.headers.clone();
     object_headers::set(&mut headers, name, text.clone());
-    headers.retain(|(its, value)| its != name || !value.is_empty());
     object_headers::sort_and_check(headers)?;
     Ok(())
 }

@@ -12,7 +12,6 @@ use holdfast_core::wire::VERSIONS_LEVEL;
 use holdfast_core::wire::request::{Location, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::gateway::RunningGateway;
-use holdfast_node::runtime::OlderMember;
 use tokio::sync::watch;
 
 use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server};
@@ -74,13 +73,9 @@ impl Server for GatewayServer {
         Box::pin(ended.filter_map(|()| async { None }))
     }
 
-    fn members_without_versions(&self) -> Vec<OlderMember> {
+    fn members_without_versions(&self) -> Vec<String> {
         let older = self.running.nodes_below(VERSIONS_LEVEL).into_iter();
-        let named = older.map(|address| OlderMember {
-            name: format!("the node at {address}"),
-            is_seen: true,
-        });
-        named.collect()
+        older.map(|address| format!("the node at {address}")).collect()
     }
 
     /// A gateway is ready if it reaches any node.

@@ -39,7 +39,6 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::peer::PeerStatus;
-use holdfast_node::runtime::OlderMember;
 use holdfast_remote::RemoteTransport;
 use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
@@ -71,7 +70,7 @@ pub trait Server: Send + Sync + 'static {
     fn view(&self) -> ClusterView;
     /// The members whose release is too old for versioning (rule V12). A gateway knows only those that it is connected
     /// to.
-    fn members_without_versions(&self) -> Vec<OlderMember> {
+    fn members_without_versions(&self) -> Vec<String> {
         Vec::new()
     }
 

@@ -21,7 +21,7 @@ use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::founding::RegisteredWith;
 use holdfast_node::peer::PeerStatus;
-use holdfast_node::runtime::{OlderMember, RunningNode};
+use holdfast_node::runtime::RunningNode;
 use holdfast_store::DiskGauge;
 
 use super::{
@@ -107,7 +107,7 @@ impl Server for NodeServer {
         }
     }
 
-    fn members_without_versions(&self) -> Vec<OlderMember> {
+    fn members_without_versions(&self) -> Vec<String> {
         self.running.members_without_versions()
     }
 

@@ -1,4 +1,4 @@
-//! Holdfast's own headers, by which `mv` and `sync --delete` get evidence before they delete. Other stores ignore them.
+//! Holdfast's own headers, by which commands get evidence before they delete or replace. Other stores ignore them.
 
 /// Asks `HeadObject` for a check.
 pub const CHECK_HEADER: &str = "x-holdfast-check";
@@ -12,3 +12,5 @@ pub const WRITE_HEADER: &str = "x-holdfast-write";
 pub const IF_WRITE_HEADER: &str = "x-holdfast-if-write";
 /// A parameter of `DeleteObject` without a value. Release 0.3.0 ignores [`IF_WRITE_HEADER`], but answers this with 501.
 pub const NEEDS_IF_WRITE_PARAMETER: &str = "x-holdfast-needs-if-write";
+/// Together with `If-Match`, makes `CompleteMultipartUpload` fail unless the replaced object has the upload's tags.
+pub const IF_SAME_TAGS_HEADER: &str = "x-holdfast-if-same-tags";

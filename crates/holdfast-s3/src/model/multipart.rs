@@ -51,6 +51,8 @@ pub struct UploadCompletion {
     pub checksum: Option<Checksum>,
     /// What must be true of the object that is replaced.
     pub conditions: WriteConditions,
+    /// See [`IF_SAME_TAGS_HEADER`](super::evidence::IF_SAME_TAGS_HEADER).
+    pub requires_same_tags: bool,
 }
 
 /// A part that the client chose.

@@ -8,6 +8,7 @@ use crate::error::{S3Error, S3Result};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::model::checksum::{Algorithm, Checksum};
 use crate::model::digests::declared_checksum;
+use crate::model::evidence::IF_SAME_TAGS_HEADER;
 use crate::model::multipart::{CompletedPart, UploadCompletion, part_number};
 use crate::model::names;
 use crate::model::preconditions::unquoted;
@@ -147,6 +148,7 @@ pub(crate) fn complete_upload(request: &S3Head, document: &[u8]) -> S3Result<S3O
         parts: parts.into_iter().map(completed_part).collect::<S3Result<_>>()?,
         size: size.transpose()?,
         conditions: WriteConditions::from_headers(&request.head.headers)?,
+        requires_same_tags: request.header(IF_SAME_TAGS_HEADER).is_some(),
         checksum: declared_checksum(&request.head.headers)?,
     };
     Ok(S3Operation::CompleteMultipartUpload(

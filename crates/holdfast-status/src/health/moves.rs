@@ -163,10 +163,16 @@ impl ClusterHealth<'_> {
             Some(MemberRole::Serving) => needed.contains(&member.id) && (!member.up || self.is_full(member)),
             _ => false,
         };
-        let names = member_names(layout, self.view.members.iter().filter(blocks).map(|member| member.id));
+        let blocking = || self.view.members.iter().filter(blocks);
+        let names = member_names(layout, blocking().map(|member| member.id));
         if !names.is_empty() {
+            let remedy = if blocking().any(|member| member.up) {
+                " `holdfast cluster free-space` frees what was deleted."
+            } else {
+                ""
+            };
             return Some(format!(
-                "The change of the layout waits for {names}: down, or out of disk space."
+                "The change of the layout waits for {names}: down, or out of disk space.{remedy}"
             ));
         }
         let idle_s = busy.iter().map(|report| report.idle_s).min()?;

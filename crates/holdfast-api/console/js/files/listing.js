@@ -34,7 +34,7 @@ export const folderEntry = (key) => ({ key, isFolder: true, size: 0, modified: "
 export const entriesOf = (page, folder) => [
   ...page.prefixes.map(folderEntry),
   ...page.objects.filter(({ key, size }) => key !== folder || size > 0)
-    .map(({ key, size, modified, siblings }) => ({ key, size, modified, siblings, isFolder: key.endsWith("/") && size === 0 })),
+    .map(({ key, size, modified, siblings }) => ({ key, size, modified, siblings, isFolder: isFolderMarker(key, size) })),
 ];
 
 /**
@@ -92,3 +92,9 @@ export function matcher(text) {
   const wanted = fold(text);
   return (name) => fold(name).includes(wanted);
 }
+
+/**
+ * Whether this is an empty object that stands for a folder.
+ * @type {(key: string, size?: number) => boolean}
+ */
+export const isFolderMarker = (key, size) => key.endsWith("/") && !size;

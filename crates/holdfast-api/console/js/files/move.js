@@ -8,7 +8,7 @@ import { field, h, put } from "../dom.js";
 import { counted } from "../format.js";
 import { button, restPath, select } from "../versions.js";
 import { showForm, textInput } from "./forms.js";
-import { collect, folderOf, parentOf, readPage } from "./listing.js";
+import { collect, folderOf, isFolderMarker, parentOf, readPage } from "./listing.js";
 import { askAboutTaken, keyFault, nameFault, numbered, someOf, visible } from "./names.js";
 import { Task, batchesOf } from "./task.js";
 
@@ -52,7 +52,7 @@ class Mover {
     task.total = moves.length;
     const taken = await this.#moveToFreeNames(moves);
     // Folders merge without a question: the empty object that stands for the old one is just deleted.
-    const isFolder = (/** @type {Move} */ { key }) => key.endsWith("/") && !this.#sizes.get(key);
+    const isFolder = (/** @type {Move} */ { key }) => isFolderMarker(key, this.#sizes.get(key));
     for (const objects of batchesOf(taken.filter(isFolder).map(({ key }) => ({ key })), () => 1 / BATCH_OBJECTS)) {
       for (const failure of await task.send(restPath(this.bucket, "delete"), { objects })) task.fail(failure);
     }

@@ -6,7 +6,7 @@ import { refusal } from "../form.js";
 import { counted, leaf } from "../format.js";
 import { sayProblem } from "../notice.js";
 import { linkControls } from "../share.js";
-import { pagesOf } from "./listing.js";
+import { isFolderMarker, pagesOf } from "./listing.js";
 import { visible } from "./names.js";
 
 /** @typedef {import("./listing.js").Entry} Entry */
@@ -19,7 +19,7 @@ async function keysOf(bucket, entries, signal) {
   const keys = new Set(entries.filter(({ isFolder }) => !isFolder).map(({ key }) => key));
   for (const { key: prefix } of entries.filter(({ isFolder }) => isFolder)) {
     for await (const page of pagesOf(bucket, { prefix, limit: LINKS_MAX + 1 }, signal)) {
-      for (const { key, size } of page.objects) if (size > 0 || !key.endsWith("/")) keys.add(key);
+      for (const { key, size } of page.objects) if (!isFolderMarker(key, size)) keys.add(key);
       if (keys.size > LINKS_MAX) throw refusal(`these are more than ${LINKS_MAX} objects, and each needs a link of its own`, "choose fewer, or download them as a zip");
     }
   }

@@ -96,7 +96,7 @@ async function editor(user, made, signal) {
     showQuota();
     // Full access opens only its own buckets to a tenant, but all common ones to a shared user.
     const others = without(policies.named.value(), [FULL_ACCESS]);
-    policies.named.set(kind.value() === "tenant" && !others.length ? [FULL_ACCESS] : others);
+    policies.named.set(kind.value() === "tenant" && !others.length && !groups.value().length ? [FULL_ACCESS] : others);
   });
   const change = () => ({
     ...policies.change(), join: without(groups.value(), user?.groups ?? []), leave: without(user?.groups ?? [], groups.value()),
@@ -106,14 +106,23 @@ async function editor(user, made, signal) {
   /** @type {(name: string) => Promise<void>} */
   async function save(name) {
     const path = itemPath("users", name);
+    if (kind.value() === "tenant") {
+      if (!user && !policies.named.value().length && !groups.value().length) throw refusal("a tenant without a policy or a group would get full-access", "tick a policy or a group");
+      if (password.value() && !user?.hasPassword) throw refusal("a tenant cannot have a password", "leave it empty and give the tenant a key, or choose the kind shared");
+    }
     await password.check(name);
     if (!user) await send("PUT", path, { kind: kind.value(), policies: policies.named.value(), groups: groups.value() });
     // A needless PATCH would be refused during an upgrade, when the limits can still be changed.
     else if (JSON.stringify(change()) !== unchanged) await send("PATCH", path, change());
-    await limits.save(path);
+    /** @type {(problem: Error) => never} */
+    const partly = (problem) => {
+      const isStored = !user || JSON.stringify(change()) !== unchanged;
+      throw isStored ? Object.assign(problem, { stateChanged: true, whatToDo: `cancel, and finish ${name} on the pages Users and Keys` }) : problem;
+    };
+    await limits.save(path).catch(partly);
     await password.save(name);
     if (user || password.value() || !withKey.value()) return;
-    const key = await send("POST", "/v1/keys", { name, user: name });
+    const key = await send("POST", "/v1/keys", { name, user: name }).catch(partly);
     put(made, h("section", { class: "sheet new" }, h("h2", { class: "break" }, `The first key of ${name}`),
       h("p", {}, "Copy the secret now. It cannot be shown again. It also signs in to this console."), variables(key)));
   }

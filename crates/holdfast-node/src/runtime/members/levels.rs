@@ -6,8 +6,8 @@
 //! **Invariant**: a node whose store is raised has no session with an older member, and admits none. The same holds
 //! for a node whose layout says that members are disks (rule K6), or has had an erasure code (rule E10).
 //!
-//! **Weak**: what members were last seen to run is kept only in memory. If all nodes restart while one is down, the
-//! first use of versions must wait for that one.
+//! **Weak**: what members were last seen to run is kept only in memory. If all nodes restart while one of 0.2.0 is
+//! down, they may begin to use versions, and it must be upgraded before it returns.
 
 use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::types::ids::SYSTEM_BUCKET;
@@ -20,15 +20,6 @@ use holdfast_core::wire::{ERASURE_LEVEL, VERSIONS_LEVEL};
 use holdfast_store::{Engine, StoreFailure, StoreFormat};
 
 use crate::runtime::{Inner, RunningNode};
-
-/// A member that keeps the cluster from using versions.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct OlderMember {
-    /// Its name.
-    pub name: String,
-    /// False: it has not been seen since this node started, so its release is unknown.
-    pub is_seen: bool,
-}
 
 /// Whether a release without versions would misread this row. A null record is not decoded, because every put has
 /// one. If it has a marker or an amendment, that release reports it as damaged.
@@ -62,10 +53,11 @@ impl RunningNode {
         self.inner.engine.format() >= holdfast_store::StoreFormat::Versions
     }
 
-    /// The members that keep the cluster from its first use of versions. A member that is down counts with the release
-    /// that it was last seen to run.
+    /// The names of the members that keep the cluster from its first use of versions. A member that is down counts with
+    /// the release that it was last seen to run. One that was never seen does not count, or a dead member would block every
+    /// change of tags. If it returns with release 0.2.0, it is disconnected until it is upgraded.
     #[must_use]
-    pub fn members_without_versions(&self) -> Vec<OlderMember> {
+    pub fn members_without_versions(&self) -> Vec<String> {
         if self.has_used_versions() {
             return Vec::new();
         }
@@ -82,10 +74,7 @@ impl RunningNode {
                 by_gossip.or(by_greeting)
             };
             let name = layout.member(seen.node)?.name.clone();
-            (level < Some(VERSIONS_LEVEL)).then_some(OlderMember {
-                name,
-                is_seen: level.is_some(),
-            })
+            (level? < VERSIONS_LEVEL).then_some(name)
         });
         older.collect()
     }

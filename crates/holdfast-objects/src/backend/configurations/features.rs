@@ -20,7 +20,7 @@ pub enum BucketFeature {
     Encryption = 2,
     Quota = 4,
     Events = 8,
-    /// The tags of an object were changed after its put.
+    /// A release up to 0.4.0 has stored changed tags in side records.
     ChangedTags = 16,
     /// Setting it also fences off earlier writes, which would not be queued.
     Replication = 32,

@@ -26,7 +26,7 @@ use holdfast_s3::error::ErrorCode::InternalError;
 use holdfast_s3::model::versions::VersionName;
 
 use super::Backend;
-use super::hooks::{IndirectStore, PendingStore};
+use super::hooks::PendingStore;
 use crate::attributes::Attributes;
 use crate::error::{BackendResult, OperationError};
 use crate::names::request_id;
@@ -290,16 +290,11 @@ impl<'a> RecordRef<'a> {
         Ok(outcome)
     }
 
-    pub(crate) async fn after_indirect_store(self, change: IndirectStore, sibling: &Sibling) -> BackendResult<()> {
-        match self.backend.hooks.after_indirect_store(self, change, sibling.dot) {
+    pub(crate) async fn after_repeated_completion(self, version: VersionId, sibling: &Sibling) -> BackendResult<()> {
+        match self.backend.hooks.after_repeated_completion(self, version, sibling.dot) {
             Some(hook) => hook.await,
             None => Ok(()),
         }
-    }
-
-    /// Returns false if the condition of the write does not hold.
-    pub(crate) async fn write_if_met(self, value: PutValue, options: WriteOptions) -> BackendResult<bool> {
-        is_met(self.write(value, options).await)
     }
 
     /// Returns false if the sibling is gone.

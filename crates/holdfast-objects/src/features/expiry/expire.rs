@@ -334,7 +334,6 @@ async fn remove_expired(object: ObjectRef<'_>, evidence: Evidence<'_>, sibling: 
         let version = has_versions.then_some(version);
         log_expiry(object.named(version), version, "S3.EXPIRE.OBJECT");
     }
-    object.unjudged().tidy_side_records().await;
     Ok(is_written)
 }
 

@@ -19,9 +19,9 @@ use crate::attributes::StoredHeaders;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::backend::records::documents::{delete_document, document_keys, read_document, write_document};
-use crate::backend::records::side_records::CONTENDED;
 use crate::encryption::object_key::BodyKey;
 use crate::error::BackendResult;
+use crate::operations::write::CONTENDED;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// An object with fewer parts is simply copied again.

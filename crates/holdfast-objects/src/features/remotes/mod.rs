@@ -207,18 +207,16 @@ pub async fn set(backend: &Backend, _: Operator, name: &str, remote: Remote) -> 
     check_name(name)?;
     let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
     // An older node would let a gateway redirect a remote, or change the source of a bucket.
-    let older: Vec<String> = (backend.server.members_without_versions().into_iter())
-        .map(|member| member.name)
-        .collect();
+    let older = backend.server.members_without_versions();
     if !older.is_empty() {
         return Err(RequestError::refused(
             StatusCode::SERVICE_UNAVAILABLE,
             "needs_upgrade",
             format!(
-                "remotes need the new release on every node, but these are older or down: {}",
+                "remotes need the new release on every node, but these are older: {}",
                 older.join(", ")
             ),
-            "upgrade and start every node, then repeat this",
+            "upgrade every node, then repeat this",
         ));
     }
     let has_options = remote.session_token.is_some() || remote.address.options != RemoteOptions::default();

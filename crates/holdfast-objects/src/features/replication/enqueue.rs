@@ -21,7 +21,7 @@ use holdfast_s3::model::versions::VersionName;
 
 use super::queued_key::{ChangeKind, QueuedKey};
 use crate::backend::configurations::BucketFeature;
-use crate::backend::hooks::{HookFuture, IndirectStore, PendingStore};
+use crate::backend::hooks::{HookFuture, PendingStore};
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::{own_name, record_name};
@@ -158,13 +158,13 @@ fn unqueued_write(record: RecordRef<'_>, kind: ChangeKind, version: &VersionName
     })
 }
 
-/// Queues a change that has been stored without a write of this record.
-pub(crate) async fn queue_stored(record: RecordRef<'_>, stored: IndirectStore, dot: Dot) -> BackendResult<()> {
-    let (kind, version) = match stored {
-        IndirectStore::SideRecord => (ChangeKind::Amendment, VersionId::NULL),
-        IndirectStore::RepeatedCompletion(version) => (ChangeKind::Put, version),
-    };
-    queue_change(record, &new_change(record, kind, &own_name(version), Some(dot))).await
+/// Queues a version that an earlier attempt at the same completion has stored.
+pub(crate) async fn queue_completed(record: RecordRef<'_>, version: VersionId, dot: Dot) -> BackendResult<()> {
+    queue_change(
+        record,
+        &new_change(record, ChangeKind::Put, &own_name(version), Some(dot)),
+    )
+    .await
 }
 
 fn new_change(record: RecordRef<'_>, kind: ChangeKind, version: &VersionName, dot: Option<Dot>) -> QueuedKey {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::replication::ChainRanking;
-use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketState, Versioning};
+use holdfast_core::types::bucket::{Bucket, BucketState, Versioning};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::EVIDENCE_LEVEL;
@@ -268,9 +268,7 @@ pub async fn demote(
     let close = |row: &mut Bucket| {
         if !row.settings.has_source() && row.state == BucketState::Live {
             (row.settings.import, row.versions.changed_in) = (ImportState::Replica, row.settings.version + 1);
-            if row.versions.attributes == AttributeStore::Beside {
-                row.versions.attributes = AttributeStore::Moving { since_ms: now_ms };
-            }
+            row.versions.attributes.begin_move(now_ms);
         }
     };
     let closed = backend.client.change_bucket_everywhere(&bucket, close).await?;

@@ -15,7 +15,7 @@ use holdfast_s3::model::multipart::{CompletedPart, UploadCompletion, etag_of_par
 use holdfast_s3::model::object_headers;
 
 use crate::attributes::Attributes;
-use crate::backend::hooks::{IndirectStore, WriteDemand};
+use crate::backend::hooks::WriteDemand;
 use crate::encryption::object_key::WHOLE;
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::own_name;
@@ -56,7 +56,10 @@ impl ObjectRef<'_> {
         mut upload: UnlockedUpload,
         completion: &UploadCompletion,
     ) -> BackendResult<CompletedObject> {
-        let condition = self.s3_condition(completion.conditions.clone());
+        let mut condition = self.s3_condition(completion.conditions.clone());
+        if completion.requires_same_tags && upload.info.state == UploadState::Open {
+            Box::pin(self.require_same_tags(&upload.info, condition.as_deref_mut())).await?;
+        }
         choose(&mut upload, &completion.parts)?;
         let checksum = checksum_of(&upload.info, &upload.parts)?;
         check_claims(
@@ -71,6 +74,22 @@ impl ObjectRef<'_> {
             checksum,
             version,
         })
+    }
+
+    /// Guards a copy in parts onto itself, whose upload has the tags that the object had when the copy began (rule J5).
+    async fn require_same_tags(self, upload: &UploadInfo, condition: Option<&mut WriteCondition>) -> BackendResult<()> {
+        let changed = self.changed_tags().await?;
+        let found = self.get(WantedBodies::None).await?;
+        let tags = changed.of(&found.sibling);
+        // The outcome reveals whether the object has the upload's tags.
+        if let Some(caller) = self.caller.filter(|_| !tags.0.is_empty()) {
+            self.require_reading(caller, &tags)?;
+        }
+        if tags != Attributes::new(&upload.headers).get() {
+            return Err(OperationError::PreconditionFailed);
+        }
+        self.guard_copied_tags(&found, condition);
+        Ok(())
     }
 
     /// Completes an open upload for a client that says nothing of the whole object. No chosen parts
@@ -209,9 +228,7 @@ impl ObjectRef<'_> {
             let checksum = Checksum::stored(&found.sibling.content.headers);
             check_claims(completion, sibling.content.size, checksum.as_ref())?;
             // The first attempt may have failed before its hooks ran.
-            self.unjudged()
-                .after_indirect_store(IndirectStore::RepeatedCompletion(version), sibling)
-                .await?;
+            self.unjudged().after_repeated_completion(version, sibling).await?;
             self.after_change(EventName::COMPLETE, version, sibling).await?;
             let version = self.shown_version(version);
             return Ok(CompletedObject {

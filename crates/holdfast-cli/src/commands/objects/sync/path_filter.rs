@@ -11,12 +11,19 @@ pub struct PathFilter {
 }
 
 impl PathFilter {
-    /// An `--exclude` that ends in a slash covers all that is in that folder, since no synced path ends in one. An
-    /// `--include` does not, because rsync's `--include '*/'` selects no files.
+    /// An `--exclude` that ends in a slash or in a plain name also covers all that is in a folder of that name. `*.d` does
+    /// not, because it is meant for files. Nor does an `--include`, because rsync's `--include '*/'` selects no files.
     pub fn new(exclude: Vec<String>, include: Vec<String>) -> Self {
-        let with_contents = |pattern: String| if pattern.ends_with('/') { pattern + "*" } else { pattern };
+        let with_contents = |pattern: String| {
+            let may_be_folder = pattern
+                .rsplit('/')
+                .next()
+                .is_some_and(|name| !name.contains(['*', '?']));
+            let contents = may_be_folder.then(|| format!("{}/*", pattern.trim_end_matches('/')));
+            contents.into_iter().chain([pattern])
+        };
         Self {
-            exclude: exclude.into_iter().map(with_contents).collect(),
+            exclude: exclude.into_iter().flat_map(with_contents).collect(),
             include,
         }
     }
@@ -89,6 +96,12 @@ mod tests {
         let patterns = PathFilter::new(vec!["cache/".to_owned()], vec!["*/".to_owned()]);
         let paths = ["cache/a", "cache/sub/b", "cache", "cached/a"];
         assert_eq!(paths.map(|path| patterns.includes(path)), [false, false, true, true]);
+        let patterns = PathFilter::new([".git", "*/.git", "*.d"].map(str::to_owned).into(), Vec::new());
+        let paths = [".git", ".git/HEAD", "a/.git/HEAD", "a.d", ".gitignore", "conf.d/a"];
+        assert_eq!(
+            paths.map(|path| patterns.includes(path)),
+            [false, false, false, false, true, true]
+        );
     }
 
     #[test]

@@ -147,10 +147,12 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
                     "add --delete-missing, or --keep-missing if the replica may have lost data",
                 ));
             } else if let Some(restored) = failback.restored_text().filter(|_| !args.restore_removed) {
-                return Err(Failure::usage(
-                    restored,
-                    "add --keep-removed, or --restore-removed if this site may have lost data or clients have undeleted objects",
-                ));
+                let advice = if args.keep_removed {
+                    "use --restore-removed, because this site's markers would destroy the only copy; or first delete those objects at the replica"
+                } else {
+                    "add --keep-removed, or --restore-removed if this site may have lost data or clients have undeleted objects"
+                };
+                return Err(Failure::usage(restored, advice));
             }
             failback.switch(&ours, &theirs).await?;
         }
@@ -405,7 +407,7 @@ impl Failback {
             if plan.uncovers_older {
                 return Err(Failure::new(
                     format!(
-                        "{key:?} has expired here, but the replica serves it, and --keep-removed would bring back an older version"
+                        "{key:?} has been removed here, but the replica serves it, and --keep-removed would bring back an older version"
                     ),
                     "use --restore-removed, or first delete that object at the replica",
                 ));

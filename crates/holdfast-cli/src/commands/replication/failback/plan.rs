@@ -246,8 +246,11 @@ impl SharedPast {
             let listed = fate.filter(|fate| *fate != WriteFate::Withheld);
             plan.fates.extend(listed.map(|fate| (own.clone(), fate)));
         }
-        plan.uncovers_older = is_withheld && served(&others).is_some() && served(ours).is_none();
         self.plan_versions(&others, theirs, &mut plan);
+        is_withheld |= served(theirs).is_some_and(|object| plan.fates.contains(&(object.clone(), WriteFate::Withheld)));
+        let stays = |own: &&PortableVersion| !plan.steps.contains(&KeyStep::Delete((*own).clone()));
+        plan.uncovers_older =
+            is_withheld && served(ours).is_none() && others.iter().rfind(stays).is_some_and(|own| !own.is_marker);
         // A copy of their null version replaces our null marker by itself.
         let copies_null = (plan.steps.iter()).any(|step| matches!(step, KeyStep::Copy(it) if is_null(it)));
         removed.retain(|marker| !copies_null || !is_null(marker));
