@@ -228,7 +228,7 @@ def test_giving_up_writes_needs_those_words_typed(bays: Bays, new_machine: Calla
         machine.wait_for(lambda: machine.get("/v1/cluster/recovery")["proposal"], bool)
         press(page, "Recover…")
         dialog = page.get_by_role("dialog", name="Recover")
-        expect(dialog).to_contain_text("lost for good")
+        expect(dialog).to_contain_text("Writes that only the missing disks hold are lost")
         dialog.get_by_role("textbox").fill("recover")
         expect(dialog.get_by_role("button", name="Give up and recover")).to_be_disabled()
         inspect(page, "give-up")
