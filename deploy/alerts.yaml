@@ -165,6 +165,13 @@ groups:
         annotations:
           summary: "rebuilt blocks or new parity have failed their check, and were not used"
           do: "run `holdfast repair`; if it happens again on the same machine, test its memory"
+      - alert: HoldfastNodeUnreachable
+        expr: max by (job) (holdfast_health_finding{kind="node_unreachable"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a node reaches other members, which cannot connect back to it"
+          do: "`holdfast cluster status` at that node names the address and port; open them for TCP and UDP"
       - alert: HoldfastChangeStuck
         expr: max by (job) (holdfast_health_finding{kind="change_stuck"}) == 1
         for: 15m

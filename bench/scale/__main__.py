@@ -29,6 +29,8 @@ from scale.many_objects import many_objects
 from scale.replication import replication
 from scale.servers import Options
 from scale.simulated import simulated_disks
+from scale.sites.benchmark import sites
+from scale.sites.scenarios import SCENARIOS
 from scale.slow_reads import slow_reads
 from scale.slow_uploads import slow_uploads
 from scale.three_nodes import three_nodes
@@ -68,9 +70,10 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "zones": hard_disks.zones,
     "slow-uploads": slow_uploads,
     "simulated-disks": simulated_disks,
+    "sites": sites,
 }
 # These take long, and the page shows none of their figures.
-ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "disks-and-cores", "erasure", "identities", "idle-cluster")
+ONLY_BY_NAME = "many-objects disk-use import backup replication disks-and-cores erasure identities idle-cluster sites".split()
 
 
 def sizes(text: str) -> tuple[int, ...]:
@@ -78,6 +81,13 @@ def sizes(text: str) -> tuple[int, ...]:
     if len(counts) < 2 or counts[0] < 1 or list(counts) != sorted(set(counts)):
         raise argparse.ArgumentTypeError("give two or more rising numbers, such as 10000,100000")
     return counts
+
+
+def one_or_three(text: str) -> tuple[float, ...]:
+    numbers = tuple(map(float, text.split(",")))
+    if len(numbers) not in (1, 3) or not all(0 < number < float("inf") for number in numbers):
+        raise argparse.ArgumentTypeError("give one positive number or three, such as 20 or 100,100,10")
+    return numbers
 
 
 def program(name: str) -> str:
@@ -101,6 +111,10 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--import-mib", type=int, help="the MiB of large objects that import copies; default: 4096")
     parser.add_argument("--backup-keys", type=int, help="the most small objects that backup and replication copy; default: 200000")
     parser.add_argument("--backup-mib", type=int, help="the MiB of large objects that backup copies; default: 1024")
+    parser.add_argument("--sites-row", action="append", choices=SCENARIOS, help="only this row of sites; may be repeated")
+    parser.add_argument("--sites-mbit", type=one_or_three, default=(), help="the rate of all sites, or of a,b,c; default: by the row")
+    parser.add_argument("--sites-round-trip-ms", type=one_or_three, default=(), help="the same for the round trips of a-b,a-c,b-c")
+    parser.add_argument("--sites-logs", metavar="DIR", help="keep the logs of the nodes of sites here")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
     about = "write the figures into bench/README.md; MACHINE replaces the detected hardware"

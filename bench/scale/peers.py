@@ -68,6 +68,38 @@ class Processes(ExitStack):
         return servers
 
 
+def garage_settings(directory: Path, address: str, port: int, rpc_secret: str, block_size: str) -> str:
+    return f"""
+        metadata_dir = "{directory}/meta"
+        data_dir = "{directory}/data"
+        replication_factor = {COPIES}
+        metadata_fsync = true
+        data_fsync = true
+        db_engine = "lmdb"
+        block_size = "{block_size}"
+        compression_level = "none"
+        rpc_bind_addr = "{address}:{port + 1}"
+        rpc_public_addr = "{address}:{port + 1}"
+        rpc_secret = "{rpc_secret}"
+        [s3_api]
+        s3_region = "us-east-1"
+        api_bind_addr = "{address}:{port}"
+    """
+
+
+def form_garage(processes: Processes, nodes: list[list[str]], zones: list[int], access_key: str, secret_key: str) -> None:
+    """Makes one cluster of servers that have been started. Each of `nodes` is the start of a command line that reaches one."""
+    processes.retry(lambda: [processes.run([*node, "status"]) for node in nodes])
+    first, addresses = nodes[0], [processes.run([*node, "node", "id", "--quiet"]).strip() for node in nodes]
+    for address in addresses[1:]:
+        processes.run([*first, "node", "connect", address])
+    for zone, address in zip(zones, addresses, strict=True):
+        processes.run([*first, "layout", "assign", f"--zone=z{zone}", "--capacity=100G", address.partition("@")[0]])
+    processes.run([*first, "layout", "apply", "--version=1"])
+    processes.retry(lambda: processes.run([*first, "key", "import", "--yes", access_key, secret_key]))
+    processes.run([*first, "key", "allow", "--create-bucket", access_key])
+
+
 @contextmanager
 def garage(options: Options, data: Path) -> Iterator[Servers]:
     """Garage's manual recommends LMDB, and blocks of 10 MiB for large objects. Compression is off, because the bodies are random."""
@@ -77,32 +109,9 @@ def garage(options: Options, data: Path) -> Iterator[Servers]:
     nodes = [[options.garage, f"--config={port}.toml"] for port in ports]
     with Processes(data) as processes:
         for node, port in zip(nodes, ports, strict=True):
-            (data / f"{port}.toml").write_text(f"""
-                metadata_dir = "{data}/{port}/meta"
-                data_dir = "{data}/{port}/data"
-                replication_factor = {COPIES}
-                metadata_fsync = true
-                data_fsync = true
-                db_engine = "lmdb"
-                block_size = "10MiB"
-                compression_level = "none"
-                rpc_bind_addr = "127.0.0.1:{port + 1}"
-                rpc_public_addr = "127.0.0.1:{port + 1}"
-                rpc_secret = "{rpc_secret}"
-                [s3_api]
-                s3_region = "us-east-1"
-                api_bind_addr = "127.0.0.1:{port}"
-            """)
+            (data / f"{port}.toml").write_text(garage_settings(data / str(port), "127.0.0.1", port, rpc_secret, block_size="10MiB"))
             processes.start([*node, "server"], RUST_LOG="warn")
-        processes.retry(lambda: [processes.run([*node, "status"]) for node in nodes])
-        first, addresses = nodes[0], [processes.run([*node, "node", "id", "--quiet"]).strip() for node in nodes]
-        for address in addresses[1:]:
-            processes.run([*first, "node", "connect", address])
-        for zone, address in enumerate(addresses):
-            processes.run([*first, "layout", "assign", f"--zone=z{zone}", "--capacity=100G", address.partition("@")[0]])
-        processes.run([*first, "layout", "apply", "--version=1"])
-        processes.retry(lambda: processes.run([*first, "key", "import", "--yes", access_key, secret_key]))
-        processes.run([*first, "key", "allow", "--create-bucket", access_key])
+        form_garage(processes, nodes, list(range(COPIES)), access_key, secret_key)
         yield processes.servers(options, ports, access_key, secret_key)
 
 

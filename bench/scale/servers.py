@@ -46,6 +46,10 @@ class Options:
     import_mib: int | None = None
     backup_keys: int | None = None
     backup_mib: int | None = None
+    sites_row: list[str] | None = None
+    sites_mbit: tuple[float, ...] = ()
+    sites_round_trip_ms: tuple[float, ...] = ()
+    sites_logs: str | None = None
 
 
 class Servers:

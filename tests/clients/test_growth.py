@@ -73,6 +73,8 @@ with check("one zone becomes two"):
     load.assert_served()
 
 with check("two zones become three"):
+    says(f"set {' '.join(NAMES[14:])} --zone third --dry-run", 0, "Afterwards any 1 node may fail, but not a whole zone", "--second-zone wait")
+    change(REST_ENDPOINTS[0], "tune", "--second-zone", "wait")
     says(f"set {' '.join(NAMES[14:])} --zone third --dry-run", 0, "Afterwards any 1 node or 1 whole zone may fail")
     change(REST_ENDPOINTS[0], "set", *NAMES[14:], "--zone", "third")
     load.assert_served()

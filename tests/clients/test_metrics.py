@@ -41,6 +41,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastChecksumsDiffer": (found("checksums_differ"), 20),
     "HoldfastDeletionRefused": (found("deletion_refused"), 20),
     "HoldfastCodingMismatch": (found("coding_mismatch"), 20),
+    "HoldfastNodeUnreachable": (found("node_unreachable"), 20),
     "HoldfastChangeStuck": (found("change_stuck"), 20),
     "HoldfastDiskFailed": (idle("failed"), 20),
     "HoldfastDiskUnused": (idle("removed"), 80),

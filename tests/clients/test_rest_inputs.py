@@ -744,6 +744,14 @@ def _(op: str, name: str) -> None:
     assert (answer.get("change") or ok("layout_status"))[name[1:]] == 777
 
 
+@probe("preview_layout apply_layout", ".second_zone .uplink_bytes_per_s")
+def _(op: str, name: str) -> None:
+    value, refused = {".second_zone": ("wait", "on"), ".uplink_bytes_per_s": (2**30, 777)}[name]
+    assert call(op, {".based_on": ok("layout_status")["stamp"], name: refused}).status_code == 400
+    answer = ok(op, {".based_on": ok("layout_status")["stamp"], name: value})
+    assert (answer.get("change") or ok("layout_status"))[name[1:]] == value
+
+
 @probe("recover", ".id .give_up .admit")
 def _(op: str, name: str) -> None:
     # Nothing is broken here. test_recover.py and test_status_advice.py show what the inputs do after a failure.

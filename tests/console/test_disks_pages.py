@@ -113,3 +113,17 @@ def test_four_hosts_of_twelve_disks_stay_readable(cluster, opened):
         expect(host.locator(".problem")).to_contain_text(invented.DISK_ERROR)
         expect(host.locator(".bay.alarm .drive div")).to_have_text(["last seen as /dev/sdc", "ST16000NM001G", "serial ZL2K0014"])
         inspect(page, "disks-48-nodes")
+
+
+def test_the_links_between_zones_have_a_table(machines, opened):
+    a = machines[0]
+    for host in HOSTS[1:]:
+        shown = a.holdfast("cluster", "set", f"host:{host}", "--zone", f"home-{host}", "--yes").stdout
+    assert "Afterwards any 1 disk, 1 host or 1 zone may fail" in shown
+    with opened.page(a.cluster.rest_endpoints[0]) as page:
+        browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
+        page.goto("/console/nodes")
+        expect(page.get_by_role("main")).to_contain_text("Can lose 1 disk or 1 host or 1 zone")
+        rows = page.get_by_role("table", name="Between zones").locator("tbody tr")
+        expect(rows).to_have_count(6)
+        expect(rows.last).to_contain_text("ms")

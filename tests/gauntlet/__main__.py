@@ -2,7 +2,7 @@
 
 Three machines of two disks found a cluster with the last release, and are upgraded. Rounds of faults follow (`nemesis.py`). All the
 while clients use every feature (`clients.py`), and the oracle judges each answer (`oracle.py`). `ending.py` has the final checks.
-`conditions.py` can give the machines other file systems, another user and little memory.
+`conditions.py` can give the machines other file systems, another user and little memory. `slow_links.py` can spread them over sites.
 
 Exit status: 0 if all promises held, 1 if not, and 2 if this machine cannot make network namespaces or a condition.
 """
@@ -25,7 +25,7 @@ from faults.loop_disks import MOUNT_POINTS_PARENT
 from fixtures.machine import ACCESS_KEY, SECRET_KEY
 from fixtures.programs import TARGET
 
-from gauntlet import conditions, ending
+from gauntlet import conditions, ending, slow_links
 from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES, WEIGHTS, WITH_LIFECYCLE, Client
 from gauntlet.nemesis import AT_ONCE, CHANGES, CODES, OUTAGES, Nemesis
 from gauntlet.oracle import Oracle, Violation
@@ -54,17 +54,21 @@ class Run:
         if options.without_root:
             options.binary = Path(shutil.copy(options.binary, directory / "holdfast"))
             options.old = options.old and Path(shutil.copy(options.old, directory / "holdfast-old"))
-        self.tally, self.oracle, self.hosts = Tally(directory), Oracle(), hosts.Hosts()
+        self.tally, self.oracle = Tally(directory), Oracle()
+        self.hosts = slow_links.SiteHosts(options.sites) if options.sites else hosts.Hosts()
+        disks, self.offsite = (slow_links.FOUNDERS_DISKS, slow_links.OFFSITE) if options.sites else ([DISKS] * FOUNDERS, OFFSITE)
         self.servers, self.figures = [], {}
-        self.cluster = Deployment(self.tally, [self.new_server(slot, binary=options.old, disk_count=DISKS) for slot in range(FOUNDERS)])
+        founders = [self.new_server(slot, binary=options.old, disk_count=count) for slot, count in enumerate(disks)]
+        self.cluster = Deployment(self.tally, founders)
         self.cluster.store.is_upgraded = not options.old
         # The second site is also the source of the import.
-        self.replica = Deployment(self.tally, [self.new_server(OFFSITE, "replica")])
+        self.replica = Deployment(self.tally, [self.new_server(self.offsite, "replica")])
         self.buckets = [bucket for bucket in BUCKETS if bucket != "imported"]
         self.clients = [self.new_client(f"client{number}", self.replica, ["imported"]) for number in range(CLIENTS)]
 
     def new_server(self, slot, name=None, binary=None, **options):
         name = name or f"host{len(self.servers)}"
+        options["zone"] = self.options.sites and f"site{slow_links.site_of(slot)}"
         self.servers.append(Server(binary or self.options.binary, self.work, self.hosts, self.conditions, slot, name, **options))
         return self.servers[-1]
 
@@ -169,8 +173,10 @@ class Run:
 
     def play_faults(self):
         tally, minutes = self.tally, self.options.minutes
-        required = (*KINDS, *["upgrade"] * bool(self.options.old)) if minutes >= FULL_MINUTES else ()
-        nemesis = Nemesis(self.options.seed, self.cluster, self.replica, self.new_server)
+        kinds = (*KINDS, *slow_links.SITE_OUTAGES) if self.options.sites else KINDS
+        required = (*kinds, *["upgrade"] * bool(self.options.old)) if minutes >= FULL_MINUTES else ()
+        new_nemesis = partial(slow_links.SiteNemesis, self.oracle) if self.options.sites else Nemesis
+        nemesis = new_nemesis(self.options.seed, self.cluster, self.replica, self.new_server)
 
         def play_rounds(share, lacks_kinds):
             while not tally.violations and tally.seconds() < 60 * minutes * share * (OVERTIME_FACTOR if required and lacks_kinds() else 1):
@@ -180,6 +186,8 @@ class Run:
             self.use_remaining_features()
             if self.options.old:
                 nemesis.upgrade(self.options.binary)
+            if self.options.sites:
+                nemesis.wait_for_second_zone()
             nemesis.play_round()
             self.finish_import()
             play_rounds(1 / 2, lambda: len(tally.missing(CHANGES)) > len(CHANGES) / 2)
@@ -194,6 +202,8 @@ class Run:
 
     def check_queues(self):
         self.tally.say("the faults have ended")
+        if self.options.sites:
+            self.figures["crossed_mib"] = self.hosts.network.crossed() >> 20
         ending.await_queues(self.cluster)
         ending.compare("the replica before a pass", self.replica, self.oracle, "-replica")
 
@@ -215,7 +225,7 @@ class Run:
         self.cluster.settle(tolerated=())
 
     def check_backup(self):
-        restored = Deployment(self.tally, [self.new_server(OFFSITE, "restored", port=9100)])
+        restored = Deployment(self.tally, [self.new_server(self.offsite, "restored", port=9100)])
         restored.found()
         self.cluster.attempt("backup", "create", *ARCHIVE)
         restored.settle()
@@ -263,6 +273,7 @@ def parse_options():
     parser.add_argument("--from", type=path, dest="old", help="the program of the last release; without it there is no upgrade")
     parser.add_argument("--minutes", type=float, default=FULL_MINUTES, help="no round of faults begins after this time")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
+    parser.add_argument("--sites", type=slow_links.links, metavar="MBIT:MS,...", help="run in three zones, with a link for each")
     conditions.add_options(parser)
     return parser.parse_args()
 
@@ -278,6 +289,8 @@ def main():
     directory = MOUNT_POINTS_PARENT / f"holdfast-gauntlet-{name}" if options.without_root else TARGET / "gauntlet" / name
     try:
         hosts.require()
+        if options.sites:
+            slow_links.require_relay()
         hosts.sweep_leftovers(directory)
         given = conditions.Conditions(options)
     except hosts.Impossible as reason:

@@ -16,7 +16,7 @@ from itertools import product
 
 from damage import files
 
-from gauntlet.sites import FOUNDERS, OFFSITE, wait_for
+from gauntlet.sites import FOUNDERS, wait_for
 
 DAMAGES = ("damage_journal", "damage_table", "damage_segment")
 CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert", *DAMAGES)
@@ -41,11 +41,11 @@ class Nemesis:
         self.cluster, self.replica, self.new_server = cluster, replica, new_server
         self.random, self.tally, self.hosts = random.Random(seed), cluster.tally, cluster.servers[0].hosts
         self.changes, self.outages, self.code = [], [], CODES[0]
-        self.cut_links = set()
+        self.cut_links, self.slots = set(), range(replica.servers[0].slot)
 
     def upgrade(self, binary):
         """Follows docs/operate/upgrade.md, except that one machine is killed, and one is cut off while the releases are mixed."""
-        servers = self.random.sample(self.cluster.servers, FOUNDERS)
+        servers = self.random.sample(self.cluster.servers, len(self.cluster.servers))
         for server in servers:
             self.tally.fault("upgrade", server.host)
             server.power_off() if server is servers[0] else server.stop()
@@ -91,7 +91,7 @@ class Nemesis:
         several = [server for server in servers if len(server.disks) > 1]
         match change:
             case "add_node":
-                return [min(set(range(OFFSITE)) - {server.slot for server in servers})]
+                return [min(set(self.slots) - {server.slot for server in servers})]
             case "wipe_node":
                 # With three hosts or more and a majority of the disks elsewhere, no code here puts three fragments on one host (E2).
                 return [server for server in several if 2 * len(server.disks) < self.cluster.disk_count()]
@@ -100,7 +100,7 @@ class Nemesis:
             case "add_disk":
                 return [min(servers, key=lambda server: len(server.disks))]
             case "drain_disk":
-                return [max(several, key=lambda server: len(server.disks))] if surplus else []
+                return [max(several, key=lambda server: len(server.disks))] if surplus and several else []
             case "convert":
                 return [code for code in CODES if code != self.code]
         return several
@@ -161,7 +161,7 @@ class Nemesis:
         signal_all(pids, signal.SIGCONT)
 
     def cut_node(self, server):
-        others = [slot for slot in range(OFFSITE) if slot != server.slot]
+        others = [slot for slot in self.slots if slot != server.slot]
         return self.cut([link for slot in others for link in ((slot, server.slot), (server.slot, slot))])
 
     def cut_link(self, server):

@@ -49,9 +49,9 @@ def wait_for(what, obstacles):
 
 
 class Server(Machine):
-    def __init__(self, binary, work, hosts, conditions, slot, name, disk_count=1, port=9000):
+    def __init__(self, binary, work, hosts, conditions, slot, name, disk_count=1, port=9000, zone=None):
         super().__init__(binary, work, name, port, hosts.address(slot), hosts.inside(slot))
-        self.hosts, self.slot, self.disk_numbers = hosts, slot, count(1)
+        self.hosts, self.slot, self.zone, self.disk_numbers = hosts, slot, zone, count(1)
         self.disks, self.flags, self.is_away, self.killed_workers = [], [], False, 0
         self.day_s, self.conditions, self.root = SHORT_DAY_S, conditions, work.parent / name
         conditions.equip(self)
@@ -64,6 +64,7 @@ class Server(Machine):
 
     def power_on(self, *flags):
         self.conditions.hand_over(self.home, *self.disks)
+        flags += (f"--zone={self.zone}",) if self.zone else ()
         self.launch(self.disks, "--allow-shared-disk", *SETTINGS, f"--unsafe-lifecycle-day-s={self.day_s}", *self.flags, *flags)
         self.hosts.started(self.launcher.pid)
         self.killed_workers = 0

@@ -35,6 +35,10 @@ const PASSED_TO_SCALE: &[&str] = &[
     "--import-mib",
     "--backup-keys",
     "--backup-mib",
+    "--sites-row",
+    "--sites-mbit",
+    "--sites-round-trip-ms",
+    "--sites-logs",
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {

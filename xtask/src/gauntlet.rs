@@ -12,7 +12,14 @@ const LAST_RELEASE: &str = "4244b1a";
 /// The commit of release 0.3.0, with which tests prove that features of 0.4.0 wait for the last member.
 pub const RELEASE_0_3: &str = "76c31b5";
 /// Options that are passed on as they are.
-const PASSED_ON: &[&str] = &["--minutes", "--seed", "--file-system", "--sector-bytes", "--memory-mib"];
+const PASSED_ON: &[&str] = &[
+    "--minutes",
+    "--seed",
+    "--file-system",
+    "--sector-bytes",
+    "--memory-mib",
+    "--sites",
+];
 /// The same for `--recipes`.
 const PASSED_TO_RECIPES: &[&str] = &["--seed", "--runs", "--nodes", "--only"];
 /// The runs of the step `recipes`. Only five nodes can play the recipes for lost nodes.

@@ -215,6 +215,7 @@ class Written(TypedDict):
     siblings: int
     status: Success
     version_id: NotRequired[str]
+    in_one_zone: NotRequired[bool]
 
 
 BegunOrWritten: TypeAlias = Union[UploadBegun, Written]
@@ -441,7 +442,9 @@ class ChangeRequest(TypedDict):
     remove: NotRequired[list[str]]
     replace: NotRequired[list[MemberReplacement]]
     replace_after_s: NotRequired[int | None]
+    second_zone: NotRequired[str | None]
     set: NotRequired[list[MemberUpdate]]
+    uplink_bytes_per_s: NotRequired[int | None]
 
 
 class FailureTolerance(TypedDict):
@@ -1163,6 +1166,8 @@ class LayoutStatus(TypedDict):
     stamp: str
     status: Success
     throttle_per_disk: bool
+    second_zone: str
+    uplink_bytes_per_s: int
 
 
 class Retention(TypedDict):
@@ -1627,12 +1632,12 @@ class ReadPlan(TypedDict):
 
 FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
-    "deletion_refused", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off",
-    "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting",
-    "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced",
-    "import_stalled", "import_outdated", "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring",
-    "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive", "converting", "strays", "disk_unused", "space_held",
-    "all_nodes_needed", "fewer_nodes_than_copies",
+    "deletion_refused", "node_unreachable", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling",
+    "empty_slots", "clock_off", "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing",
+    "catching_up", "writes_waiting", "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped",
+    "replication_behind", "policy_unenforced", "import_stalled", "import_outdated", "restore_unfinished", "backup_old", "disk_low",
+    "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive",
+    "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -2039,6 +2044,13 @@ class StartRestore(TypedDict):
 Owed = TypedDict("Owed", {"count": int, "for": str})
 
 
+class ZoneLink(TypedDict):
+    """A node's connections to the members of another zone"""
+    round_trip_us: NotRequired[int | None]
+    sent_bytes: int
+    zone: str
+
+
 class Figures(TypedDict):
     """What a node reports about itself. Rates are null if the measured time is too short"""
     bytes_in_per_s: NotRequired[float | None]
@@ -2056,6 +2068,7 @@ class Figures(TypedDict):
     refused: int
     requests_per_s: NotRequired[float | None]
     uptime_s: int
+    zones: NotRequired[list[ZoneLink]]
 
 
 class Link(TypedDict):
@@ -2391,6 +2404,7 @@ class Protection(TypedDict):
     sentence: str
     weaker_buckets: list[str]
     writable_disks: int
+    zones: NotRequired[int]
 
 
 class View(TypedDict):

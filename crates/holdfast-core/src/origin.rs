@@ -33,6 +33,14 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
+    /// `None`: the request was forwarded, or is the node's own.
+    pub(crate) const fn client(self) -> Option<ClientToken> {
+        match self {
+            Self::Client(token) => Some(token),
+            Self::Forwarded { .. } | Self::Internal => None,
+        }
+    }
+
     /// Sends the answer.
     pub(crate) fn answer<'a>(self, step: &mut impl Step<'a>, answer: Answer) {
         match self {

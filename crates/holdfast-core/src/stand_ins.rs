@@ -3,7 +3,8 @@
 //! They are the next members of the preference list that are up, one for each missing home while
 //! there are enough. So readers that see the same nodes up ask the same stand-ins. If there are too
 //! few, a stand-in takes several homes, so that no missing home is without a hint while any member
-//! can be reached. Where members are disks, those come first that add a host to the quorum (rule K6).
+//! can be reached. Where members are disks, those come first that add a host to the quorum (rule K6), and
+//! where zones count, those that add a zone (rule Z2).
 //!
 //! A member whose disk hangs still gossips, so only its missing answer shows that a write needs another stand-in (rule Q2).
 
@@ -14,7 +15,7 @@ use crate::layout::Layout;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
-use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::quorum::{FailureDomain, QuorumState, Tally, Vote, ZoneRule};
 use crate::wire::request::{ClientRequest, Request};
 
 /// Whether a node that is no home of the key may coordinate this request (rule Q1). It may if the
@@ -206,8 +207,10 @@ impl StandIns {
         let members = step.layout().preference_list(partition).filter(usable);
         members.min_by_key(|node| {
             let owes = self.owes.get(node).map_or(0, Vec::len);
-            let (clashes, choice) = ranking.of(*node);
-            (clashes, is_avoided(*node), choice, owes)
+            let ([host_clashes, zone_clashes], choice) = ranking.of(*node);
+            // A member counts only once, so its zone must not earn it a second home.
+            let is_taken = owes > 0 && ranking.occupied_zones.is_some();
+            (host_clashes, is_taken, zone_clashes, is_avoided(*node), choice, owes)
         })
     }
 }
@@ -218,10 +221,19 @@ pub(crate) fn host_of(layout: &Layout, node: NodeId) -> Option<&str> {
     Some(&member.host)
 }
 
+/// The zone of a member, if zones count.
+pub(crate) fn zone_of(layout: &Layout, node: NodeId) -> Option<&str> {
+    let member = (layout.settings().zones.rule != ZoneRule::Ignored).then(|| layout.member(node))??;
+    Some(&member.zone)
+}
+
 fn locate<'a>(step: &impl Step<'a>, tally: &mut Tally) {
     let layout = step.layout();
     if layout.settings().members_are_disks && !step.is_planted(Planted::StandInOnCountedHost) {
-        tally.locate(|node| host_of(layout, node));
+        tally.locate(FailureDomain::Host, |node| host_of(layout, node));
+    }
+    if layout.settings().zones.rule != ZoneRule::Ignored {
+        tally.locate(FailureDomain::Zone, |node| zone_of(layout, node));
     }
 }
 
@@ -231,24 +243,28 @@ pub(crate) fn seat_stand_in<'a>(step: &impl Step<'a>, tally: &mut Tally, home: N
     locate(step, tally);
 }
 
-/// Gives a home another stand-in, unless the quorum would then be out of reach. Returns whether it did.
+/// Gives a home another stand-in, unless the quorum or a second zone would then be out of reach. Returns whether it did.
 fn reseat<'a>(step: &impl Step<'a>, tally: &mut Tally, home: NodeId, node: NodeId) -> bool {
     let mut trial = tally.clone();
     seat_stand_in(step, &mut trial, home, node);
-    let is_harmless = trial.possible() >= tally.possible().min(tally.needed());
+    let is_harmless =
+        trial.possible() >= tally.possible().min(tally.needed()) && trial.may_have_zones() >= tally.may_have_zones();
     if is_harmless {
         *tally = trial;
     }
     is_harmless
 }
 
-/// Ranks the possible stand-ins of one home by their hosts (rule K6).
+/// Ranks the possible stand-ins of one home by their hosts and zones (rules K6, Z2).
 pub(crate) struct HostRanking<'a> {
     layout: &'a Layout,
     own: Option<&'a str>,
     /// The hosts that other copies occupy. `None`: hosts do not matter.
     occupied: Option<Vec<Option<&'a str>>>,
     of_homes: Vec<Option<&'a str>>,
+    own_zone: Option<&'a str>,
+    /// The zones that other copies occupy. `None`: zones do not matter.
+    occupied_zones: Option<Vec<Option<&'a str>>>,
     /// The home was asked and is silent, which may be true of its whole host.
     is_slow: bool,
     /// The quorum needs a copy for every home, so a stand-in must not take the host of another home.
@@ -263,17 +279,30 @@ impl<'a> HostRanking<'a> {
         Self {
             layout,
             own: host_of(layout, home),
-            occupied: tally.occupied_beside(home).map(hosts),
+            occupied: tally.occupied_beside(FailureDomain::Host, home).map(hosts),
+            own_zone: zone_of(layout, home),
+            occupied_zones: (tally.occupied_beside(FailureDomain::Zone, home))
+                .map(|nodes| nodes.into_iter().map(|node| zone_of(layout, node)).collect()),
             of_homes: hosts(tally.homes().collect()),
             is_slow: tally.get(home) == Some(Vote::Asked),
             needs_all: tally.needed() == tally.homes().len(),
         }
     }
 
+    /// Whether the node adds a host and a zone, and then how well it suits. Lower is better. The home's own zone suits
+    /// best, because the handoff then crosses no link.
+    pub(crate) fn of(&self, node: NodeId) -> ([usize; 2], (bool, u8)) {
+        let ((host_clashes, host_rank), zone) = (self.of_host(node), zone_of(self.layout, node));
+        let is_elsewhere = self.occupied_zones.is_some() && zone != self.own_zone;
+        let occupied = self.occupied_zones.iter().flatten().filter(|_| is_elsewhere);
+        let zone_clashes = occupied.filter(|other| **other == zone).count();
+        ([host_clashes, zone_clashes], (is_elsewhere, host_rank))
+    }
+
     /// The number of sets of homes in which the node's copy would add no host, and the rank of its host. Lower is
     /// better. The home's own host ranks first, so that hosts without a home stay free for homes whose host is down.
     /// If the home is only slow, its host ranks after those. The host of another home ranks last.
-    pub(crate) fn of(&self, node: NodeId) -> (usize, u8) {
+    fn of_host(&self, node: NodeId) -> (usize, u8) {
         let Some(occupied) = &self.occupied else { return (0, 0) };
         let host = host_of(self.layout, node);
         if host == self.own {
@@ -289,7 +318,7 @@ impl<'a> HostRanking<'a> {
 }
 
 /// The home for which a coordinator stands in that is no home itself: the first one that is down, or else the
-/// first one. Where hosts count, a home on its own host comes first, and then one whose whole host is away.
+/// first one. Where hosts count, a home on its own host comes first, then one in its zone, and then one whose whole host is away.
 pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Option<NodeId> {
     let (layout, me) = (step.layout(), step.me());
     if tally.get(me).is_some() || !layout.is_serving(me) && step.is_planted(Planted::SpareCopyHidden) {
@@ -301,6 +330,7 @@ pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Opti
             host.is_some_and(|host| layout.serving().any(|other| other.host == host && step.is_up(other.id)));
         (
             host != host_of(layout, me),
+            zone_of(layout, *home) != zone_of(layout, me),
             tally.get(*home) != Some(Vote::Down),
             is_host_up,
         )
@@ -312,7 +342,12 @@ pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Opti
 pub(crate) fn unresponsive_and_needed<'a>(step: &impl Step<'a>, tally: &Tally) -> Vec<NodeId> {
     let mut asked = tally.vacant(Vote::Asked);
     asked.retain(|home| step.is_unresponsive(*home));
-    if tally.possible() >= tally.needed() + asked.len() {
+    let needs_their_zone = || {
+        let mut without = tally.clone();
+        asked.iter().for_each(|home| without.set(*home, Vote::Down));
+        tally.may_have_zones() && !without.may_have_zones()
+    };
+    if asked.is_empty() || tally.possible() >= tally.needed() + asked.len() && !needs_their_zone() {
         asked.clear();
     }
     asked

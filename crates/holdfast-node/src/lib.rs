@@ -3,7 +3,7 @@
 //!
 //! **Invariant:** nothing is decided here that two nodes must agree on. Such decisions belong to
 //! the core.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 // Layer: time, randomness and bytes.
 pub mod clock;

@@ -75,6 +75,8 @@ listed_enum! {
         MessagesLate,
         /// A message waited until a cut ended.
         MessagesHeld,
+        /// A node was told that transfers wait for a thin link.
+        LinksReported,
         Kills,
         PowerCuts,
         /// Batches that a power cut lost.
@@ -260,13 +262,17 @@ listed_enum! {
         DefaultsLowered,
         /// Every loss that a node's budget allowed was tried against the disks (rule T1).
         BudgetsChecked,
-        /// One such loss was carried out. The next five count its kinds.
+        /// One such loss was carried out. The next six count its kinds.
         BudgetsSpent,
         TwoDisksDestroyed,
         HostsDestroyed,
+        /// A zone of several members was destroyed, which the budget had promised (rule Z2).
+        ZonesDestroyed,
         HalvesDestroyed,
         DestroyedWhileJoint,
         SurvivorsRestarted,
+        /// The operator gave up the writes of a destroyed zone, of which the checkers allow none to be lost.
+        ZonesReplaced,
         /// The loss of a half was put off, because a vote on the layout was under way (rule T5).
         HalvesSparedByVote,
         /// Requests that had to succeed without the destroyed disks.
@@ -297,7 +303,9 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 16] = [
+    pub const RARE: [Self; 18] = [
+        Self::ZonesReplaced,
+        Self::ZonesDestroyed,
         Self::HalvesSparedByVote,
         Self::HalvesDestroyed,
         Self::ReadsOfHalves,

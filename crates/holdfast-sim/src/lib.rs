@@ -18,6 +18,7 @@ pub mod rng;
 pub mod trace;
 pub mod trace_text;
 pub mod truth;
+pub mod uplinks;
 
 // Layer: judging the nodes by the true history.
 pub mod checkers;

@@ -17,6 +17,7 @@ use holdfast_core::types::ids::NodeId;
 
 use crate::factors::{Factor, FactorSet, Feature, Forced};
 use crate::rng::{Rng, Stream};
+use crate::uplinks::WideArea;
 
 pub use crate::factors::FaultKind;
 pub use erasure::ErasurePlan;
@@ -117,6 +118,10 @@ pub struct SeedPlan {
     pub think_us_max: u64,
     /// Shortest latency of a link.
     pub latency_us: u64,
+    /// What lies between the zones. `None`: no more than between any two machines.
+    pub wide_area: Option<WideArea>,
+    /// Whether a write waits for a second zone (rule Z2).
+    pub counts_zones: bool,
     /// Shortest time of a sync.
     pub sync_us: u64,
     /// Greatest difference of a wall clock from true time at the start.
@@ -185,6 +190,15 @@ fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
     } else {
         factors.with(FaultKind::Kill)
     }
+}
+
+/// The chunks of a run are tiny, so its links are as much slower.
+fn draw_wide_area(seed: u64) -> Option<WideArea> {
+    let mut rng = Rng::numbered(seed, Stream::Holding, 1);
+    rng.per_mille(250).then(|| WideArea {
+        round_trip_us: rng.spread(5_000, 60_000),
+        bytes_per_s: rng.spread(30_000, 1_000_000),
+    })
 }
 
 /// Draws the number of founders, which is at least what the factors need.
@@ -270,6 +284,8 @@ impl SeedPlan {
                 rng.between(1_000_000, 4_000_000)
             },
             latency_us: rng.spread(50, 4_000),
+            wide_area: draw_wide_area(seed).filter(|_| !factors.has(Feature::Hosts) && members > 1),
+            counts_zones: Rng::numbered(seed, Stream::Holding, 2).per_mille(500),
             sync_us: rng.spread(100, 30_000),
             clock_offset_ms: *rng.pick(&[0, 60, 3_000, 3_000]),
             kernel_unknown: rng.per_mille(150),
@@ -418,6 +434,13 @@ impl SeedPlan {
         }
     }
 
+    /// The site of each machine. It is that of its first zone, whatever an operator calls it later.
+    pub(crate) fn sites(&self) -> Vec<usize> {
+        let zones = Vec::from_iter((1..=self.machines() as u64).map(|number| self.member(number).zone));
+        let first_in = |zone: &String| zones.iter().position(|other| other == zone).unwrap_or(0);
+        zones.iter().map(first_in).collect()
+    }
+
     /// The founding layout.
     pub fn layout(&self) -> Arc<Layout> {
         let plain = if self.hosts.is_empty() {
@@ -425,6 +448,11 @@ impl SeedPlan {
         } else {
             let members = (1..=self.members as u64).map(|number| self.member(number));
             Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
+        };
+        let plain = if self.counts_zones {
+            Arc::new(Layout::clone(&plain).counting_zones())
+        } else {
+            plain
         };
         let Some(ErasurePlan {
             founding_code: Some(code),

@@ -52,6 +52,7 @@ const FORGETTING_US: u64 = 400_000_000;
 /// After the faults, the budget is read this often until it allows a loss, but at most so many times.
 const BUDGET_READ_EVERY_US: u64 = 500_000;
 const BUDGET_READS_MAX: usize = 50;
+const ZONE_READS_MAX: usize = 60;
 /// How long requests must succeed without the destroyed disks.
 const DEGRADED_US: u64 = 6_000_000;
 /// How long clients go on working once the recovery has begun.
@@ -218,11 +219,16 @@ impl Run {
 
     /// Ends the faults. Just before, or else as soon as a node says that the cluster can lose something, it loses that.
     fn spend_budget(&mut self) {
-        let is_spent = self.world.spend_budget(&mut self.monitor);
+        // A zone is promised only once all hints have crossed, so some seeds wait for that promise first.
+        let wants_zone = self.plan.layout().has_stand_ins_within_zones() && self.plan.counts_zones;
+        let zone_reads = if wants_zone { ZONE_READS_MAX } else { 0 };
+        let is_spent = self.world.spend_budget(&mut self.monitor, wants_zone);
         self.world.heal(&mut self.monitor);
-        let try_again =
-            |_| self.wait("await a budget", BUDGET_READ_EVERY_US) && self.world.spend_budget(&mut self.monitor);
-        if !is_spent && !(0..BUDGET_READS_MAX).any(try_again) {
+        let try_again = |read| {
+            self.wait("await a budget", BUDGET_READ_EVERY_US)
+                && self.world.spend_budget(&mut self.monitor, read < zone_reads)
+        };
+        if !is_spent && !(0..zone_reads + BUDGET_READS_MAX).any(try_again) {
             return;
         }
         // In the other seeds the recovery begins at once, among the hints and strays of the earlier faults.

@@ -281,7 +281,7 @@ fn piece_reply(reply: &PieceReply) -> String {
             format!("confirmed {}", marks.collect::<String>())
         }
         PieceReply::Made(id, outcome) => format!("made {} {outcome:?}", chunk(*id)),
-        other @ PieceReply::Survey { .. } => short(other),
+        other @ (PieceReply::Survey { .. } | PieceReply::InTransit) => short(other),
     }
 }
 
@@ -386,6 +386,9 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Repair => "repair",
         Input::Duty(_) => "duty",
         Input::GiveUpRefill => "give up",
+        Input::Abandon(_) => "abandon",
+        Input::Pinged(..) => "ping",
+        Input::Link(..) => "link",
         Input::OldRecords(_) => "old records",
         Input::Salvage(..) => "salvage",
         Input::ReadOnlyReply(..) => "read-only reply",

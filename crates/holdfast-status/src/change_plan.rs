@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_client::types::layout::{ChangePhase, ChangePreview, ChangeRequest};
+use holdfast_client::types::zones::ZoneTuning;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
@@ -29,11 +30,19 @@ pub async fn plan_change(
     node: &dyn NodeControl,
     watch: &WatchState,
     request: &ChangeRequest,
+    zones: &ZoneTuning,
 ) -> ChangeResult<(LayoutChange, ChangePreview)> {
     let (before, up) = (node.layout(), members_up(backend));
     let registry = backend.cached_registry();
     let buckets = named_buckets(&registry);
-    let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
+    let change = resolve_request(
+        request,
+        zones,
+        &before,
+        &buckets,
+        &up,
+        u16::from_le_bytes(random_bytes()),
+    )?;
     let next = node
         .preview(&change)
         .map_err(|refusal| refused(backend, &refusal, &change, &before, &buckets))?;

@@ -6,7 +6,7 @@ import { ago, bytes, counted, span } from "./format.js";
 
 /**
  * @typedef {{ sentence: string, notes: string[], disks: number, hosts: number, writable_disks: number, is_exceeded: boolean,
- *   healthy_disks: number, healthy_hosts: number }} Protection
+ *   healthy_disks: number, healthy_hosts: number, zones?: number }} Protection
  * @typedef {{ archive: string, began_ms: number, is_whole: boolean }} Backup
  * @typedef {{ members_are_disks: boolean, protection?: Protection | null, findings: { kind: string }[],
  *   members: { up: boolean, role: string | null }[],
@@ -47,6 +47,7 @@ function protectionOf({ protection, members_are_disks: areDisks, members, backup
   const endsReadOnly = claim.includes("then read-only");
   const detail = [
     areDisks && hosts > 0 && `Or ${counted(hosts, "whole host")}.`,
+    protection.zones && "Or 1 whole zone.",
     endsReadOnly && "It would then be read-only.",
     ...limits,
     isReduced && `When healthy: ${counted(healthyDisks, noun)}${areDisks && healthyHosts ? ` or ${counted(healthyHosts, "host")}` : ""}.`,

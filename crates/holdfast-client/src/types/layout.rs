@@ -14,6 +14,7 @@ pub const DEFAULT_COPIES_KEY: &str = "*";
 /// The members, and how far a change is
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = LayoutState))]
 pub struct LayoutStatus {
     pub status: Success,
     /// Names this layout in `based_on`
@@ -34,7 +35,7 @@ pub struct LayoutStatus {
     pub throttle_per_disk: bool,
     /// The autopilot replaces a member that is dead for this long. 0: never
     pub replace_after_s: u64,
-    /// Throttle and autopilot in words
+    /// The settings in words
     pub settings: String,
 }
 
@@ -186,6 +187,7 @@ pub struct MemberUpdate {
 pub struct ChangePreviewed {
     pub status: Success,
     /// The body for `POST /v1/layout/apply`
+    #[cfg_attr(feature = "openapi", schema(value_type = super::zones::ChangeWithZones))]
     pub change: ChangeRequest,
     pub preview: ChangePreview,
 }

@@ -40,3 +40,4 @@ pub mod versions;
 pub mod webhooks;
 #[cfg(feature = "openapi")]
 pub mod words;
+pub mod zones;

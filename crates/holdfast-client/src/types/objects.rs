@@ -69,7 +69,7 @@ pub struct HintedJson {
 /// Everything known about a write
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = Written))]
+#[cfg_attr(feature = "openapi", schema(as = WrittenCopies))]
 pub struct WriteResultJson {
     pub status: Success,
     #[cfg_attr(feature = "openapi", schema(example = "photos"))]

@@ -18,6 +18,9 @@ pub struct Protection {
     pub disks: u64,
     /// The same for whole hosts, instead of disks
     pub hosts: u64,
+    /// The same for whole zones. It is at most 1
+    #[serde(default)]
+    pub zones: u64,
     /// After so many, all requests go on. Below `disks` if the last loss leaves the cluster read-only
     pub writable_disks: u64,
     /// After so many, no object is lost, although requests may fail

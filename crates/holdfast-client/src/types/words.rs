@@ -40,6 +40,7 @@ pub fn finding_kinds() -> Object {
         "master_key_file_changed",
         "checksums_differ",
         "deletion_refused",
+        "node_unreachable",
         "node_down",
         "disk_failed",
         "disk_stalled",

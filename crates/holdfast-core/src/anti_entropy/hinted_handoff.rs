@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::push::PushChunk;
+use crate::bodies::push::{PushChunk, PushReply};
 use crate::layout::MemberRole;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::hints::{Role, load_for_owed_keys};
@@ -240,8 +240,10 @@ impl HandoffOp {
     }
 
     fn send_chunk(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if let Some(chunk) = &self.chunk {
-            chunk.send(step.replica_mut(), self.id, self.home);
+        if let Some(chunk) = &self.chunk
+            && !step.was_in_transit(self.id, 4 * RESEND_MS)
+        {
+            chunk.offer(step.replica_mut(), self.id, self.home);
         }
         Progress::Until(step.now().after_ms(4 * RESEND_MS).min(self.timeout_us))
     }
@@ -295,16 +297,20 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        let Message::WriteChunkReply { result, .. } = message else {
+        let Some(chunk) = self.chunk.as_mut().filter(|_| from == self.home) else {
             return self.walk(step);
         };
-        if from == self.home
-            && let Some(chunk) = self.chunk.take()
-            && result.is_ok()
-        {
-            let _ = step.hints_mut().strike_off_chunk(&chunk.key(), self.home);
+        match chunk.take_reply(step.replica_mut(), self.id, self.home, &message) {
+            PushReply::Ended(result) => {
+                if let Some(chunk) = self.chunk.take().filter(|_| result.is_ok()) {
+                    let _ = step.hints_mut().strike_off_chunk(&chunk.key(), self.home);
+                }
+                return self.walk(step);
+            }
+            PushReply::UnderWay => self.timeout_us = step.now().after_ms(4 * CONFIRM_WAIT_MS),
+            PushReply::Unrelated => {}
         }
-        self.walk(step)
+        Progress::Until(step.now().after_ms(4 * RESEND_MS).min(self.timeout_us))
     }
 
     /// A damaged chunk cannot be delivered, and trying for ever would keep the gate shut for ever
@@ -326,6 +332,7 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        self.timeout_us = step.deadline_after_transit_us(self.id, self.timeout_us);
         if self.chunk.is_some() && step.now().mono_us < self.timeout_us {
             return self.send_chunk(step);
         }

@@ -7,6 +7,7 @@ use crate::types::erasure::Piece;
 use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
 use crate::types::response_times::DiskWork;
+use crate::wire::message::OpId;
 
 /// Another node is asked for a client's range after this long at the earliest, in milliseconds, and each further one
 /// after twice as long as the one before.
@@ -20,7 +21,8 @@ fn work_of(step: &ReplicaStep<'_>) -> DiskWork {
     }
 }
 
-pub(super) fn measure(step: &mut ReplicaStep<'_>, node: NodeId, asked_us: u64) {
+pub(super) fn measure(step: &mut ReplicaStep<'_>, op: OpId, node: NodeId, asked_us: u64) {
+    let asked_us = step.timeouts_begin_us(op, asked_us);
     step.measure(work_of(step), node, asked_us);
 }
 
@@ -35,7 +37,12 @@ pub(super) fn is_avoided(step: &ReplicaStep<'_>, node: NodeId) -> bool {
 }
 
 /// Whether other members are asked in place of one whose read has passed its timeout.
-pub(super) fn try_hedge(step: &mut ReplicaStep<'_>, node: NodeId, piece: Piece, asked_us: u64) -> bool {
+pub(super) fn try_hedge(step: &mut ReplicaStep<'_>, op: OpId, node: NodeId, piece: Piece, asked_us: u64) -> bool {
+    // A second read would share the link with the first one (rule Z1).
+    if step.was_in_transit(op, HEDGE_MS) || step.now().mono_us < asked_us + step.membership().links.slack_us(node) {
+        return false;
+    }
+    let asked_us = step.timeouts_begin_us(op, asked_us);
     let reads = match piece {
         Piece::Copy => 1,
         Piece::Fragment(fragment) => fragment.code().k(),

@@ -67,7 +67,9 @@ pub(super) fn confirm(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> Option<Ch
 }
 
 fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
-    if step.disk().abstains() {
+    if step.disk().trust().is_condemned() {
+        MakeOutcome::Refused(Refusal::Abstains)
+    } else if step.disk().abstains() {
         MakeOutcome::Unconfirmed
     } else {
         MakeOutcome::Confirmed(digest)
@@ -277,6 +279,9 @@ impl MakePieceOp {
 
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
         let now_us = step.now().mono_us;
+        if let Stage::Gathering(deadline_us) = &mut self.stage {
+            *deadline_us = step.deadline_after_transit_us(self.id, *deadline_us);
+        }
         match (&self.stage, &mut self.gather) {
             (&Stage::Waiting(turn_us), _) if now_us < turn_us => Progress::Until(turn_us),
             (Stage::Waiting(_), _) => {

@@ -176,7 +176,7 @@ pub(super) fn write_quorum(buckets: &Buckets<'_>, partition: Partition, settings
     {
         return buckets.layout().tally(partition, settings.n, |homes| homes);
     }
-    buckets.tally(partition, settings, settings.w)
+    buckets.write_tally(partition, settings)
 }
 
 /// The members to ask for a chunk, the most likely first: its homes, and then all that may have stood

@@ -1,5 +1,8 @@
 //! Sends a whole chunk from this node's disk to another node, for comparisons, handoff and handover. The
 //! chunk is read once and kept, so that it can be sent again.
+//!
+//! Several holders may want to repair the same home at once. So a repair only names the chunk to a far home, which
+//! fetches it once (rules Z1, E5). If the home cannot, the chunk is sent after all.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -8,15 +11,31 @@ use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
-use crate::types::erasure::WHOLE_CHUNK;
+use crate::types::erasure::{Piece, WHOLE_CHUNK};
 use crate::types::ids::{ChunkId, NodeId, Partition};
-use crate::types::storage::{ChunkHeader, ReadError};
-use crate::wire::message::{Message, OpId};
+use crate::types::planted::Planted;
+use crate::types::storage::{ChunkHeader, ReadError, StoredPiece};
+use crate::wire::DAMAGE_LEVEL;
+use crate::wire::link::TRANSIT_US_MAX;
+use crate::wire::message::{Message, OpId, Refusal};
+use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
 
 /// A chunk that is being read or sent.
 pub(crate) struct PushChunk {
     pub(crate) header: ChunkHeader,
     body: Option<Bytes>,
+    /// The pieces on this disk, as long as a far home is asked to fetch the chunk.
+    offered: Option<Vec<StoredPiece>>,
+    /// A home whose disk hangs would say for ever that it is fetching, so that counts only until then.
+    patient_until_us: u64,
+}
+
+/// What a home's message means for a chunk that is being sent.
+pub(crate) enum PushReply {
+    Ended(Result<(), Refusal>),
+    /// The home is fetching the chunk, or has been sent it now.
+    UnderWay,
+    Unrelated,
 }
 
 impl PushChunk {
@@ -28,12 +47,17 @@ impl PushChunk {
         partition: Partition,
         id: ChunkId,
     ) -> Result<Option<Self>, ReadError> {
-        let header = step.chunks().header(partition, id)?;
-        if header.is_some() {
-            step.chunks_mut()
-                .read(ChunkWaiter::Own(op), partition, id, 0, WHOLE_CHUNK);
-        }
-        Ok(header.map(|header| Self { header, body: None }))
+        let Some(stored) = step.chunks().stored(partition, id)?.filter(|it| it.holds(Piece::Copy)) else {
+            return Ok(None);
+        };
+        step.chunks_mut()
+            .read(ChunkWaiter::Own(op), partition, id, 0, WHOLE_CHUNK);
+        Ok(Some(Self {
+            header: stored.header,
+            body: None,
+            offered: Some(stored.pieces),
+            patient_until_us: step.now().after_us(TRANSIT_US_MAX),
+        }))
     }
 
     /// Takes the result of the read. Returns false if the chunk cannot be read, and then there is
@@ -47,6 +71,44 @@ impl PushChunk {
             push.body = Some(body);
         }
         true
+    }
+
+    /// Names the chunk to a far home, and sends it to any other.
+    pub(crate) fn offer(&self, step: &mut ReplicaStep<'_>, op: OpId, home: NodeId) {
+        let may_fetch = step.is_far(home) && step.membership().is_known_to_have(home, DAMAGE_LEVEL);
+        match &self.offered {
+            Some(held) if may_fetch && self.body.is_some() && !step.is_planted(Planted::TransitIgnored) => {
+                let wanted = WantedPiece::of(&self.header, Piece::Copy);
+                step.ask_about_piece(home, op, PieceRequest::Make(wanted, held.clone()));
+            }
+            _ => self.send(step, op, home),
+        }
+    }
+
+    pub(crate) fn take_reply(
+        &mut self,
+        step: &mut ReplicaStep<'_>,
+        op: OpId,
+        home: NodeId,
+        reply: &Message,
+    ) -> PushReply {
+        let outcome = match reply {
+            Message::WriteChunkReply { result, .. } => return PushReply::Ended(*result),
+            Message::PieceReply { reply, .. } => match **reply {
+                PieceReply::Made(id, outcome) if id == self.header.id => outcome,
+                _ => return PushReply::Unrelated,
+            },
+            _ => return PushReply::Unrelated,
+        };
+        match outcome {
+            MakeOutcome::Confirmed(_) | MakeOutcome::Unconfirmed => return PushReply::Ended(Ok(())),
+            MakeOutcome::Refused(Refusal::DiskFull) => return PushReply::Ended(Err(Refusal::DiskFull)),
+            MakeOutcome::Pending if step.now().mono_us >= self.patient_until_us => return PushReply::Unrelated,
+            MakeOutcome::Refused(Refusal::Overloaded) => return PushReply::Unrelated,
+            MakeOutcome::Short | MakeOutcome::Refused(_) if self.offered.take().is_some() => self.send(step, op, home),
+            MakeOutcome::Pending | MakeOutcome::Short | MakeOutcome::Refused(_) => {}
+        }
+        PushReply::UnderWay
     }
 
     /// Sends the chunk, if it has been read.

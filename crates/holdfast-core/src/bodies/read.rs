@@ -145,7 +145,7 @@ impl ReadChunkOp {
         if let Some(asked_us) = self.take_asked(from)
             && result.is_ok()
         {
-            measure(step, from, asked_us);
+            measure(step, self.id, from, asked_us);
         }
         match result {
             Ok(bytes) => {
@@ -197,12 +197,13 @@ where
 
     fn timer(&mut self, step: &mut L::Step<'_>) -> Progress {
         let step = step.replica_mut();
+        self.deadline_us = step.deadline_after_transit_us(self.id, self.deadline_us);
         if step.now().mono_us >= self.deadline_us {
             self.origin.answer(step, Answer::ReadFailed(timed_out_read(1, 0)));
             return Progress::Done;
         }
         if let Some(&(node, asked_us)) = self.asked.last()
-            && !try_hedge(step, node, Piece::Copy, asked_us)
+            && !try_hedge(step, self.id, node, Piece::Copy, asked_us)
         {
             return Progress::Until(step.now().after_ms(JUDGE_AGAIN_MS).min(self.deadline_us));
         }

@@ -82,6 +82,7 @@ impl ReadStripeOp {
 
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
         let now_us = step.now().mono_us;
+        self.deadline_us = step.deadline_after_transit_us(self.id, self.deadline_us);
         let answer = match self.gather.handle(step, event) {
             Some(Ok(gathered)) => {
                 step.chunks_mut().pieces_mut().stats.degraded_reads += u64::from(gathered.was_rebuilt);

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use crate::bodies::gather::note_mismatch;
 use crate::bodies::placement::write_quorum;
-use crate::bodies::write::{CHECK_MS, RESEND_MS, WriteChunkOp, code_of, header_of, lags_behind_others};
+use crate::bodies::write::{CHECK_MS, ConfirmationTimes, RESEND_MS, WriteChunkOp, code_of, header_of};
 use crate::layout::{Layout, Member};
 use crate::origin::Origin;
 use crate::replica::ReplicaLayer;
@@ -27,6 +27,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::types::response_times::DiskWork;
 use crate::types::storage::ChunkHeader;
+use crate::wire::effect::ClientToken;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::PieceRequest;
@@ -50,10 +51,11 @@ pub(crate) struct WriteStripeOp {
     fragments: Vec<PieceBody>,
     /// When the homes that have not answered are sent their fragments again.
     resend_us: u64,
-    /// The longest time that a holder has taken to confirm its fragment.
-    slowest_us: Option<u64>,
+    confirmations: ConfirmationTimes,
     /// Congested disks are waited for until then.
     patient_until_us: u64,
+    /// When half of the client's own deadline has passed.
+    half_time_us: u64,
     deadline_us: u64,
     answered: bool,
 }
@@ -72,8 +74,16 @@ struct Holder {
 }
 
 impl Holder {
-    fn may_store(&self, step: &ReplicaStep<'_>) -> bool {
-        self.vote == Vote::Yes || self.vote == Vote::Asked && !step.is_unresponsive(self.node)
+    fn may_store(&self, step: &ReplicaStep<'_>, op: OpId) -> bool {
+        self.vote == Vote::Yes
+            || self.vote == Vote::Asked && (!step.is_unresponsive(self.node) || self.is_worth_waiting_for(step, op))
+    }
+
+    /// Copies would send the chunk over the links twice more, so a short silence is no reason for them (rule Z1).
+    fn is_worth_waiting_for(&self, step: &ReplicaStep<'_>, op: OpId) -> bool {
+        let membership = step.membership();
+        let has_far_members = membership.links.farthest_us(|node| step.is_up(node)) > 0;
+        step.is_in_transit(op) || has_far_members && !membership.is_long_silent(step.now(), self.node)
     }
 }
 
@@ -128,8 +138,9 @@ impl WriteStripeOp {
             fragments: Vec::new(),
             // The copies get at least half of the time.
             resend_us: step.now().after_ms(RESEND_MS.min(u64::from(deadline_ms) / 2)),
-            slowest_us: None,
+            confirmations: ConfirmationTimes::default(),
             patient_until_us: step.now().after_ms(u64::from(deadline_ms) / 2),
+            half_time_us: step.now().after_ms(u64::from(deadline_ms) / 2),
             deadline_us: step.now().after_ms(deadline_ms.into()),
             answered: false,
         };
@@ -164,14 +175,14 @@ impl WriteStripeOp {
     }
 
     fn may_succeed(&self, step: &ReplicaStep<'_>) -> bool {
-        self.has_quorum(step, |holder| holder.may_store(step))
+        self.has_quorum(step, |holder| holder.may_store(step, self.id))
     }
 
     /// Seats stand-ins until the quorum is in reach, and returns whether it is. If not, nothing is sent to them.
     fn seat_stand_ins(&mut self, step: &mut ReplicaStep<'_>) -> bool {
         let seated_before = self.stand_ins.len();
         while !self.may_succeed(step) {
-            let absent = self.holders.iter().position(|holder| !holder.may_store(step));
+            let absent = self.holders.iter().position(|holder| !holder.may_store(step, self.id));
             let Some((absent, node)) = absent.zip(self.next_stand_in(step)) else {
                 return false;
             };
@@ -198,7 +209,7 @@ impl WriteStripeOp {
                 && step.is_up(*node)
                 && !step.is_unresponsive(*node)
         };
-        let expected = self.nodes(|holder| holder.may_store(step));
+        let expected = self.nodes(|holder| holder.may_store(step, self.id));
         let fragments_beside = |node: &NodeId| {
             SITES.map(|site| {
                 let site_of = |node: &NodeId| layout.member(*node).map(site);
@@ -256,6 +267,25 @@ impl WriteStripeOp {
         }
     }
 
+    /// Postpones all timeouts while fragments are on their way. Copies would only make those queues longer (rule Z1).
+    fn wait_for_links(&mut self, step: &ReplicaStep<'_>) {
+        for holder in &mut self.holders {
+            holder.asked_us = step.timeouts_begin_us(self.id, holder.asked_us);
+        }
+        // A gateway keeps its deadline, so its write leaves the second half of that to the copies.
+        let is_urgent = !self.answered
+            && matches!(self.origin, Origin::Forwarded { .. })
+            && step.now().mono_us >= self.half_time_us;
+        if step.was_in_transit(self.id, RESEND_MS) && !is_urgent {
+            let patient_until_us = step.timeouts_begin_us(self.id, 0) + RESEND_MS * 1_000;
+            self.resend_us = self.resend_us.max(patient_until_us);
+            self.patient_until_us = self.patient_until_us.max(patient_until_us);
+            self.deadline_us = self
+                .confirmations
+                .deadline_us(step, self.id, self.deadline_us, self.answered);
+        }
+    }
+
     fn left_ms(&self, step: &ReplicaStep<'_>) -> u32 {
         (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
     }
@@ -289,6 +319,10 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
         true
     }
 
+    fn waiting_writer(&self) -> Option<ClientToken> {
+        self.origin.client().filter(|_| !self.answered)
+    }
+
     fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if self.seat_stand_ins(step) {
             let stripe = Stripe {
@@ -320,8 +354,8 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
         match (message, holder) {
             (Message::WriteChunkReply { result: Ok(()), .. }, holder) => {
                 if let Some(holder) = holder {
-                    step.measure(DiskWork::ChunkWrite, from, holder.asked_us);
-                    self.slowest_us = self.slowest_us.max(Some(step.now().mono_us - holder.asked_us));
+                    let asked_us = step.timeouts_begin_us(self.id, holder.asked_us);
+                    self.confirmations.note(step, from, asked_us);
                 }
                 self.note(step, from, Vote::Yes)
             }
@@ -341,14 +375,18 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
     }
 
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.wait_for_links(step);
         let mut queued = Vec::new();
-        if !self.fragments.is_empty() {
+        if !self.fragments.is_empty() && !step.is_in_transit(self.id) {
             for holder in self.holders.iter().filter(|holder| holder.vote == Vote::Asked) {
                 if step.now().mono_us < self.patient_until_us
                     && step.is_queued(DiskWork::ChunkWrite, holder.node, holder.asked_us)
                 {
                     queued.push(holder.node);
-                } else if lags_behind_others(step, holder.asked_us, self.slowest_us, self.resend_us) {
+                } else if self
+                    .confirmations
+                    .lags(step, holder.node, holder.asked_us, self.resend_us)
+                {
                     step.note_unanswered(&[holder.node], holder.asked_us);
                 }
             }

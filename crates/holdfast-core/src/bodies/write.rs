@@ -32,6 +32,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::response_times::{DiskWork, OUTLIER_FACTOR};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
+use crate::wire::effect::ClientToken;
 use crate::wire::fault::{refused_write, timed_out_write, unchanged};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
@@ -39,7 +40,7 @@ use crate::wire::operation::{Layer, Operation, OperationEvent, Progress};
 use crate::wire::request::{Answer, WriteChunk};
 
 /// Homes that have not answered are sent the chunk again after this long, in milliseconds. It may
-/// wait in a long queue, and is expensive to send twice.
+/// wait in a disk's queue, and is expensive to send twice.
 pub(super) const RESEND_MS: u64 = 5_000;
 
 /// How often to check for homes that have become unresponsive, in milliseconds.
@@ -60,9 +61,9 @@ pub(crate) struct WriteChunkOp {
     stand_ins: StandIns,
     /// The batch with this node's hint for the chunk, or its row in the worklist of strays.
     owed: WriteSeq,
+    /// When the timeouts begin: at the start, or once the copies have crossed their links (rule Z1).
     begun_us: u64,
-    /// The longest time that a home has taken to confirm its copy.
-    slowest_us: Option<u64>,
+    confirmations: ConfirmationTimes,
     /// When the nodes that have not answered are sent the chunk again.
     resend_us: u64,
     /// How long a home or stand-in may take before another member is asked in its place.
@@ -88,16 +89,41 @@ pub(super) fn code_of(step: &ReplicaStep<'_>, header: &ChunkHeader, settings: &B
     copies.with_length(header.length, step.config().block_bytes).code()
 }
 
-/// Whether a home may count as unresponsive: it takes far longer than those that have confirmed, or it is `latest_us`.
-/// A sudden load delays all homes before any congestion is measured, and other members would be no faster.
-pub(super) fn lags_behind_others(
-    step: &ReplicaStep<'_>,
-    asked_us: u64,
-    slowest_us: Option<u64>,
-    latest_us: u64,
-) -> bool {
-    let outlier_us = slowest_us.map_or(u64::MAX, |took_us| asked_us + OUTLIER_FACTOR * took_us);
-    step.now().mono_us >= outlier_us.min(latest_us) || step.is_planted(Planted::FixedTimeouts)
+/// When the holders of one chunk have confirmed their pieces.
+#[derive(Default)]
+pub(super) struct ConfirmationTimes {
+    /// The longest time that a near holder has taken, and that a far one has.
+    slowest_us: [Option<u64>; 2],
+    /// When another member first confirmed.
+    first_us: Option<u64>,
+}
+
+impl ConfirmationTimes {
+    pub(super) fn note(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, asked_us: u64) {
+        step.measure(DiskWork::ChunkWrite, node, asked_us);
+        let (slowest_us, now_us) = (&mut self.slowest_us[usize::from(step.is_far(node))], step.now().mono_us);
+        *slowest_us = (*slowest_us).max(Some(now_us - asked_us));
+        self.first_us = self.first_us.or((node != step.me()).then_some(now_us));
+    }
+
+    /// The deadline of a write, postponed while pieces are on their way (rule Z1). No confirmation may count for longer
+    /// than a message lives, because its disk may have been lost and refilled since (rule S2).
+    pub(super) fn deadline_us(&self, step: &ReplicaStep<'_>, op: OpId, deadline_us: u64, is_answered: bool) -> u64 {
+        let first_us = self.first_us.filter(|_| !is_answered);
+        let latest_us = first_us.map_or(u64::MAX, |first_us| first_us + 2_000 * step.config().message_life_ms);
+        step.deadline_after_transit_us(op, deadline_us)
+            .min(latest_us)
+            .max(deadline_us)
+    }
+
+    /// Whether a holder may count as unresponsive: it takes far longer than those that have confirmed, or it is `latest_us`.
+    /// A sudden load delays all holders before any congestion is measured, and other members would be no faster. A far
+    /// holder is compared only with other far ones (rule Z2).
+    pub(super) fn lags(&self, step: &ReplicaStep<'_>, node: NodeId, asked_us: u64, latest_us: u64) -> bool {
+        let slowest_us = self.slowest_us[usize::from(step.is_far(node))];
+        let outlier_us = slowest_us.map_or(u64::MAX, |took_us| asked_us + OUTLIER_FACTOR * took_us);
+        step.now().mono_us >= outlier_us.min(latest_us) || step.is_planted(Planted::FixedTimeouts)
+    }
 }
 
 impl WriteChunkOp {
@@ -112,7 +138,7 @@ impl WriteChunkOp {
             settings: write.settings,
             stand_ins: StandIns::default(),
             owed: WriteSeq(0),
-            slowest_us: None,
+            confirmations: ConfirmationTimes::default(),
             begun_us: step.now().mono_us,
             resend_us: step.now().after_ms(RESEND_MS),
             tally: write_quorum(step.buckets(), partition, &write.settings),
@@ -315,11 +341,12 @@ impl WriteChunkOp {
     /// A node whose disk is full or fails the write is treated like one that is down: a stand-in takes the chunk.
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
         if result.is_ok() && self.tally.with(Vote::Asked).any(|home| home == from) {
-            step.measure(DiskWork::ChunkWrite, from, self.begun_us);
-            self.slowest_us = Some(step.now().mono_us - self.begun_us);
+            let begun_us = step.timeouts_begin_us(self.id, self.begun_us);
+            self.confirmations.note(step, from, begun_us);
         }
         self.note(step, from, result);
-        if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) || result.is_err() && self.sends_on_demand(step) {
+        let needs_any_other = self.sends_on_demand(step) || !self.tally.may_have_zones();
+        if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) || result.is_err() && needs_any_other {
             self.replace_failed(step);
         }
     }
@@ -351,6 +378,10 @@ where
 
     fn sends_chunk(&self) -> bool {
         true
+    }
+
+    fn waiting_writer(&self) -> Option<ClientToken> {
+        self.origin.client().filter(|_| !self.answered)
     }
 
     /// A node that is no home may become a stand-in, and then reads its hint for the chunk.
@@ -395,11 +426,19 @@ where
 
     fn timer(&mut self, step: &mut L::Step<'_>) -> Progress {
         let step = step.replica_mut();
+        self.begun_us = step.timeouts_begin_us(self.id, self.begun_us);
+        self.resend_us = self.resend_us.max(self.begun_us + RESEND_MS * 1_000);
+        self.deadline_us = self
+            .confirmations
+            .deadline_us(step, self.id, self.deadline_us, self.answered);
         if step.now().mono_us >= self.deadline_us {
             if !self.answered {
                 self.origin.answer(step, unchanged(timed_out_write(&self.tally)));
             }
             return Progress::Done;
+        }
+        if step.now().mono_us >= self.begun_us.midpoint(self.deadline_us) && self.tally.do_without_second_zone() {
+            return self.judge(step);
         }
         let (mut asked, mut expected) = (self.tally.asked(), self.tally.clone());
         // Stand-ins get at least half of the time.
@@ -407,13 +446,11 @@ where
             step.remove_queued(DiskWork::ChunkWrite, &mut asked, self.begun_us);
         }
         asked.iter().for_each(|late| expected.set(*late, Vote::Down));
-        if lags_behind_others(
-            step,
-            self.begun_us,
-            self.slowest_us,
-            self.begun_us + self.patience_ms * 1_000,
-        ) {
-            step.note_unanswered(&asked, self.begun_us);
+        asked.retain(|_| !step.is_in_transit(self.id));
+        for node in &asked {
+            if (self.confirmations).lags(step, *node, self.begun_us, self.begun_us + self.patience_ms * 1_000) {
+                step.note_unanswered(&[*node], self.begun_us);
+            }
         }
         self.replace_unresponsive(step);
         if expected.possible() < expected.needed() || expected.asked().is_empty() {

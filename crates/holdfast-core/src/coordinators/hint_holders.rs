@@ -12,7 +12,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::membership::READ_PATIENCE_US;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::stand_ins::host_of;
+use crate::stand_ins::{host_of, zone_of};
 use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Trust;
@@ -71,10 +71,11 @@ fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, parti
     let has_returned = |node: &NodeId| step.membership().has_just_returned(step.now(), *node);
     let others = || (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
     let mut stand_ins = up_to_steady(step, others(), w);
-    // A write prefers another disk of the absent home's host, wherever that is in the list (rule K6).
+    // A write prefers another member of the absent home's host or zone, wherever that is in the list (rules K6, Z2).
     let returned_homes = layout.homes(partition, n).filter(has_returned);
-    for host in returned_homes.filter_map(|home| host_of(layout, home)) {
-        let mut neighbours = up_to_steady(step, others().filter(|node| host_of(layout, *node) == Some(host)), 1);
+    for (home, place_of) in returned_homes.flat_map(|home| [host_of, zone_of].map(|place_of| (home, place_of))) {
+        let Some(place) = place_of(layout, home) else { continue };
+        let mut neighbours = up_to_steady(step, others().filter(|node| place_of(layout, *node) == Some(place)), 1);
         neighbours.retain(|node| !stand_ins.contains(node));
         stand_ins.extend(neighbours);
     }

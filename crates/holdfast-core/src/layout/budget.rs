@@ -9,11 +9,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::layout::copies::DEFAULT_ROW;
-use crate::layout::{CodeFacts, Layout, MemberRole, N_ALL, QuorumsInUse};
+use crate::layout::{CodeFacts, Layout, Member, MemberRole, N_ALL, QuorumsInUse};
 use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
-use crate::types::quorum::majority;
+use crate::types::quorum::{ZoneRule, majority};
 
 /// How many more members or hosts may fail, in the worst case. *Disks* means members, also in a cluster of nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +22,8 @@ pub struct Budget {
     pub disks: usize,
     /// How many whole hosts may be lost instead, while all requests still succeed.
     pub hosts: usize,
+    /// The same for a whole zone, if there are several. No removal rests on it, because a silent zone may take writes alone.
+    pub zones: usize,
     /// How many members may be lost while all requests still succeed. This is below `disks` if the last loss leaves a
     /// read-only half of a machine (rule T5).
     pub writable_disks: usize,
@@ -62,6 +64,11 @@ pub(crate) enum Cover {
     Host,
 }
 
+/// Names the group of members with which one may fail.
+type GroupOf = fn(&Member) -> &str;
+const HOST: GroupOf = |member| &member.host;
+const ZONE: GroupOf = |member| &member.zone;
+
 /// Homes, and how many of them a request needs.
 type HomeSet<'a> = (&'a [NodeId], usize);
 
@@ -95,15 +102,21 @@ impl Layout {
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
         // A joint layout may settle at any moment, which ends `Cover::Host`, so it does not promise that cover.
-        let survives_any_host = unsound.is_empty()
-            && !self.is_joint()
-            && self.are_writes_on_several_hosts(&quorums)
-            && (sets.iter()).all(|(homes, needed)| homes.len() >= needed + self.most_on_one_host(*homes));
+        let survives_any = |group: GroupOf| {
+            unsound.is_empty()
+                && !self.is_joint()
+                && self.are_writes_in_several(group, &quorums)
+                && (sets.iter()).all(|(homes, needed)| homes.len() >= needed + self.most_in_one(group, *homes))
+        };
+        let has_crossed = !facts.has_hints && facts.stray_holders.is_empty();
+        let do_zones_count =
+            !self.has_stand_ins_within_zones() || self.settings.zones.rule != ZoneRule::Ignored && has_crossed;
         Budget {
             disks: until_half.filter(ends_in_half).unwrap_or(writable_disks),
             hosts: self
                 .hosts_within(writable_disks, &lost, facts)
-                .max(survives_any_host.into()),
+                .max((self.settings.members_are_disks && survives_any(HOST)).into()),
+            zones: (do_zones_count && survives_any(ZONE)).into(),
             writable_disks,
             durable_disks,
             is_exceeded: is_exceeded || is_exceeded_by_damage,
@@ -163,9 +176,10 @@ impl Layout {
             return Some(Cover::Count { left });
         }
         let without_spares = lost.iter().filter(|node| !self.is_spare_or_drained_spare(**node));
-        let is_covered = self.most_on_one_host(lost) == lost.len()
+        let is_covered = self.most_in_one(HOST, lost) == lost.len()
             && without_spares.count() < majority(self.old_list(Partition(0), N_ALL).len())
-            && self.are_writes_on_several_hosts(quorums);
+            && self.settings.members_are_disks
+            && self.are_writes_in_several(HOST, quorums);
         is_covered.then_some(Cover::Host)
     }
 
@@ -198,18 +212,18 @@ impl Layout {
         settings.map(|bucket| (bucket.n, bucket.w)).collect()
     }
 
-    /// Whether rules K6 and E3 have spread every acknowledged write so that it survives the loss of any host.
-    fn are_writes_on_several_hosts(&self, quorums: &QuorumsInUse) -> bool {
+    /// Whether no quorum of homes fits into one host or zone. Rules K6, Z2 and E3 then spread the other writes as well.
+    fn are_writes_in_several(&self, group: GroupOf, quorums: &QuorumsInUse) -> bool {
         let quorums = self.write_quorums(quorums);
         let is_spread = |partition| {
             let keeps_k = |code: Code| {
                 let homes = self.old_list(partition, code.width());
-                homes.len() >= usize::from(code.k()) + self.most_on_one_host(homes)
+                homes.len() >= usize::from(code.k()) + self.most_in_one(group, homes)
             };
-            let keeps_copy = |(n, w): &(u8, usize)| self.most_on_one_host(self.old_list(partition, *n)) < *w;
+            let keeps_copy = |(n, w): &(u8, usize)| self.most_in_one(group, self.old_list(partition, *n)) < *w;
             quorums.iter().all(keeps_copy) && self.codes_in_use().all(keeps_k)
         };
-        self.settings.members_are_disks && !self.is_moving_chunks() && self.partitions().all(is_spread)
+        !self.is_moving_chunks() && self.partitions().all(is_spread)
     }
 
     /// Every set of homes of which some request needs a quorum. Uploads and conditional writes take no stand-ins.
@@ -249,7 +263,7 @@ impl Layout {
             && !self.is_joint()
             && facts.refilling.is_empty()
             && disks.len().is_multiple_of(2)
-            && self.most_on_one_host(disks) == disks.len();
+            && self.most_in_one(HOST, disks) == disks.len();
         let lost_count = disks.iter().filter(|disk| lost.contains(disk)).count();
         (disks.len() / 2).checked_sub(lost_count).filter(|_| may_serve)
     }
@@ -258,7 +272,7 @@ impl Layout {
     fn hosts_within(&self, members_max: usize, lost: &BTreeSet<NodeId>, facts: &CodeFacts) -> usize {
         let members = self.members.iter().map(|member| &member.id);
         let left = members.filter(|node| !lost.contains(node) && self.may_hold_writes(**node, facts));
-        let mut sizes = Vec::from_iter(self.count_by_host(left).into_values());
+        let mut sizes = Vec::from_iter(self.count_by(HOST, left).into_values());
         sizes.sort_unstable();
         let sums = sizes.iter().rev().scan(0, |sum, size| {
             *sum += size;
@@ -267,14 +281,14 @@ impl Layout {
         sums.take_while(|sum| *sum <= members_max).count()
     }
 
-    fn most_on_one_host<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
-        self.count_by_host(nodes).into_values().max().unwrap_or(0)
+    fn most_in_one<'a>(&self, group: GroupOf, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
+        self.count_by(group, nodes).into_values().max().unwrap_or(0)
     }
 
-    fn count_by_host<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> BTreeMap<&str, usize> {
+    fn count_by<'a>(&self, group: GroupOf, nodes: impl IntoIterator<Item = &'a NodeId>) -> BTreeMap<&str, usize> {
         let mut counts = BTreeMap::new();
         for member in nodes.into_iter().filter_map(|node| self.member(*node)) {
-            *counts.entry(member.host.as_str()).or_default() += 1;
+            *counts.entry(group(member)).or_default() += 1;
         }
         counts
     }

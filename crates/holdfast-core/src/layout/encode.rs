@@ -32,6 +32,7 @@
 use alloc::vec::Vec;
 
 use crate::layout::LayoutStamp;
+use crate::layout::ZoneSettings;
 use crate::layout::stored_codes::{read_code, write_choice};
 use crate::layout::{Layout, Member, optimise};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
@@ -49,6 +50,8 @@ const DEFAULT_CODE_VERSION: u8 = 4;
 const STORED_CODES_VERSION: u8 = 5;
 /// The version of a founding layout with a default code and a raised default. It is of format level 7.
 const RAISED_DEFAULT_VERSION: u8 = 6;
+/// The settings of zones, and then a layout of another version. It is of format level 8.
+const ZONES_VERSION: u8 = 7;
 
 /// Partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -96,6 +99,10 @@ impl Layout {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut to = Encoder::with_capacity(64 * (self.members.len() + 1));
+        if self.settings.zones != ZoneSettings::default() {
+            to.u8(ZONES_VERSION);
+            self.settings.zones.write(&mut to);
+        }
         let is_founding = self.stamp == LayoutStamp::FOUNDING;
         to.raw(match (is_founding, self.has_codes(), self.settings.members_are_disks) {
             (true, false, false) => &[FORMAT_VERSION, optimise::VERSION],
@@ -129,7 +136,10 @@ impl Layout {
     /// When the bytes are no layout, or when this program computes other lists.
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
-        let version = from.u8()?;
+        let (zones, version) = match from.u8()? {
+            ZONES_VERSION => (ZoneSettings::read(&mut from)?, from.u8()?),
+            version => (ZoneSettings::default(), version),
+        };
         let is_founding = matches!(
             version,
             FORMAT_VERSION | DISKS_VERSION | DEFAULT_CODE_VERSION | RAISED_DEFAULT_VERSION
@@ -152,6 +162,7 @@ impl Layout {
         let members = read_members(&mut from)?;
         check_bounds(members.len(), partition_bits)?;
         let mut layout = Self::without_lists(LayoutStamp { era, epoch }, members, partition_bits);
+        layout.settings.zones = zones;
         if is_founding != (layout.stamp == LayoutStamp::FOUNDING) {
             return Err(DecodeError::NotCanonical { what: "epoch" }.into());
         }

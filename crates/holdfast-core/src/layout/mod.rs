@@ -23,6 +23,7 @@ mod spares;
 mod stored_codes;
 mod stored_lists;
 mod survival;
+mod zones;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -44,6 +45,7 @@ pub use crate::layout::lineage::have_forked;
 pub use crate::layout::slots::Slots;
 pub use crate::layout::survival::Survival;
 use crate::types::ids::{BucketId, NodeId, Partition};
+pub use zones::ZoneSettings;
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,6 +101,7 @@ pub struct LayoutSettings {
     /// The throttle applies to each member instead of each host. This holds where members are disks, until an
     /// operator sets a throttle (rule K5).
     pub is_throttle_per_member: bool,
+    pub zones: ZoneSettings,
 }
 
 impl LayoutSettings {
@@ -133,6 +136,7 @@ impl Default for LayoutSettings {
             replace_after_ms: 3_600_000,
             members_are_disks: false,
             is_throttle_per_member: false,
+            zones: ZoneSettings::default(),
         }
     }
 }

@@ -34,9 +34,10 @@ pub(crate) fn code_facts(
     for node in layout.members().iter().map(|member| member.id) {
         let told = membership.gossip.facts_of(node);
         facts.has_earlier_release |= !membership.is_known_to_have(node, DAMAGE_LEVEL);
+        let has_hints = told.is_some_and(|told| told.hinted != Hinted::of(&[]));
+        facts.has_hints |= has_hints;
         // A joining member is a stand-in, and keeps its hints if a cancelled change makes it a spare again.
-        let holds_hints =
-            told.is_some_and(|told| told.hinted != Hinted::of(&[])) && layout.voters().all(|voter| voter != node);
+        let holds_hints = has_hints && layout.voters().all(|voter| voter != node);
         // After a restart nobody may remember what a dead member told last.
         if holds_hints || told.map_or(!layout.is_spare_or_drained_spare(node), |told| told.pieces.holds_strays) {
             facts.stray_holders.insert(node);

@@ -2,12 +2,14 @@
 //!
 //! A member is *up* when this node has a connection to it and gossip does not hold it down.
 //! [`unresponsive`] remembers which members owe an answer, so that reads ask them last.
+//! [`links`] knows how far they are, and what waits for a slow link.
 //! [`chord_node`] finds the way to a key for clients that do not know the layout.
 
 pub(crate) mod chord_node;
 pub(crate) mod code_facts;
 mod half;
 mod levels;
+mod links;
 pub(crate) mod unresponsive;
 mod witness;
 
@@ -25,6 +27,7 @@ use crate::wire::LAYOUTS_LEVEL;
 use crate::wire::effect::Effect;
 use chord_node::ChordNode;
 use half::HalfWatch;
+use links::Links;
 use unresponsive::UnresponsivePeers;
 use witness::{HINT_NEWS_US, Witness};
 
@@ -39,6 +42,7 @@ pub(crate) struct Membership {
     connected: BTreeSet<NodeId>,
     stored_levels: BTreeMap<NodeId, u64>,
     unresponsive: UnresponsivePeers,
+    pub(crate) links: Links,
     pub(crate) response_times: ResponseTimes,
     pub(crate) witness: Witness,
     pub(crate) half_watch: HalfWatch,
@@ -56,6 +60,7 @@ impl Membership {
             connected: BTreeSet::new(),
             stored_levels: levels::stored_levels(storage),
             unresponsive: UnresponsivePeers::default(),
+            links: Links::default(),
             response_times: ResponseTimes::default(),
             witness: Witness::default(),
             half_watch: HalfWatch::default(),
@@ -105,13 +110,18 @@ impl Membership {
 
     /// Whether a member owes an answer and is silent, so that it is asked last.
     pub(crate) fn is_unresponsive(&self, now: Now, node: NodeId) -> bool {
-        self.unresponsive.is_unresponsive(node, now.mono_us)
+        self.was_unresponsive(node, now.mono_us) && !self.links.is_busy(node, now.mono_us)
+    }
+
+    fn was_unresponsive(&self, node: NodeId, at_us: u64) -> bool {
+        // The first test spares a lookup for each member that owes nothing.
+        self.unresponsive.is_unresponsive(node, at_us)
+            && (self.unresponsive).is_unresponsive(node, at_us.saturating_sub(self.links.slack_us(node)))
     }
 
     /// Whether a member has been silent for so long that no read should wait for it unless its quorum needs it.
     pub(crate) fn is_long_silent(&self, now: Now, node: NodeId) -> bool {
-        self.unresponsive
-            .is_unresponsive(node, now.mono_us.saturating_sub(READ_PATIENCE_US))
+        self.was_unresponsive(node, now.mono_us.saturating_sub(READ_PATIENCE_US))
     }
 
     /// Whether a member was away or frozen so recently that gossip may not have reported its hints yet. After its own

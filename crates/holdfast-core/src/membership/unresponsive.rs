@@ -10,7 +10,7 @@ use alloc::collections::BTreeMap;
 use crate::types::ids::NodeId;
 
 /// A member that owes an answer for this long, in microseconds, and is silent is unresponsive. This
-/// is longer than any round trip between members, and longer than a busy member takes to send
+/// is longer than any round trip between near members, and longer than a busy member takes to send
 /// anything.
 const UNRESPONSIVE_US: u64 = 150_000;
 

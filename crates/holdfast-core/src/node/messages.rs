@@ -41,8 +41,15 @@ impl Turn<'_> {
             return;
         }
         let now = self.step.now();
-        self.step.io_mut().membership.received_from(now, from);
+        let membership = &mut self.step.io_mut().membership;
+        membership.received_from(now, from);
+        if let Message::WriteReply { op, .. } | Message::WriteChunkReply { op, .. } = &envelope.message {
+            membership.links.note_answer(from, *op);
+        }
         match &envelope.message {
+            Message::PieceReply { op, reply } if **reply == PieceReply::InTransit => {
+                return membership.links.note_transit(from, *op, now.mono_us);
+            }
             Message::ReadChunkReply { result: Ok(_), .. } => self.note_progress(from, READS),
             Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Read { result: Ok(_), .. }) => {
                 self.note_progress(from, READS)

@@ -7,6 +7,7 @@
 //! anti-entropy, coordinators. This module passes each input to the part that it concerns, and runs
 //! the operations that the parts begin.
 
+mod links;
 mod load;
 mod membership;
 mod messages;
@@ -43,6 +44,7 @@ use crate::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, 
 use crate::types::time::Now;
 use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::format::chord::CHORD_DATAGRAM;
+use crate::wire::link::LinkReport;
 use crate::wire::load::LoadToken;
 use crate::wire::message::{Envelope, OpId};
 use crate::wire::operation::OperationEvent;
@@ -70,6 +72,8 @@ pub use status::EndCause;
 pub enum Input {
     /// A request from a client of this node.
     Client(ClientToken, ClientRequest),
+    /// The upload to which this write of a chunk belongs has ended, so it needs no answer (rule Z1).
+    Abandon(ClientToken),
     /// A message from a member, authenticated by the runtime.
     Peer(NodeId, Envelope),
     /// A datagram of gossip or Chord from a member, authenticated by the runtime.
@@ -95,6 +99,10 @@ pub enum Input {
     PeerUp(NodeId),
     /// This node has lost its connection to the member.
     PeerDown(NodeId),
+    /// A member has answered a ping after this many microseconds (rule Z3).
+    Pinged(NodeId, u64),
+    /// Messages to a member have long been on their way (rule Z1).
+    Link(NodeId, LinkReport),
     /// Every batch up to this one is durable.
     Synced(WriteSeq),
     /// The rows of an [`Effect::Load`] are in memory while this input is handled. `Err`: too many reads
@@ -205,6 +213,7 @@ impl Turn<'_> {
     fn handle(&mut self, input: Input) {
         match input {
             Input::Client(token, request) => self.begin_unless_overloaded(Origin::Client(token), request),
+            Input::Abandon(token) => self.abandon(token),
             Input::Peer(from, envelope) => self.peer_message(from, envelope),
             Input::Datagram(from, bytes) if bytes.first() == Some(&CHORD_DATAGRAM) => self.chord_datagram(from, &bytes),
             Input::Datagram(from, bytes) => self.gossip_datagram(from, &bytes),
@@ -222,11 +231,13 @@ impl Turn<'_> {
             Input::Repair => RepairAllOp::spawn(self.step.anti_entropy_mut()),
             Input::PeerUp(node) => self.peer_up(node),
             Input::PeerDown(node) => self.peer_down(node),
+            Input::Pinged(node, round_trip_us) => self.note_ping(node, round_trip_us),
+            Input::Link(node, report) => self.take_link_report(node, report),
             Input::Synced(seq) => self.synced(seq),
             Input::Loaded(token, result) => self.loaded(token, result),
             Input::ChunkWritten(token, result) => self.chunk_written(token, result),
-            Input::ChunkRead(token, result) => self.chunk_read(token, result),
-            Input::PieceRead(token, result) => self.piece_read(token, result),
+            Input::ChunkRead(token, result) => self.in_class(token.class(), |turn| turn.chunk_read(token, result)),
+            Input::PieceRead(token, result) => self.in_class(token.class(), |turn| turn.piece_read(token, result)),
             Input::ReadOnlyReply(to, op, reply) => self.step.reply_about_piece(to, op, *reply),
             Input::Coded(op, result) => self.wake(op, OperationEvent::Coded(result)),
             Input::ChunksRemoved(token, result) => self.chunks_removed(token, result),

@@ -23,6 +23,7 @@ use crate::replica::ReplicaLayer;
 use crate::replica::parts::Parts;
 use crate::replica::step::{LOAD_AGAIN_MS, LoadWaiter, Step};
 use crate::types::planted::Planted;
+use crate::wire::effect::ClientToken;
 use crate::wire::load::Load;
 use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, OperationEvent, Progress};
@@ -189,9 +190,6 @@ impl Operations {
         self.running.insert(id, running);
         if let Some(bytes) = straggling_bytes {
             self.stragglers.insert(id, bytes, sends_chunk);
-            while let Some(oldest) = self.stragglers.pop_excess() {
-                self.take(oldest);
-            }
         }
     }
 }
@@ -235,11 +233,15 @@ impl Turn<'_> {
                 break;
             }
             match running.op.handle(&mut self.step, event) {
-                Some(Progress::Done) => return,
+                Some(Progress::Done) => {
+                    self.withdraw(id, running.op.straggling_bytes().is_some());
+                    return self.withdraw(running.op.id(), false);
+                }
                 Some(Progress::Until(wake_us)) => running.wake_us = self.wake_time_us(&running.op, wake_us),
                 None => {}
             }
             if running.op.id() != id {
+                self.withdraw(id, false);
                 // All other events were meant for the old id.
                 let is_for_all =
                     |event: &_| matches!(event, OperationEvent::PeerDown(_) | OperationEvent::LayoutChanged);
@@ -255,6 +257,10 @@ impl Turn<'_> {
             next = running.waiting.pop_front();
         }
         self.operations.insert(running);
+        while let Some(oldest) = self.operations.stragglers.pop_excess() {
+            self.operations.take(oldest);
+            self.withdraw(oldest, true);
+        }
     }
 
     /// Continues a suspended operation. If its load was refused, it asks again after a while. Replies that
@@ -275,6 +281,16 @@ impl Turn<'_> {
                 ..running
             }),
             None => self.operations.insert(running),
+        }
+    }
+
+    /// Ends the write of a chunk whose client has left. Its retry would otherwise wait behind these bytes.
+    pub(super) fn abandon(&mut self, token: ClientToken) {
+        let is_meant = |running: &Running| dispatch!(&running.op, op => op.waiting_writer()) == Some(token);
+        let found = self.operations.running.iter().find(|(_, running)| is_meant(running));
+        if let Some(id) = found.map(|(id, _)| *id) {
+            self.operations.take(id);
+            self.withdraw(id, false);
         }
     }
 

@@ -22,6 +22,7 @@ use crate::types::storage::Storage;
 use crate::types::time::Now;
 use crate::wire::ROUNDS_LEVEL;
 use crate::wire::effect::{Effect, Notice};
+use crate::wire::link::{FAR_US, Transfer};
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, MessageHeader, MultipartRow, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -35,6 +36,9 @@ const STALLED_US: u64 = 1_000_000;
 
 /// A get repeats its request no sooner than this, in microseconds.
 const RESENT_AFTER_US: u64 = 10_000;
+
+/// An operation has at least this long once its bytes have arrived, in microseconds. That leaves time for a stand-in.
+const AFTER_TRANSIT_US: u64 = 20_000_000;
 
 /// Chunks for stand-ins that may wait for a load. Each holds up to 4 MiB.
 const CHUNKS_WAITING_MAX: usize = 32;
@@ -95,9 +99,19 @@ impl Io<'_> {
     pub(super) fn post(&mut self, to: NodeId, envelope: Envelope) {
         if to == self.config.node {
             self.own_messages.push_back(envelope);
-        } else {
+        } else if self.is_worth_sending(to, &envelope.message) {
             self.effects.push(Effect::Send(to, envelope));
         }
+    }
+
+    /// A write is not repeated while it is on its way, unless it may name further homes for a stand-in (rules Z1, H1).
+    fn is_worth_sending(&mut self, to: NodeId, message: &Message) -> bool {
+        let stands_for = match message {
+            Message::Write(write) => write.stands_for.len(),
+            Message::WriteChunk { stands_for, .. } => stands_for.len(),
+            _ => 0,
+        };
+        Transfer::of(message).is_none_or(|it| self.membership.links.admits(to, it, self.now.mono_us)) || stands_for > 1
     }
 
     /// Asks the runtime to load rows for a waiter.
@@ -268,11 +282,42 @@ pub(crate) trait Step<'a> {
     fn distance_to(&self, node: NodeId) -> Distance {
         match self.layout().member(self.me()).zip(self.layout().member(node)) {
             _ if node == self.me() => Distance::ThisNode,
-            _ if self.is_planted(Planted::DistanceIgnored) => Distance::OtherZone,
+            _ if self.is_planted(Planted::DistanceIgnored) => Distance::OtherZone(0),
             Some((me, other)) if me.zone == other.zone && me.host == other.host => Distance::SameHost,
             Some((me, other)) if me.zone == other.zone => Distance::SameZone,
-            _ => Distance::OtherZone,
+            _ => Distance::OtherZone(self.membership().links.far_us(node) / FAR_US),
         }
+    }
+
+    fn is_on_this_host(&self, node: NodeId) -> bool {
+        self.distance_to(node) <= Distance::SameHost
+    }
+
+    /// Whether the pings to a member show a link between sites (rule Z3).
+    fn is_far(&self, node: NodeId) -> bool {
+        self.membership().links.far_us(node) > 0
+    }
+
+    /// When the timeouts of a request begin: when it was made, or when the operation's bytes had arrived (rule Z1).
+    fn timeouts_begin_us(&self, op: OpId, asked_us: u64) -> u64 {
+        let transit_us = self.membership().links.last_transit_us(op, self.now().mono_us);
+        transit_us.map_or(asked_us, |transit_us| transit_us.max(asked_us))
+    }
+
+    /// An operation's deadline, postponed as long as its bytes are on their way.
+    fn deadline_after_transit_us(&self, op: OpId, deadline_us: u64) -> u64 {
+        let transit_us = self.membership().links.last_transit_us(op, self.now().mono_us);
+        transit_us.map_or(deadline_us, |transit_us| deadline_us.max(transit_us + AFTER_TRANSIT_US))
+    }
+
+    fn is_in_transit(&self, op: OpId) -> bool {
+        self.membership().links.last_transit_us(op, self.now().mono_us) == Some(self.now().mono_us)
+    }
+
+    /// Whether bytes of an operation are on their way, or have been within this time.
+    fn was_in_transit(&self, op: OpId, within_ms: u64) -> bool {
+        let transit_us = self.membership().links.last_transit_us(op, self.now().mono_us);
+        transit_us.is_some_and(|transit_us| self.now().mono_us < transit_us + within_ms * 1_000)
     }
 
     /// Whether gossip says that a member runs a release without rounds (rule L8).
@@ -373,7 +418,8 @@ pub(crate) enum Distance {
     ThisNode,
     SameHost,
     SameZone,
-    OtherZone,
+    /// The round trip in coarse steps, so that noise does not order equal zones.
+    OtherZone(u64),
 }
 
 /// The state of the node's checks of its own rules.

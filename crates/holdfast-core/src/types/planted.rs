@@ -31,6 +31,10 @@ pub enum Planted {
     ReadJoinedAcrossWrite,
     /// Q7: reads and forwarded puts go to the first home, however far away it is.
     DistanceIgnored,
+    /// Z1: timeouts run while a message waits for a thin link, so it is sent again and again.
+    TransitIgnored,
+    /// Z2: a stand-in beside the coordinator completes a quorum, although another zone can be reached.
+    AcknowledgedInOneZone,
     /// K6: a write avoids a slow stand-in, although the quorum then lacks a host.
     SlowHostAvoided,
     /// B1: a deleted bucket has the default number of copies once its name is used again.

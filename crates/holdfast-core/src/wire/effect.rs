@@ -30,6 +30,13 @@ pub struct ClientToken(pub u64);
 pub enum Effect {
     /// Send a message to a member. It may be lost.
     Send(NodeId, Envelope),
+    /// Drop the pieces that this operation has queued for a member (rule Z1).
+    Withdraw {
+        to: NodeId,
+        op: OpId,
+        /// A client was told that the chunk is stored, so the member must get its piece by a comparison.
+        was_acknowledged: bool,
+    },
     /// Send a datagram to a member. It may be lost, doubled or late.
     Datagram(NodeId, Bytes),
     Answer(ClientToken, Answer),

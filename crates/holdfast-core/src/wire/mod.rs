@@ -4,12 +4,13 @@
 //! `request` and `registry_change` are what clients ask, and `request_error` and `fault` say why that fails. `message` is
 //! what nodes say, with `round_message`, `layout_message`, `piece_message` and `route_reply` for Paxos, layouts,
 //! erasure coding and gateways. `effect` goes to the runtime, `load` names rows to read from the disk, and `operation` is the state
-//! machine that awaits replies. `paging` continues a listing, and `salvage` has the offers of old disks.
+//! machine that awaits replies. `paging` continues a listing, `link` has the runtime's reports on slow links, and `salvage` has the offers of old disks.
 
 pub mod effect;
 pub(crate) mod fault;
 pub mod format;
 pub mod layout_message;
+pub mod link;
 pub mod load;
 pub mod message;
 pub(crate) mod operation;

@@ -11,6 +11,7 @@ use crate::types::coding::CodingResult;
 use crate::types::disk_class::DiskClass;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::storage::{ChunkWriteError, ReadError, ScrubFindings};
+use crate::wire::effect::ClientToken;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 
@@ -170,6 +171,11 @@ pub(crate) trait Operation<L: Layer>: Send {
     /// Whether it sends a chunk and not a record. Such stragglers are ended first.
     fn sends_chunk(&self) -> bool {
         false
+    }
+
+    /// The client that waits for its chunk. Nothing names the chunk yet, so the operation may end with that client.
+    fn waiting_writer(&self) -> Option<ClientToken> {
+        None
     }
 
     /// Whether it is a write that begins once the lease for it is granted.

@@ -69,6 +69,8 @@ pub enum PieceReply {
     /// For each piece of the request, the digest of its checksums if it is confirmed.
     Confirmed(Vec<Option<ChecksumsDigest>>),
     Made(ChunkId, MakeOutcome),
+    /// The answer to a read is still on its way (rule Z1). Members below level 8 cannot read this.
+    InTransit,
 }
 
 /// A member's answer to a survey.

@@ -128,6 +128,7 @@ fn reply() -> BoxedStrategy<PieceReply> {
         (any::<u32>(), or_refusal(held.boxed())).prop_map(|(pass, result)| PieceReply::Survey { pass, result }),
         vec(option::of(digest()), 0..4).prop_map(PieceReply::Confirmed),
         (chunk_id(), outcome).prop_map(|(chunk, outcome)| PieceReply::Made(chunk, outcome)),
+        Just(PieceReply::InTransit),
     ]
     .boxed()
 }

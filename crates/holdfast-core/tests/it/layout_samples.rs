@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutSettings, Member, QuorumsInUse};
+use holdfast_core::layout::{
+    CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutSettings, Member, QuorumsInUse, ZoneSettings,
+};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::paxos::Ballot;
+use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote, MovedRows};
 use holdfast_core::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
@@ -23,6 +26,15 @@ fn member(id: u64) -> Member {
         host: format!("h{id}"),
         capacity_bytes: 1_000,
     }
+}
+
+/// Layout format 7.
+pub fn with_zones() -> Arc<Layout> {
+    let zones = ZoneSettings {
+        rule: ZoneRule::Required,
+        uplink_bytes_per_s: 0x0e0f_1011,
+    };
+    Arc::new(Layout::clone(&settled()).with_zone_settings(zones))
 }
 
 /// With two spares.

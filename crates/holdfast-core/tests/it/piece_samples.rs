@@ -173,6 +173,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         ("piece-reply-pending", made(MakeOutcome::Pending)),
         ("piece-reply-short", made(MakeOutcome::Short)),
         ("piece-reply-refused", made(MakeOutcome::Refused(Refusal::DiskFull))),
+        ("piece-reply-in-transit", reply(PieceReply::InTransit)),
         ("forward-read-coded-chunk", forwarded_read(CHUNK_LENGTH)),
     ]
 }

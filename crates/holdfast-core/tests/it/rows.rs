@@ -114,6 +114,7 @@ pub fn all() -> Vec<(Rewrite, Samples)> {
             ],
         ),
         versioned("layout-settled", &layout_samples::settled()),
+        versioned("layout-zones", &layout_samples::with_zones()),
         versioned("layout-joint", &layout_samples::joint()),
         versioned(
             "layout-vote",

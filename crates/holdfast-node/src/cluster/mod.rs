@@ -61,7 +61,7 @@ pub(crate) const LEASE: Duration = Duration::from_secs(2);
 pub trait RequestHandler: Send + Sync + 'static {
     /// Carries out a request and waits for the answer. `None`: too much is in flight, or the
     /// handler is stopping; nothing was begun. Dropping the future does not cancel a request that
-    /// was begun.
+    /// was begun, except a node's write of a chunk.
     async fn handle(&self, request: RequestId, deadline_ms: u32, what: Request) -> Option<Answer>;
 
     /// Buckets as far as they are known without a request. A node keeps all rows of the registry,
@@ -85,6 +85,17 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// `as_of` or later.
     fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
         let _ = (entry, as_of);
+    }
+
+    /// The round trip to the farthest member. Zero: all are near, or this is a gateway (rule Z3).
+    fn farthest_round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Books bytes of background work that leave the zone, and returns when they may. `None`: at once (rule Z4).
+    fn book_uplink(&self, bytes: usize) -> Option<Instant> {
+        let _ = bytes;
+        None
     }
 
     /// The start of the lease of the registry (rule B7): covered rows have every change that was chosen

@@ -20,6 +20,13 @@ pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 
 impl ClusterClient {
+    /// Waits until a job may send so many bytes out of its zone (rule Z4).
+    pub async fn await_uplink(&self, bytes: usize) {
+        if let Some(start) = self.inner.handler.book_uplink(bytes) {
+            tokio::time::sleep_until(start.into()).await;
+        }
+    }
+
     /// Carries out a request that writes. `pick` takes the expected answer.
     async fn write<T>(
         &self,

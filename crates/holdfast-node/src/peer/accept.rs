@@ -58,6 +58,10 @@ impl Session {
 }
 
 impl AcceptedSessions {
+    pub fn has(&self, node: NodeId) -> bool {
+        self.sessions.lock().contains_key(&node)
+    }
+
     /// Ends every connection of this member.
     pub fn disconnect(&self, node: NodeId) {
         let ended = self.sessions.lock().remove(&node);

@@ -17,7 +17,9 @@
 use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
+use super::link_reports::report_on_link;
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
+use super::transit::SendGauge;
 use super::unix_socket::{SlotSender, UnixSender};
 use super::{Peer, Shared, member_lists, random_u128};
 use crate::identity::keyring::COPY_KEYS;
@@ -38,6 +40,11 @@ use tracing::{debug, info, warn};
 /// Together with [`PONG_WITHIN`] this detects a frozen peer within 9 s. A ping costs some twenty
 /// microseconds.
 pub const PING_EVERY: Duration = Duration::from_secs(4);
+/// A new session measures its round trip by a few quick pings, because one alone may meet a busy node.
+const FIRST_PINGS: u32 = 3;
+const FIRST_PING_EVERY: Duration = Duration::from_millis(100);
+/// The time between two pings while the peer has no connection to this node.
+const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A busy node answers a ping late, because it first reads the messages that came before.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 /// Time for connection, TLS and greetings together. A node that needs longer is of no use as a
@@ -51,8 +58,7 @@ pub const DIAL_TURNS: usize = 4;
 const CONNECT_TURN: Duration = Duration::from_millis(250);
 /// The same for a frozen process, whose kernel still accepts. It is longer, because a busy one looks the same.
 const HANDSHAKE_TURN: Duration = Duration::from_secs(2);
-/// Time for one write of at most 16 MiB. A slower transfer would outlast the deadline of its
-/// request.
+/// Time for one write to a worker on this machine, and for a peer to read the rest of a connection that is closed.
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
@@ -147,6 +153,7 @@ struct UpGuard<'a> {
 impl Drop for UpGuard<'_> {
     fn drop(&mut self) {
         self.peer.outbox.close();
+        self.peer.is_one_way.store(false, Ordering::Relaxed);
         self.shared.receiver.down(self.peer.id);
     }
 }
@@ -209,7 +216,7 @@ async fn carry(
     for _ in 0..shared.config.limits.bulk_connections.max(1) {
         bulk.spawn(send_bulk(shared.clone(), peer.clone(), session, outdated.clone()));
     }
-    loss.spawn(detect_loss(reader, peer.clone()));
+    loss.spawn(detect_loss(reader, shared.clone(), peer.clone()));
     let lost = async {
         match loss.join_next().await {
             Some(Ok(error)) => error,
@@ -226,6 +233,7 @@ async fn carry(
     tokio::select! {
         sent = sending => sent?,
         error = &mut lost => return Err(error),
+        () = report_on_link(shared, peer) => {}
     }
     // The writer is closed. The peer closes its side when it has read everything.
     match lost.await {
@@ -367,6 +375,10 @@ async fn send_small_until(
     stop: impl Future<Output = ()>,
 ) -> Result<(), WireError> {
     let mut batch: Vec<OutgoingMessage> = Vec::new();
+    let gauge = outbox.new_gauge();
+    writer.measure_with(&gauge);
+    // Only members' messages have tickets, and those between workers cross no link.
+    let is_followed = unix.is_none();
     tokio::pin!(stop);
     loop {
         let due = tokio::select! {
@@ -374,7 +386,15 @@ async fn send_small_until(
             () = &mut stop => break,
         };
         let messages = batch.len();
-        match in_time(write_batch(&mut writer, unix.as_mut(), due, &mut batch)).await {
+        gauge.begin(
+            batch
+                .iter()
+                .filter_map(|message| message.ticket)
+                .filter(|_| is_followed),
+        );
+        let written = write_batch(&mut writer, unix.as_mut(), due, &mut batch).await;
+        gauge.end();
+        match written {
             Ok(bytes) => count_sent(outbox, messages, bytes),
             Err(error) => {
                 outbox.dropped(messages);
@@ -406,7 +426,7 @@ async fn write_batch(
         .map(|message| message.head.len() + message.payload.len())
         .sum();
     if let Some(unix) = unix {
-        unix.send_batch(batch).await?;
+        in_time(unix.send_batch(batch)).await?;
         batch.clear();
     }
     for message in batch.drain(..) {
@@ -428,18 +448,15 @@ pub(super) fn count_sent(outbox: &PeerOutbox, messages: usize, bytes: usize) {
     outbox.counters.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-/// Writes one frame. Fails if the other side does not read it in time.
+/// Writes one frame. Fails if the other side stops reading it.
 pub(super) async fn write_in_time(
     writer: &mut FrameWriter,
     kind: FrameKind,
     head: &[u8],
     payload: &[u8],
 ) -> Result<(), WireError> {
-    in_time(async {
-        writer.put(kind, head, payload).await?;
-        writer.flush().await
-    })
-    .await
+    writer.put(kind, head, payload).await?;
+    writer.flush().await
 }
 
 /// A connection for large messages.
@@ -450,7 +467,7 @@ enum BulkConnection {
 
 impl BulkConnection {
     /// Uses TLS unless the peer's process is a worker on this machine.
-    async fn open(shared: &Shared, peer: &Peer, session: Session) -> Result<Self, WireError> {
+    async fn open(shared: &Shared, peer: &Peer, session: Session, gauge: &SendGauge) -> Result<Self, WireError> {
         let ours = shared.hello(session.id, Lane::Bulk);
         if shared.config.is_worker
             && let Ok(Ok(connection)) =
@@ -458,12 +475,12 @@ impl BulkConnection {
         {
             return Ok(Self::Unix(connection));
         }
-        Ok(Self::Tls(Box::new(
-            dial(shared, peer, session.id, Lane::Bulk, None).await?,
-        )))
+        let mut halves = Box::new(dial(shared, peer, session.id, Lane::Bulk, None).await?);
+        halves.1.measure_with(gauge);
+        Ok(Self::Tls(halves))
     }
 
-    async fn write(&mut self, OutgoingMessage { head, payload }: OutgoingMessage) -> Result<(), WireError> {
+    async fn write(&mut self, OutgoingMessage { head, payload, .. }: OutgoingMessage) -> Result<(), WireError> {
         match self {
             Self::Tls(halves) => write_in_time(&mut halves.1, FrameKind::Message, &head, &payload).await,
             Self::Unix(connection) => in_time(connection.send(&head, &payload)).await,
@@ -488,7 +505,7 @@ async fn close(connection: Option<BulkConnection>) {
 /// first needed. A failed transfer loses its message, but not the session.
 async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: Session, mut outdated: watch::Receiver<()>) {
     let mut connection: Option<BulkConnection> = None;
-    let mut backoff = Backoff::default();
+    let (mut backoff, gauge) = (Backoff::default(), peer.outbox.new_gauge());
     loop {
         let message = tokio::select! {
             biased;
@@ -500,7 +517,10 @@ async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: Session, mut o
             }
         };
         let bytes = message.head.len() + message.payload.len();
-        match transfer(&shared, &peer, session, &mut connection, message).await {
+        gauge.begin(message.ticket.into_iter());
+        let sent = transfer(&shared, &peer, session, (&mut connection, &gauge), message).await;
+        gauge.end();
+        match sent {
             Ok(()) => {
                 backoff = Backoff::default();
                 count_sent(&peer.outbox, 1, bytes);
@@ -520,21 +540,37 @@ async fn transfer(
     shared: &Shared,
     peer: &Peer,
     session: Session,
-    connection: &mut Option<BulkConnection>,
+    (connection, gauge): (&mut Option<BulkConnection>, &SendGauge),
     message: OutgoingMessage,
 ) -> Result<(), WireError> {
     close(connection.take_if(|open| matches!(open, BulkConnection::Unix(sender) if sender.has_retired_file()))).await;
     let connection = match connection {
         Some(open) => open,
-        None => connection.insert(BulkConnection::open(shared, peer, session).await?),
+        None => connection.insert(BulkConnection::open(shared, peer, session, gauge).await?),
     };
     connection.write(message).await
 }
 
+/// Replies travel on the connections that the peer dials. If it has none for long, requests to it would only time out, so
+/// it counts as down. `dialled_back` is when it last had one. Returns the time until the next check.
+fn check_way_back(shared: &Shared, peer: &Peer, dialled_back: &mut Instant) -> Duration {
+    let has_way_back = shared.accepted.has(peer.id);
+    if has_way_back {
+        *dialled_back = Instant::now();
+    }
+    let is_one_way = dialled_back.elapsed() > PING_EVERY + WAY_BACK_CHECK_EVERY;
+    if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
+        shared.receiver.one_way(peer.id, is_one_way);
+    }
+    if has_way_back { PING_EVERY } else { WAY_BACK_CHECK_EVERY }
+}
+
 /// Detects that the peer is gone: the connection ends, or a ping is not answered.
-async fn detect_loss(mut reader: FrameReader, peer: Arc<Peer>) -> WireError {
-    let due = sleep(PING_EVERY);
+async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, peer: Arc<Peer>) -> WireError {
+    let due = sleep(FIRST_PING_EVERY);
     tokio::pin!(due);
+    let mut dialled_back = Instant::now();
+    let mut pauses = (1..FIRST_PINGS).map(|_| FIRST_PING_EVERY);
     let mut asked: Option<Instant> = None;
     loop {
         tokio::select! {
@@ -545,18 +581,21 @@ async fn detect_loss(mut reader: FrameReader, peer: Arc<Peer>) -> WireError {
                     if let Some(asked) = asked.take() {
                         let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
                         peer.outbox.counters.round_trip_us.store(micros, Ordering::Relaxed);
+                        shared.receiver.pinged(peer.id, micros);
                     }
-                    due.as_mut().reset(tokio::time::Instant::now() + PING_EVERY);
+                    let pause = check_way_back(&shared, &peer, &mut dialled_back);
+                    due.as_mut().reset(tokio::time::Instant::now() + pauses.next().unwrap_or(pause));
                 }
                 Ok(frame) => return WireError::Unexpected(frame.kind),
                 Err(error) => return error,
             },
             () = &mut due => {
-                if asked.is_some() {
+                if asked.is_none() {
+                    asked = Some(Instant::now());
+                    peer.outbox.request_ping();
+                } else if peer.backlog_moved.lock().is_none_or(|moved| moved.elapsed() > PONG_WITHIN) {
                     return timed_out("no answer to a ping");
                 }
-                asked = Some(Instant::now());
-                peer.outbox.request_ping();
                 due.as_mut().reset(tokio::time::Instant::now() + PONG_WITHIN);
             }
         }

@@ -14,16 +14,22 @@ use super::record::{
     self, CONTENT_BYTES_MAX, OpenedRecord, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RecordError, RecordOpener,
     RecordSealer,
 };
+use super::transit::{AttachedGauge, SendGauge, has_send_queue_changed};
 use bytes::Bytes;
 use holdfast_store::buffers::BodyBuffer;
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsFd;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::time::timeout;
 
 /// Bytes that are encrypted before they are handed to the kernel. Enough to make the cost of the
 /// system call small, few enough to be still in the cache when the kernel copies them.
 const WRITE_BYTES: usize = 256 << 10;
+/// How often a blocked write checks whether its connection makes progress.
+const STALL: Duration = Duration::from_secs(5);
 /// The most bytes read at a time from a connection that carries messages.
 pub const READ_BYTES: usize = 256 << 10;
 
@@ -98,6 +104,8 @@ pub struct Frame {
 
 /// The sending half.
 pub struct FrameWriter {
+    /// It comes first, so that it is dropped before the socket.
+    gauge: Option<AttachedGauge>,
     stream: OwnedWriteHalf,
     sealer: RecordSealer,
     /// Plain bytes that do not yet fill a record.
@@ -109,11 +117,16 @@ pub struct FrameWriter {
 impl FrameWriter {
     pub fn new(stream: OwnedWriteHalf, sealer: RecordSealer) -> Self {
         Self {
+            gauge: None,
             stream,
             sealer,
             plain: Vec::new(),
             sealed: BodyBuffer::unpooled(ROOM_BYTES),
         }
+    }
+
+    pub(super) fn measure_with(&mut self, gauge: &SendGauge) {
+        self.gauge = Some(gauge.attach(self.stream.as_ref().as_fd()));
     }
 
     #[cfg(test)]
@@ -169,8 +182,21 @@ impl FrameWriter {
         }
     }
 
+    /// Fails if the other side takes no byte for twice [`STALL`]. A slow link may take any time (rule Z1).
     async fn write(&mut self) -> Result<(), WireError> {
-        self.stream.write_all(&self.sealed).await?;
+        let (mut rest, mut queued_bytes) = (&self.sealed[..], None);
+        while !rest.is_empty() {
+            match timeout(STALL, self.stream.write(rest)).await {
+                Ok(written) => {
+                    let written = written?;
+                    (rest, queued_bytes) = (&rest[written..], None);
+                    self.gauge.iter().for_each(|gauge| gauge.count(written));
+                }
+                // The kernel wakes a writer only when much of its buffer is free.
+                Err(_) if has_send_queue_changed(self.stream.as_ref().as_fd(), &mut queued_bytes) => {}
+                Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "the other side does not read").into()),
+            }
+        }
         self.sealed.clear();
         Ok(())
     }

@@ -6,8 +6,8 @@
 //! connection says at once that nothing can be sent: [`PeerReceiver::down`].
 //!
 //! Small messages to a peer share one connection, in order, many to a write. Large ones travel one
-//! at a time on a few further connections, where TCP does the flow control. There are no windows
-//! and no priorities. Between the workers of one machine, all messages travel on Unix sockets.
+//! at a time on a few further connections, where TCP does the flow control. Those of clients go
+//! before those of background work. Between the workers of one machine, all messages travel on Unix sockets.
 //!
 //! **Invariants:**
 //! - Memory is bounded: queues by bytes, frames by the limits in [`frame`], connections by their
@@ -15,10 +15,9 @@
 //! - [`PeerConnections::send`] never waits.
 //! - A message is delivered at most once. Within a session, small messages arrive in order.
 //! - No message outlives its session. The core is not told about lost messages; its timers expect
-//!   them.
+//!   them. It is told about those that are long on their way, for which its timers wait (rule Z1).
 //!
-//! **Weak:** large messages may overtake small ones and each other. A peer that is alive but reads
-//! slowly is noticed only when its queue is full. If two processes run with the same node id, each
+//! **Weak:** large messages may overtake small ones and each other. If two processes run with the same node id, each
 //! keeps ending the other's sessions.
 
 mod accept;
@@ -28,12 +27,14 @@ mod frame_io;
 mod gateway_sessions;
 mod handshake;
 mod key_offers;
+mod link_reports;
 mod log_limiter;
 mod member_lists;
 mod node_connections;
 mod outbox;
 mod payload_offset;
 mod record;
+mod transit;
 mod unix_socket;
 
 pub use accept::configure_socket;
@@ -47,6 +48,7 @@ pub(crate) use key_offers::KeyHolder;
 pub use log_limiter::LogLimiter;
 pub use node_connections::{NodeConnections, NodeReceiver};
 pub use outbox::SendOutcome;
+pub use transit::Ticket;
 
 use crate::random::random_u128;
 use crate::tls::{CredentialsError, TlsCredentials, names_node};
@@ -55,12 +57,15 @@ use bytes::Bytes;
 use frame::Lane;
 use futures_util::future::BoxFuture;
 use holdfast_core::types::ids::{ActorId, NodeId};
+use holdfast_core::wire::link::LinkReport;
+use holdfast_core::wire::message::OpId;
 use outbox::{OutgoingMessage, PeerOutbox};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
@@ -76,6 +81,18 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn up(&self, peer: &Hello);
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
+    /// This node is connected to a member that has no connection back, and so cannot answer. Or that has ended.
+    fn one_way(&self, peer: NodeId, is_one_way: bool) {
+        let _ = (peer, is_one_way);
+    }
+    /// A member has answered a ping.
+    fn pinged(&self, peer: NodeId, round_trip_us: u64) {
+        let _ = (peer, round_trip_us);
+    }
+    /// Messages to a member have long been on their way.
+    fn link_report(&self, peer: NodeId, report: LinkReport) {
+        let _ = (peer, report);
+    }
     /// Called right before queued messages are written to a member or a gateway. If it returns `false`, they are dropped.
     fn prepare_to_send(&self) -> bool;
     /// Members whose newest format level is lower are refused (rule V12).
@@ -134,8 +151,8 @@ pub struct PeerLimits {
 impl Default for PeerLimits {
     fn default() -> Self {
         // 16 MiB are some ten thousand small messages, or 64 of the largest: more than a second of
-        // work. Large messages are chunks of 4 MiB. A peer that is 16 of them behind is too slow to
-        // be of use to the request. Four connections keep a link of 10 Gbit/s busy while one of
+        // work. Large messages are chunks of 4 MiB. The limit binds only replies,
+        // because the writes of pieces are limited by their operations. Four connections keep a link of 10 Gbit/s busy while one of
         // them waits for the receiver.
         Self {
             small_queue_bytes_max: 16 << 20,
@@ -174,6 +191,8 @@ pub struct PeerStatus {
     pub id: NodeId,
     /// Whether this node is connected to it.
     pub up: bool,
+    /// Whether it has no connection back although this node has one, for example through NAT or a firewall.
+    pub is_one_way: bool,
     /// Messages written to the network.
     pub sent: u64,
     /// Their bytes.
@@ -200,6 +219,9 @@ struct Peer {
     /// own address may be a name that outlives this IP address.
     found_at: Mutex<Option<SocketAddr>>,
     outbox: PeerOutbox,
+    /// When the member last acknowledged bytes of a backlog, behind which a ping may wait.
+    backlog_moved: Mutex<Option<Instant>>,
+    is_one_way: AtomicBool,
     /// Signalled when there is a reason to dial before the backoff ends.
     redial: Notify,
 }
@@ -310,6 +332,8 @@ impl Shared {
                 address: Mutex::new(address),
                 found_at: Mutex::new(None),
                 outbox: self.new_outbox(&self.config.limits),
+                backlog_moved: Mutex::new(None),
+                is_one_way: AtomicBool::new(false),
                 redial: Notify::new(),
             });
             let dialling = tokio::spawn(dial::keep_dialling(self.clone(), peer.clone())).abort_handle();
@@ -385,13 +409,24 @@ impl PeerConnections {
     /// Queues a message for a member, or drops it. Never waits, and may be called from any thread.
     /// The outcome serves metrics only: even a queued message may be lost.
     pub fn send(&self, to: NodeId, head: Vec<u8>, payload: Bytes) -> SendOutcome {
+        self.send_with_ticket(to, head, payload, None)
+    }
+
+    /// Like [`Self::send`], for a message that may carry bytes of objects.
+    pub fn send_with_ticket(&self, to: NodeId, head: Vec<u8>, payload: Bytes, ticket: Option<Ticket>) -> SendOutcome {
         let peers = self.shared.peers.read();
         match peers.get(&to) {
-            Some((peer, _)) => peer.outbox.push(OutgoingMessage { head, payload }),
+            Some((peer, _)) => peer.outbox.push(OutgoingMessage { head, payload, ticket }),
             None if to == self.shared.config.credentials.node => SendOutcome::Unknown,
             // A node that is no member can only be a gateway, which may have gone.
-            None => self.shared.gateways.send(to, OutgoingMessage { head, payload }),
+            None => self.shared.gateways.send(to, OutgoingMessage::new(head, payload)),
         }
+    }
+
+    /// Drops the pieces that an operation has queued for a member. Returns whether there were any.
+    #[must_use]
+    pub fn withdraw(&self, to: NodeId, op: OpId) -> bool {
+        self.shared.peer(to).is_some_and(|peer| peer.outbox.withdraw(op) > 0)
     }
 
     /// Replaces the list of members: dials new ones, disconnects removed ones, and takes over
@@ -449,10 +484,12 @@ impl PeerConnections {
         self.shared.gateways.count()
     }
 
-    /// Whether messages to this member are sent at present.
+    /// Whether messages to this member are sent at present, and it is not known to lack a way back.
     #[must_use]
     pub fn is_up(&self, id: NodeId) -> bool {
-        self.shared.peer(id).is_some_and(|peer| peer.outbox.is_up())
+        self.shared
+            .peer(id)
+            .is_some_and(|peer| peer.outbox.is_up() && !peer.is_one_way.load(Ordering::Relaxed))
     }
 
     /// Counters of every peer, for metrics and the status page.
@@ -464,6 +501,7 @@ impl PeerConnections {
             PeerStatus {
                 id: peer.id,
                 up: peer.outbox.is_up(),
+                is_one_way: peer.is_one_way.load(Ordering::Relaxed),
                 sent: count.sent.load(Ordering::Relaxed),
                 sent_bytes: count.sent_bytes.load(Ordering::Relaxed),
                 dropped_full: count.dropped_full.load(Ordering::Relaxed),

@@ -125,7 +125,7 @@ impl NodeConnections {
     pub fn send(&self, to: NodeId, head: Vec<u8>, payload: Bytes) -> SendOutcome {
         let nodes = self.nodes.read();
         match nodes.get(&to) {
-            Some((host, _)) => host.outbox.push(OutgoingMessage { head, payload }),
+            Some((host, _)) => host.outbox.push(OutgoingMessage::new(head, payload)),
             None => SendOutcome::Down,
         }
     }

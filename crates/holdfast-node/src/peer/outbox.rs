@@ -1,34 +1,65 @@
-//! The messages that wait to be sent to one peer, in two bounded queues: one for each kind of
-//! connection.
+//! The messages that wait to be sent to one peer, in bounded queues: one for small messages, and one
+//! each for the large ones of clients and of background work (rule Z4).
 //!
 //! Any thread may push, and never waits. A message is dropped and counted if it does not fit or if
 //! the peer is not connected. The core's timers handle that like any lost message. Memory is
 //! limited by bytes and not by the number of messages, because a message may take a hundred bytes
-//! or 16 MiB.
+//! or 16 MiB. A large piece always fits, because its operation holds those bytes anyway, and
+//! withdraws the message when it ends (rule Z1).
 //!
-//! **Invariant:** both queues are empty whenever the peer is down, so no old message is sent on a
+//! **Invariant:** all queues are empty whenever the peer is down, so no old message is sent on a
 //! new connection (rule G2: a message dies with its session).
 
 use bytes::Bytes;
+use holdfast_core::types::disk_class::{CLIENT_WEIGHT, DiskClass};
+use holdfast_core::wire::link::Transfer;
+use holdfast_core::wire::message::OpId;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
 use super::frame::{HEAD_BYTES_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
+use super::transit::{SendGauge, Ticket};
+
+/// A piece overtakes those of uploads that began at most this much later, in milliseconds. So none starves behind a long upload.
+const OVERTAKEN_MS: u64 = 5_000;
 
 /// A message to be sent.
 #[derive(Debug)]
 pub struct OutgoingMessage {
     pub head: Vec<u8>,
     pub payload: Bytes,
+    pub ticket: Option<Ticket>,
 }
 
 impl OutgoingMessage {
+    pub const fn new(head: Vec<u8>, payload: Bytes) -> Self {
+        Self {
+            head,
+            payload,
+            ticket: None,
+        }
+    }
+
+    const fn bytes(&self) -> usize {
+        self.head.len() + self.payload.len()
+    }
+
+    /// The operation that holds the bytes of this large message.
+    fn holder(&self) -> Option<OpId> {
+        match self.ticket?.transfer {
+            Transfer::Piece(op) if self.bytes() > SMALL_BYTES_MAX => Some(op),
+            _ => None,
+        }
+    }
+
     /// Its cost in memory: its bytes and some overhead, so that the number of empty messages is
     /// limited too.
     fn cost(&self) -> usize {
-        self.head.len() + self.payload.len() + 128
+        self.holder().map_or(self.bytes() + 128, |_| 0)
     }
 }
 
@@ -58,7 +89,40 @@ struct Queues {
     up: bool,
     due: DueFrames,
     small: Queue,
-    bulk: Queue,
+    /// By [`DiskClass`].
+    bulk: [Queue; 2],
+    /// The bytes that clients may still send while background work waits. It may be negative.
+    client_credit: i64,
+    /// Whether the next transfer must wake the task that reports on the link.
+    is_unwatched: bool,
+}
+
+impl Queues {
+    /// When the next message of background work may leave, if it is held back now.
+    fn held_until(&self) -> Option<Instant> {
+        let next = self.bulk[DiskClass::Background as usize].messages.front()?.ticket?;
+        (next.is_held && next.queued > Instant::now()).then_some(next.queued)
+    }
+
+    /// While both classes wait, they share the link as they share a disk.
+    fn pop_bulk(&mut self) -> Option<OutgoingMessage> {
+        let is_held = self.held_until().is_some();
+        let [clients, background] = &mut self.bulk;
+        let is_shared = !clients.messages.is_empty() && !background.messages.is_empty() && !is_held;
+        let (queue, weight) = if clients.messages.is_empty() && !is_held || is_shared && self.client_credit < 0 {
+            (background, i64::from(CLIENT_WEIGHT))
+        } else {
+            (clients, -1)
+        };
+        let next = queue.messages.pop_front()?;
+        queue.bytes -= next.cost();
+        self.client_credit = i64::from(is_shared) * (self.client_credit + weight * next.bytes() as i64);
+        Some(next)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &OutgoingMessage> {
+        self.bulk.iter().chain([&self.small]).flat_map(|queue| &queue.messages)
+    }
 }
 
 /// Frames to be sent before the messages that wait.
@@ -94,6 +158,8 @@ pub struct PeerOutbox {
     bulk_bytes_max: usize,
     small_ready: Notify,
     bulk_ready: Notify,
+    transfer_queued: Notify,
+    gauges: Mutex<Vec<SendGauge>>,
     pub counters: PeerCounters,
 }
 
@@ -106,6 +172,8 @@ impl PeerOutbox {
             bulk_bytes_max,
             small_ready: Notify::new(),
             bulk_ready: Notify::new(),
+            transfer_queued: Notify::new(),
+            gauges: Mutex::default(),
             counters: PeerCounters::default(),
         }
     }
@@ -127,11 +195,11 @@ impl PeerOutbox {
 
     /// Queues a message or drops it; never waits.
     pub fn push(&self, message: OutgoingMessage) -> SendOutcome {
-        let bytes = message.head.len() + message.payload.len();
+        let (bytes, ticket) = (message.bytes(), message.ticket);
         if message.head.len() > HEAD_BYTES_MAX || bytes > MESSAGE_BYTES_MAX {
             return SendOutcome::TooLong;
         }
-        let small = bytes <= SMALL_BYTES_MAX;
+        let small = bytes <= SMALL_BYTES_MAX && !ticket.is_some_and(|ticket| ticket.is_held);
         let cost = message.cost();
         let mut queues = self.queues.lock();
         if !queues.up {
@@ -142,19 +210,33 @@ impl PeerOutbox {
         let (queue, bytes_max, ready) = if small {
             (&mut queues.small, self.small_bytes_max, &self.small_ready)
         } else {
-            (&mut queues.bulk, self.bulk_bytes_max, &self.bulk_ready)
+            let class = ticket.map_or(DiskClass::Client, |ticket| ticket.class);
+            (&mut queues.bulk[class as usize], self.bulk_bytes_max, &self.bulk_ready)
         };
         // An empty queue takes any message. Otherwise one that is larger than the limit could never
         // be sent.
-        if queue.bytes + cost > bytes_max && !queue.messages.is_empty() {
+        if queue.bytes + cost > bytes_max && queue.bytes > 0 && cost > 0 {
             drop(queues);
             self.counters.dropped_full.fetch_add(1, Ordering::Relaxed);
             return SendOutcome::Full;
         }
         let was_empty = queue.messages.is_empty();
         queue.bytes += cost;
-        queue.messages.push_back(message);
+        // If the parts of an upload shared a thin link equally, all would end last, and their client would time out.
+        let body_ms = |ticket: Option<Ticket>| ticket.filter(|it| !small && it.class == DiskClass::Client)?.body_ms;
+        let is_younger = |other: &&OutgoingMessage| {
+            let both = body_ms(ticket).zip(body_ms(other.ticket));
+            both.is_some_and(|(own_ms, other_ms)| {
+                (own_ms.saturating_add(1)..own_ms.saturating_add(OVERTAKEN_MS)).contains(&other_ms)
+            })
+        };
+        let overtaken = queue.messages.iter().rev().take_while(is_younger).count();
+        queue.messages.insert(queue.messages.len() - overtaken, message);
+        let wakes_watcher = ticket.is_some() && std::mem::take(&mut queues.is_unwatched);
         drop(queues);
+        if wakes_watcher {
+            self.transfer_queued.notify_one();
+        }
         if !small {
             // The worker that became idle last has the warmest connection.
             ready.notify_last();
@@ -162,6 +244,44 @@ impl PeerOutbox {
             ready.notify_one();
         }
         SendOutcome::Queued
+    }
+
+    /// Drops the large pieces of an operation that still wait, and returns their number.
+    pub fn withdraw(&self, op: OpId) -> usize {
+        let mut withdrawn = 0;
+        for queue in &mut self.queues.lock().bulk {
+            let count_before = queue.messages.len();
+            queue.messages.retain(|message| message.holder() != Some(op));
+            withdrawn += count_before - queue.messages.len();
+        }
+        withdrawn
+    }
+
+    /// A gauge for a task that sends from these queues.
+    pub fn new_gauge(&self) -> SendGauge {
+        let (mut gauges, gauge) = (self.gauges.lock(), SendGauge::default());
+        gauges.retain(|old| !old.is_abandoned());
+        gauges.push(gauge.clone());
+        gauge
+    }
+
+    /// Returns once a transfer has been queued since [`Self::sample`] last found none.
+    pub async fn await_transfer(&self) {
+        while self.queues.lock().is_unwatched {
+            self.transfer_queued.notified().await;
+        }
+    }
+
+    /// The transfers that have not arrived, and whether the peer has acknowledged any byte since the last call.
+    pub fn sample(&self) -> (Vec<Ticket>, bool) {
+        let mut queues = self.queues.lock();
+        let mut tickets = Vec::from_iter(queues.all().filter_map(|message| message.ticket));
+        let mut has_moved = false;
+        for gauge in self.gauges.lock().iter().filter(|gauge| !gauge.is_abandoned()) {
+            has_moved |= gauge.sample(&mut tickets);
+        }
+        queues.is_unwatched = tickets.is_empty();
+        (tickets, has_moved)
     }
 
     pub fn is_up(&self) -> bool {
@@ -181,7 +301,7 @@ impl PeerOutbox {
             queues.due = DueFrames::default();
             (std::mem::take(&mut queues.small), std::mem::take(&mut queues.bulk))
         };
-        self.dropped(small.messages.len() + bulk.messages.len());
+        self.dropped(bulk.iter().chain([&small]).map(|queue| queue.messages.len()).sum());
     }
 
     /// Counts messages that were queued and then lost with their connection.
@@ -239,35 +359,110 @@ impl PeerOutbox {
     /// Waits for one large message.
     pub async fn take_bulk(&self) -> OutgoingMessage {
         loop {
-            {
+            let (next, has_more) = {
                 let mut queues = self.queues.lock();
-                if let Some(next) = queues.bulk.messages.pop_front() {
-                    queues.bulk.bytes -= next.cost();
-                    if !queues.bulk.messages.is_empty() {
+                let next = queues
+                    .pop_bulk()
+                    .ok_or_else(|| queues.bulk[DiskClass::Background as usize].messages.front());
+                let next = next.map_err(|held| held.and_then(|message| Some(message.ticket?.queued)));
+                (next, queues.bulk.iter().any(|queue| !queue.messages.is_empty()))
+            };
+            match next {
+                Ok(next) => {
+                    if has_more {
                         self.bulk_ready.notify_last();
                     }
-                    drop(queues);
                     if self.pass_barrier(1) {
                         return next;
                     }
                 }
+                Err(Some(held_until)) => drop(timeout_at(held_until.into(), self.bulk_ready.notified()).await),
+                Err(None) => self.bulk_ready.notified().await,
             }
-            self.bulk_ready.notified().await;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{OutgoingMessage, PeerOutbox, SendOutcome};
+    use super::{DiskClass, OpId, OutgoingMessage, PeerOutbox, SendOutcome, Ticket, Transfer};
     use crate::peer::frame::{HEAD_BYTES_MAX, SMALL_BYTES_MAX};
     use bytes::Bytes;
     use std::sync::atomic::Ordering;
 
     fn message(payload_bytes: usize) -> OutgoingMessage {
-        OutgoingMessage {
-            head: vec![1],
-            payload: Bytes::from(vec![0; payload_bytes]),
+        OutgoingMessage::new(vec![1], Bytes::from(vec![0; payload_bytes]))
+    }
+
+    #[tokio::test]
+    async fn pieces_always_fit_and_background_work_gets_a_fifth() {
+        let outbox = PeerOutbox::new(1024, 1024);
+        outbox.open();
+        for op in 0..16 {
+            let ticket = Some(Ticket {
+                transfer: Transfer::Piece(OpId(op)),
+                class: if op < 4 {
+                    DiskClass::Background
+                } else {
+                    DiskClass::Client
+                },
+                queued: std::time::Instant::now(),
+                is_held: false,
+                body_ms: None,
+            });
+            let piece = OutgoingMessage {
+                ticket,
+                ..message(SMALL_BYTES_MAX)
+            };
+            assert_eq!(outbox.push(piece), SendOutcome::Queued);
+        }
+        assert_eq!([outbox.withdraw(OpId(5)), outbox.withdraw(OpId(5))], [1, 0]);
+        let mut order = Vec::new();
+        for _ in 0..15 {
+            order.extend(outbox.take_bulk().await.holder().map(|op| op.0));
+        }
+        assert_eq!(order, [4, 0, 6, 7, 8, 9, 1, 10, 11, 12, 13, 2, 14, 15, 3]);
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_held_back_delays_no_client() {
+        let (outbox, until) = (
+            PeerOutbox::new(1 << 20, 1 << 20),
+            std::time::Instant::now() + std::time::Duration::from_millis(50),
+        );
+        outbox.open();
+        let ticket = Some(Ticket {
+            transfer: Transfer::Reply(OpId(1)),
+            class: DiskClass::Background,
+            queued: until,
+            is_held: true,
+            body_ms: None,
+        });
+        outbox.push(OutgoingMessage { ticket, ..message(1) });
+        outbox.push(message(SMALL_BYTES_MAX));
+        assert!(outbox.take_bulk().await.ticket.is_none());
+        assert!(outbox.take_bulk().await.ticket.is_some() && std::time::Instant::now() >= until);
+    }
+
+    #[tokio::test]
+    async fn the_pieces_of_an_earlier_upload_go_first() {
+        let outbox = PeerOutbox::new(1024, 1024);
+        outbox.open();
+        for (op, body_ms) in [(0, 10_000), (1, 10_001), (2, 10_000), (3, 10_001), (4, 1)] {
+            let ticket = Some(Ticket {
+                transfer: Transfer::Piece(OpId(op)),
+                class: DiskClass::Client,
+                queued: std::time::Instant::now(),
+                is_held: false,
+                body_ms: Some(body_ms),
+            });
+            outbox.push(OutgoingMessage {
+                ticket,
+                ..message(SMALL_BYTES_MAX)
+            });
+        }
+        for op in [0, 2, 1, 3, 4] {
+            assert_eq!(outbox.take_bulk().await.holder(), Some(OpId(op)));
         }
     }
 
@@ -324,10 +519,7 @@ mod tests {
         outbox.open();
         let head = vec![0; HEAD_BYTES_MAX + 1];
         assert_eq!(
-            outbox.push(OutgoingMessage {
-                head,
-                payload: Bytes::new()
-            }),
+            outbox.push(OutgoingMessage::new(head, Bytes::new())),
             SendOutcome::TooLong
         );
         assert_eq!(outbox.push(message(super::MESSAGE_BYTES_MAX)), SendOutcome::TooLong);
@@ -338,10 +530,7 @@ mod tests {
         let outbox = PeerOutbox::new(1 << 20, 1 << 20);
         outbox.open();
         for i in 0..100_u8 {
-            outbox.push(OutgoingMessage {
-                head: vec![i],
-                payload: Bytes::new(),
-            });
+            outbox.push(OutgoingMessage::new(vec![i], Bytes::new()));
         }
         let mut order = Vec::new();
         while order.len() < 100 {

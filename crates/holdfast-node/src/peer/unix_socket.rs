@@ -130,7 +130,7 @@ impl UnixSender {
     pub(super) async fn send_batch(&mut self, messages: &[OutgoingMessage]) -> Result<(), WireError> {
         let frame_bytes = |message: &OutgoingMessage| FRAME_OVERHEAD_BYTES + message.head.len() + message.payload.len();
         let mut frames = Vec::with_capacity(messages.iter().map(frame_bytes).sum());
-        for OutgoingMessage { head, payload } in messages {
+        for OutgoingMessage { head, payload, .. } in messages {
             put_frame_start(&mut frames, FrameKind::Message, head, payload.len(), NO_SLOT);
             frames.extend_from_slice(payload);
         }
@@ -378,6 +378,7 @@ mod tests {
             slots: None,
         };
         let batch = Vec::from_iter((0..40).map(|number| OutgoingMessage {
+            ticket: None,
             head: vec![number; 9],
             payload: vec![number; usize::from(number) * 6_000].into(),
         }));

@@ -91,6 +91,13 @@ impl ClusterSpec {
         Self { layout, ..self }
     }
 
+    /// The same new cluster, in which zones count if that makes a difference (rule Z2).
+    #[must_use]
+    pub fn counting_zones(self) -> Self {
+        let layout = self.layout.counting_zones();
+        Self { layout, ..self }
+    }
+
     /// The same new cluster, whose buckets have the code and the N that `auto` chooses. Below four members there is no code.
     #[must_use]
     pub fn coded(self) -> Self {

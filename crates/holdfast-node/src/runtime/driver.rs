@@ -16,6 +16,7 @@ use holdfast_core::types::storage::{
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
+use holdfast_core::wire::link::LinkReport;
 use holdfast_core::wire::load::{Load, LoadToken};
 use holdfast_store::{ChunkSlice, Completions, LoadedRows, StoreFailure};
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ impl Core {
         let Self { node, store, held } = self;
         let (begun, write_before) = (inner.started.elapsed(), store.last_write());
         let is_gossip = match input {
-            Input::Datagram(..) => true,
+            Input::Datagram(..) | Input::Pinged(..) => true,
             Input::Timer => node.next_operation_us().is_none(),
             _ => false,
         };
@@ -73,7 +74,11 @@ impl Core {
             wall_ms: unix_ms(),
             mono_us: begun.as_micros() as u64,
         };
+        let is_ping = matches!(input, Input::Pinged(..));
         node.handle(now, input, store, effects);
+        if is_ping {
+            inner.farthest_us.store(node.farthest_us(), Ordering::Relaxed);
+        }
         // Done under the lock, so that an older registry or wake-up time never replaces a newer one.
         let mut has_left = false;
         for effect in effects.iter() {
@@ -170,7 +175,7 @@ impl Inner {
         if effects.iter().any(|effect| {
             !matches!(
                 effect,
-                Effect::Load(..) | Effect::Code(..) | Effect::Datagram(..) | Effect::Send(..)
+                Effect::Load(..) | Effect::Code(..) | Effect::Datagram(..) | Effect::Send(..) | Effect::Withdraw { .. }
             )
         }) {
             self.engine.write_out(step.last_write);
@@ -202,7 +207,10 @@ impl Inner {
                 adapt_reply(&mut envelope.message, |level| peers.is_gateway_below(to, level));
                 self.delay_departure(&mut envelope.message);
                 let (head, payload) = encode(&envelope);
-                match peers.send(to, head, payload) {
+                let Ok(ticket) = self.ticket_for(to, &envelope, head.len() + payload.len()) else {
+                    return;
+                };
+                match peers.send_with_ticket(to, head, payload, ticket) {
                     SendOutcome::Queued | SendOutcome::Down => {}
                     SendOutcome::Full => self.note_dropped_messages(to),
                     outcome @ (SendOutcome::TooLong | SendOutcome::Unknown) => {
@@ -212,6 +220,15 @@ impl Inner {
                             "dropped a message that cannot be sent; this is a bug, please report it"
                         );
                     }
+                }
+            }
+            Effect::Withdraw {
+                to,
+                op,
+                was_acknowledged,
+            } => {
+                if self.peers.get().is_some_and(|peers| peers.withdraw(to, op)) && was_acknowledged {
+                    self.note_dropped_messages(to);
                 }
             }
             Effect::Datagram(to, bytes) => {
@@ -370,6 +387,27 @@ impl PeerReceiver for PeerEvents {
                 .check_gateway(&gateway, is_idle)
                 .await
         })
+    }
+
+    fn one_way(&self, peer: NodeId, is_one_way: bool) {
+        if is_one_way {
+            tracing::warn!(
+                member = %peer,
+                "this node reaches a member that cannot connect back, so it counts as down. Let the other members reach \
+                 this node's advertised address and node port by TCP and UDP, for example through a VPN"
+            );
+            self.feed(Input::PeerDown(peer));
+        } else {
+            self.feed(Input::PeerUp(peer));
+        }
+    }
+
+    fn pinged(&self, peer: NodeId, round_trip_us: u64) {
+        self.feed(Input::Pinged(peer, round_trip_us));
+    }
+
+    fn link_report(&self, peer: NodeId, report: LinkReport) {
+        self.feed(Input::Link(peer, report));
     }
 
     /// The kernel must have every batch that a message may depend on before that message leaves (rule D2).

@@ -35,6 +35,7 @@ mod salvage;
 mod shutdown;
 mod start_error;
 mod timer;
+mod uplink;
 
 pub use cluster_spec::{ClusterSpec, MemberAddresses};
 pub use config::{
@@ -150,6 +151,10 @@ struct Inner {
     /// Members to which messages were dropped because their queue was full. This node compares its
     /// data with them once the queue has had time to drain.
     members_behind: Mutex<Vec<NodeId>>,
+    /// The round trip to the farthest member, in microseconds. 0: none is far (rule Z3).
+    farthest_us: AtomicU64,
+    /// What this node has booked of its zone's uplink (rule Z4).
+    uplink_backlog: Mutex<uplink::UplinkBacklog>,
     stopping: AtomicBool,
     /// Events, each with its time in Unix milliseconds. `None` once the node is stopping.
     events: Mutex<Option<broadcast::Sender<(u64, ClusterEvent)>>>,
@@ -253,6 +258,8 @@ impl RunningNode {
             timer: timer::WakeupTimer::default(),
             started: Instant::now(),
             members_behind: Mutex::new(Vec::new()),
+            farthest_us: AtomicU64::new(0),
+            uplink_backlog: Mutex::new(uplink::UplinkBacklog::empty(Instant::now())),
             returning: Mutex::default(),
             stopping: AtomicBool::new(false),
             store_events: completions.clone(),

@@ -30,11 +30,15 @@ const LOOKUPS_MAX: usize = 256;
 struct WaitingClient<'a> {
     inner: &'a Inner,
     token: u64,
+    writes_chunk: bool,
 }
 
 impl Drop for WaitingClient<'_> {
     fn drop(&mut self) {
-        self.inner.waiting.lock().remove(&self.token);
+        let is_unanswered = self.inner.waiting.lock().remove(&self.token).is_some();
+        if is_unanswered && self.writes_chunk {
+            self.inner.feed(Input::Abandon(ClientToken(self.token)));
+        }
     }
 }
 
@@ -66,7 +70,11 @@ impl RequestHandler for Inner {
             }
             waiting.insert(token, sender);
         }
-        let _client = WaitingClient { inner: self, token };
+        let _client = WaitingClient {
+            inner: self,
+            token,
+            writes_chunk: matches!(what, Request::WriteChunk(_)),
+        };
         self.feed(Input::Client(
             ClientToken(token),
             ClientRequest {
@@ -80,6 +88,14 @@ impl RequestHandler for Inner {
 
     fn registry(&self) -> Arc<Registry> {
         self.registry.read().clone()
+    }
+
+    fn farthest_round_trip(&self) -> std::time::Duration {
+        std::time::Duration::from_micros(self.farthest_us.load(Ordering::Relaxed))
+    }
+
+    fn book_uplink(&self, bytes: usize) -> Option<Instant> {
+        Self::book_uplink(self, bytes)
     }
 
     fn lease_start(&self) -> Option<Instant> {

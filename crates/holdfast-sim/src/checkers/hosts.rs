@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::wire::request::PutOutcome;
 
 use crate::checkers::budget::MachineSet;
@@ -45,6 +46,24 @@ pub fn check_ack(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, hosts: 
             let (dot, key) = (name(outcome.dot), &truth.of(key).place.key);
             format!("{dot} of {key:?} is acknowledged, but synced on the hosts {synced:?} only")
         })
+    })
+}
+
+/// Checks that a put is not acknowledged in one zone while a home in another is still being asked (rule Z2).
+#[must_use]
+pub fn check_zones(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, layout: &Layout) -> Option<String> {
+    let zone = |node: &NodeId| layout.member(*node).map(|member| &member.zone);
+    let has_put = |member: &&Member| truth.copies[member.id.0 as usize - 1].held(key, outcome.dot);
+    let synced = BTreeSet::from_iter(layout.members().iter().filter(has_put).map(|member| Some(&member.zone)));
+    let is_unmet = |(homes, copies): &(Vec<NodeId>, usize)| {
+        let beside = |home: &NodeId| homes.iter().filter(|other| zone(other) == zone(home)).count();
+        let is_awaited = |home: &NodeId| outcome.pending.contains(home) && !synced.contains(&zone(home));
+        homes.iter().all(|home| beside(home) < *copies) && homes.iter().any(is_awaited)
+    };
+    let is_due = layout.settings().zones.rule != ZoneRule::Ignored && synced.len() < 2;
+    (is_due && truth.quorums(key, outcome, w).iter().any(is_unmet)).then(|| {
+        let (dot, key) = (name(outcome.dot), &truth.of(key).place.key);
+        format!("{dot} of {key:?} is acknowledged in the zone {synced:?}, although another can be reached")
     })
 }
 

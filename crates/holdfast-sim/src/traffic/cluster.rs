@@ -204,6 +204,7 @@ impl CountedCluster {
             | Effect::AskReadOnlyDisks(..)
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
             Effect::Answer(..)
+            | Effect::Withdraw { .. }
             | Effect::Found(..)
             | Effect::RegistryChanged(_)
             | Effect::LayoutChanged(_)

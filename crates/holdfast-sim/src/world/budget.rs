@@ -58,6 +58,24 @@ impl World {
         [self.unremoved().subsets(disks), MachineSet::unions_of(&by_host, hosts)]
     }
 
+    /// The members of each zone that a budget promises. It knows of hints by gossip, which needs some time without faults.
+    pub(super) fn promised_zones(&self, reader: usize, budget: Budget) -> Vec<MachineSet> {
+        let present = self.present();
+        let is_whole =
+            |from: &usize| (present.iter()).all(|to| from == to || self.has_long_reached(*from, *to, self.now_us));
+        let mut by_zone: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for member in self.unremoved().iter() {
+            let zone = self.layout.member(self.ids[member]).map(|member| &member.zone);
+            by_zone.entry(zone).or_default().push(member);
+        }
+        let is_promised = budget.zones > 0 && present.contains(&reader) && present.iter().all(is_whole);
+        by_zone
+            .into_values()
+            .filter(|_| is_promised)
+            .map(MachineSet::from_iter)
+            .collect()
+    }
+
     /// Checks a random node's budget whenever it differs from the last one, because a budget that has just risen is the
     /// most likely to be wrong.
     pub(super) fn watch_budget(&mut self, monitor: &mut Monitor) {
@@ -89,7 +107,8 @@ impl World {
             !unremoved.has(*member) || is_away && self.layout.is_serving(self.ids[*member])
         };
         let lost = MachineSet::from_iter((0..self.members.len()).filter(is_lost));
-        let further = self.losses_of(budget.durable_disks, budget.hosts).concat();
+        let mut further = self.losses_of(budget.durable_disks, budget.hosts).concat();
+        further.extend(self.promised_zones(reader, budget));
         let losses = Vec::from_iter(further.into_iter().map(|further| further.union(lost)));
         let found = hosts::check_losses(&monitor.truth, &losses).or_else(|| {
             let mut kept = monitor.chunks.by_id.values().filter(|chunk| chunk.is_kept());

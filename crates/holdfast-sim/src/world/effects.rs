@@ -101,6 +101,11 @@ impl World {
                 Effect::LayoutChanged(layout) => self.layout_adopted(monitor, member, &layout),
                 Effect::LayoutAnswer(token, result) => self.change_answered(monitor, token, &result),
                 Effect::Send(to, envelope) => self.send(monitor, member, to, envelope),
+                Effect::Withdraw { to, op, .. } => {
+                    if let Some((to, uplinks)) = self.number_of(to).zip(self.uplinks.as_mut()) {
+                        uplinks.withdraw(member, to, op);
+                    }
+                }
                 Effect::Answer(token, answer) => self.answer(monitor, member, token, answer),
                 Effect::Load(token, load) => loads.push((token, load)),
                 Effect::Code(op, job) => self.begin_coding(member, op, job),
@@ -313,6 +318,13 @@ impl World {
                 format!("n{from} -> n{to} LOST: {}", trace_text::envelope(&envelope))
             });
         }
+        if let Some(envelope) = self.queue_for_uplink(from, to, envelope) {
+            self.transmit(monitor, from, to, envelope);
+        }
+    }
+
+    /// Decides the fate of a message that leaves its machine.
+    pub(super) fn transmit(&mut self, monitor: &mut Monitor, from: usize, to: usize, envelope: Envelope) {
         let fate = self.network.send(&mut self.rng, self.now_us, from, to, self.plan.holds);
         monitor.trace.line(self.now_us, || {
             let fate = match fate.arrival_us {
@@ -416,6 +428,12 @@ impl World {
             && let Some((write, w)) = in_flight.and_then(|at| at.write)
         {
             self.check_ack(monitor, write, w, outcome);
+            // A write waits for a second zone for half of its time. Clocks drift, so the check leaves a margin.
+            if in_flight.is_some_and(|at| self.now_us < at.arrival_us + u64::from(at.deadline_ms) * 490) {
+                let (truth, layout) = (&monitor.truth, monitor.truth.layout_of(outcome).unwrap_or(&self.layout));
+                let found = hosts::check_zones(truth, truth.write(write).key, outcome, w, layout);
+                monitor.report(self.now_us, Promise::SyncedAcks, found);
+            }
         }
         monitor.trace.mix([self.now_us, member as u64, 2, token.0]);
         monitor.trace.line(self.now_us, || {

@@ -33,6 +33,8 @@ pub(super) enum Event {
     },
     /// Checks what members think of each other.
     Inspect,
+    /// A transfer has left its site, or reports on links are due.
+    Uplinks,
     GatewayTimer {
         planned_us: u64,
         incarnation: u32,
@@ -133,6 +135,7 @@ pub(super) fn addressee(event: &Event) -> Option<usize> {
         | Event::PowerFails { .. }
         | Event::GatewayTimer { .. }
         | Event::GatewayDies
+        | Event::Uplinks
         | Event::Inspect => None,
     }
 }

@@ -41,6 +41,10 @@ impl World {
             return;
         };
         of.clock.started_us = self.now_us;
+        if let Some(uplinks) = &mut self.uplinks {
+            uplinks.end_process(self.now_us, member);
+            self.queue.push(self.now_us, Event::Uplinks);
+        }
         let config = NodeConfig {
             cluster: self.cluster,
             node: of.id,
@@ -232,6 +236,7 @@ impl World {
             (None, Some(reached)) => {
                 self.members[from].connected_to[to] = Some(reached);
                 self.feed(monitor, from, Input::PeerUp(self.ids[to]));
+                self.ping(monitor, from, to);
             }
             (Some(_), _) => {
                 self.members[from].connected_to[to] = None;

@@ -1,4 +1,4 @@
-//! Destroys as many disks or hosts as a node's budget allows, and judges the service of the rest (rules T1, T2, T5).
+//! Destroys as many disks or hosts as a node's budget allows, or the zone that it promises, and judges the service of the rest (rules T1, T2, T5).
 //! `recovery.rs` then heals the cluster.
 //!
 //! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
@@ -27,6 +27,7 @@ pub(super) struct Loss {
     pub(super) disks: MachineSet,
     /// No majority is left, but half of a single machine.
     pub(super) leaves_half: bool,
+    pub(super) is_zone: bool,
     /// Whether all had served for long, so that nobody takes one for stopped on purpose (rule K2).
     pub(super) were_running: bool,
     /// Whether requests that begin now must succeed.
@@ -41,8 +42,8 @@ pub(super) fn locks_null_version(request: &Request) -> bool {
 }
 
 impl World {
-    /// Reads the budget from a random node, and destroys that much. Returns whether it did.
-    pub fn spend_budget(&mut self, monitor: &mut Monitor) -> bool {
+    /// Reads the budget from a random node, and destroys that much, or a zone of several members. Returns whether it did.
+    pub fn spend_budget(&mut self, monitor: &mut Monitor, takes_zone: bool) -> bool {
         let present = self.present();
         let reader = *self.loss_rng.pick(&present);
         let Some(budget) = self.informed_budget(reader).filter(|_| !self.may_budget_fall()) else {
@@ -50,7 +51,13 @@ impl World {
         };
         let [of_disks, of_hosts] = self.losses_of(budget.disks, budget.hosts);
         let takes_hosts = budget.hosts > 0 && self.loss_rng.per_mille(500);
-        let mut losses = if takes_hosts { of_hosts } else { of_disks };
+        let mut of_zones = self.promised_zones(reader, budget);
+        of_zones.retain(|zone| (2..=self.plan.successors().len()).contains(&zone.iter().count()));
+        let mut losses = match (takes_zone, takes_hosts) {
+            (true, _) => of_zones,
+            (false, true) => of_hosts,
+            (false, false) => of_disks,
+        };
         // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
         // was refilled, because it may have copied a damaged register as damaged (rule C6).
         let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;
@@ -84,8 +91,12 @@ impl World {
         let restarts = self.loss_rng.per_mille(400);
         for (situation, is_met) in [
             (Situation::BudgetsSpent, true),
-            (Situation::TwoDisksDestroyed, !takes_hosts && lost_count > 1),
-            (Situation::HostsDestroyed, takes_hosts && lost_count > 1),
+            (
+                Situation::TwoDisksDestroyed,
+                !takes_zone && !takes_hosts && lost_count > 1,
+            ),
+            (Situation::HostsDestroyed, !takes_zone && takes_hosts && lost_count > 1),
+            (Situation::ZonesDestroyed, takes_zone),
             (Situation::HalvesDestroyed, leaves_half),
             (Situation::DestroyedWhileJoint, self.layout.is_joint()),
             (Situation::SurvivorsRestarted, restarts),
@@ -96,6 +107,7 @@ impl World {
         self.loss = Some(Loss {
             disks,
             leaves_half,
+            is_zone: takes_zone,
             were_running: !self.plan.has(FaultKind::CleanRestart) || disks.iter().all(is_known_to_run),
             is_service_owed: false,
         });

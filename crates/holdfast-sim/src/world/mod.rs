@@ -35,6 +35,7 @@ mod reads;
 mod recovery;
 mod rollback;
 mod rot;
+mod wide_area;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,6 +55,7 @@ use crate::observation::Cause;
 use crate::plan::SeedPlan;
 use crate::rng::{Rng, Stream};
 use crate::truth::WriteIx;
+use crate::uplinks::Uplinks;
 
 pub use disk::RecordingDisk;
 use event::{Event, addressee};
@@ -100,6 +102,7 @@ struct RareWork {
 #[derive(Clone, Copy, Debug)]
 struct InFlight {
     arrival_us: u64,
+    deadline_ms: u32,
     member: usize,
     write: Option<(WriteIx, u8)>,
     chunk: Option<pieces::ChunkRequest>,
@@ -149,6 +152,9 @@ pub struct World {
     /// Events of gossip. They do not count when the run waits for silence.
     gossip_queue: EventQueue<Event>,
     network: Network,
+    uplinks: Option<Uplinks>,
+    /// When the next [`Event::Uplinks`] is due.
+    uplinks_at_us: Option<u64>,
     /// By process and peer, the gateway included.
     contacts: Vec<Vec<reach::Contact>>,
     reads: reads::ReadEvidence,
@@ -198,6 +204,7 @@ impl World {
                 member
             })
             .collect();
+        let uplinks = plan.wide_area.map(|wide_area| Uplinks::new(wide_area, plan.sites()));
         let mut world = Self {
             now_us: 0,
             members,
@@ -213,7 +220,9 @@ impl World {
             faults_from_us: None,
             queue: EventQueue::new(),
             gossip_queue: EventQueue::new(),
-            network: Network::new(ids.len() + 1, plan.latency_us),
+            network: Network::new(ids.len() + 1, plan.latency_us).between(uplinks.as_ref()),
+            uplinks,
+            uplinks_at_us: None,
             contacts: vec![vec![reach::Contact::default(); ids.len() + 1]; ids.len() + 1],
             reads: reads::ReadEvidence::default(),
             hanging: Vec::new(),
@@ -344,6 +353,7 @@ impl World {
             token,
             InFlight {
                 arrival_us,
+                deadline_ms: request.deadline_ms,
                 member,
                 write,
                 chunk: None,
@@ -407,6 +417,7 @@ impl World {
                 planned_us,
                 incarnation,
             } => self.gossip_timer(monitor, member, planned_us, incarnation),
+            Event::Uplinks => self.advance_uplinks(monitor),
             Event::Inspect => self.inspect(monitor),
             Event::GatewayTimer {
                 planned_us,

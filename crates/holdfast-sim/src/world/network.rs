@@ -6,6 +6,7 @@
 //! the process (rule G2).
 
 use crate::rng::Rng;
+use crate::uplinks::Uplinks;
 
 /// Longest delay of a late message: less than the longest message life of rule G2.
 const LATE_US_MAX: u64 = 55_000_000;
@@ -27,6 +28,8 @@ pub struct LinkFaults {
 struct Link {
     trouble: LinkFaults,
     cuts: u32,
+    /// What the distance between two sites adds to the latency.
+    distance_us: u64,
     last_arrival_us: u64,
     /// When a fault of the link last began or ended.
     changed_us: u64,
@@ -58,6 +61,15 @@ impl Network {
             latency_us,
             links: vec![Link::default(); members * members],
         }
+    }
+
+    /// Adds the distances between sites.
+    #[must_use]
+    pub fn between(mut self, sites: Option<&Uplinks>) -> Self {
+        for (at, link) in self.links.iter_mut().enumerate() {
+            link.distance_us = sites.map_or(0, |sites| sites.round_trip_us(at / self.members, at % self.members) / 2);
+        }
+        self
     }
 
     fn link(&mut self, from: usize, to: usize) -> &mut Link {
@@ -117,7 +129,7 @@ impl Network {
         let link = self.link(from, to);
         let trouble = link.trouble;
         let lost = link.cuts > 0 && !holds || rng.per_mille(trouble.loss);
-        let mut arrival_us = now_us + latency_us + rng.below(latency_us);
+        let mut arrival_us = now_us + link.distance_us + latency_us + rng.below(latency_us);
         if trouble.disorder > 0 {
             arrival_us += rng.below(latency_us * trouble.disorder);
         } else if ordered {

@@ -76,7 +76,7 @@ impl World {
         let change = LayoutChange {
             based_on,
             edits,
-            gives_up: kind == Situation::DeadDisksGivenUp,
+            gives_up: matches!(kind, Situation::DeadDisksGivenUp | Situation::ZonesReplaced),
             force: matches!(kind, Situation::LayoutsForced | Situation::TakeOvers)
                 .then(|| self.change_rng.next_u64() as u16),
         };
@@ -141,6 +141,7 @@ impl World {
         let settings = LayoutSettings {
             move_bytes_per_s: *rng.pick(&[0, 50_000, 1 << 20]),
             replace_after_ms: if plan.has_autopilot { REPLACE_AFTER_MS } else { 0 },
+            zones: self.layout.settings().zones,
             ..LayoutSettings::default()
         };
         if plan.has_autopilot && layout.settings().replace_after_ms != REPLACE_AFTER_MS {

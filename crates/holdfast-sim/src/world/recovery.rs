@@ -1,5 +1,5 @@
-//! Heals a loss within the budget in one of the documented ways (rules T4, T6). The operator never gives up writes, and
-//! forces a layout only for half of a machine.
+//! Heals a loss within the budget in one of the documented ways (rules T4, T6). The operator gives up writes only for
+//! a zone (rule Z2), and forces a layout only for half of a machine.
 
 use holdfast_core::layout::LayoutEdit::{Add, Remove, Replace, Tune};
 use holdfast_core::layout::duty::DiskDuty;
@@ -25,6 +25,8 @@ enum Remedy {
     Refill,
     /// New disks join, and the operator replaces the lost ones by one command.
     Command,
+    /// The same for a zone, which could be taking writes alone. So the command must give those up.
+    GiveUpZone,
     /// New disks are mounted at the paths of the lost ones.
     Swap,
     /// New disks join, and the autopilot finds them.
@@ -88,6 +90,9 @@ impl World {
     fn draw_remedy(&mut self, loss: &Loss) -> Remedy {
         if loss.leaves_half {
             return Remedy::TakeOver;
+        }
+        if loss.is_zone {
+            return Remedy::GiveUpZone;
         }
         let layout = &self.layout;
         let all_serve = loss.disks.iter().all(|disk| layout.is_serving(self.ids[disk]));
@@ -169,10 +174,11 @@ impl World {
                     false => Add(new.id),
                 };
                 let places = successors().filter(|(_, new)| is_spare(new)).map(take_place);
-                Some((
-                    Situation::Replacements,
-                    lost.into_iter().map(Remove).chain(places).collect(),
-                ))
+                let kind = match recovery.remedy {
+                    Remedy::GiveUpZone => Situation::ZonesReplaced,
+                    _ => Situation::Replacements,
+                };
+                Some((kind, lost.into_iter().map(Remove).chain(places).collect()))
             }
         };
         command.or(Some((Situation::Updates, Vec::new())))

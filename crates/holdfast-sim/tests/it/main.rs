@@ -28,6 +28,7 @@ mod planted;
 mod replication;
 mod reused_names;
 mod salvage;
+mod sites;
 mod slow_disk;
 mod small_cluster;
 mod sweep;

@@ -22,6 +22,7 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
 use holdfast_core::wire::salvage::SalvageOutcome;
 use holdfast_sim::hard_disk::{HardDisk, input_of};
+use holdfast_sim::uplinks::{Uplinks, WideArea};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
@@ -161,6 +162,8 @@ pub(crate) struct SmallCluster {
     pub(crate) hard_disks: BTreeMap<usize, HardDisk>,
     /// How long a message or datagram takes from one node to another.
     pub(crate) latency_us: fn(usize, usize) -> u64,
+    /// The uplinks between sites, whose distance adds to that time.
+    pub(crate) uplinks: Option<Uplinks>,
     /// The deadline of the requests of clients.
     pub(crate) deadline_ms: u32,
     /// What is on its way, by the time of its arrival, with the receiver.
@@ -225,6 +228,7 @@ impl SmallCluster {
             sent_bytes: None,
             hard_disks: BTreeMap::new(),
             latency_us: |_, _| 0,
+            uplinks: None,
             in_transit: BTreeMap::new(),
             deadline_ms: 10_000,
             joined_in: BTreeMap::new(),
@@ -617,6 +621,9 @@ impl SmallCluster {
                             continue;
                         }
                         self.count(at, to.0 as usize - 1, &envelope);
+                        let Some(envelope) = self.queue_for_uplink(at, to.0 as usize - 1, envelope) else {
+                            continue;
+                        };
                         (to, Input::Peer(node_at(at), envelope))
                     }
                     Effect::Load(token, _) => {
@@ -650,7 +657,7 @@ impl SmallCluster {
                 };
                 let to = to.0 as usize - 1;
                 if to < self.nodes.len() && !self.cut.contains(&(at, to)) {
-                    match (self.latency_us)(at, to) {
+                    match self.latency_between_us(at, to) {
                         0 => inputs.push_front((to, carried)),
                         latency_us => self
                             .in_transit
@@ -663,9 +670,58 @@ impl SmallCluster {
         }
     }
 
+    /// Moves the zones apart, and lets all nodes measure their distances.
+    pub(crate) fn spread(&mut self, wide_area: WideArea) {
+        let members = self.layout.members();
+        let site = |of: &Member| members.iter().position(|other| other.zone == of.zone).unwrap_or(0);
+        self.uplinks = Some(Uplinks::new(wide_area, members.iter().map(site).collect()));
+        for (from, to) in (0..self.nodes.len().pow(2))
+            .map(|pair| (pair / self.nodes.len(), pair % self.nodes.len()))
+            .collect::<Vec<_>>()
+        {
+            self.feed(from, Input::Pinged(node_at(to), 2 * self.latency_between_us(from, to)));
+        }
+    }
+
+    fn latency_between_us(&self, from: usize, to: usize) -> u64 {
+        (self.latency_us)(from, to) + self.uplinks.as_ref().map_or(0, |it| it.round_trip_us(from, to) / 2)
+    }
+
+    fn queue_for_uplink(&mut self, from: usize, to: usize, envelope: Envelope) -> Option<Envelope> {
+        match self.uplinks.as_mut().filter(|_| !self.cut.contains(&(from, to))) {
+            Some(uplinks) => uplinks.queue(self.now.mono_us, from, to, envelope),
+            None => Some(envelope),
+        }
+    }
+
+    /// Puts the transfers that have left their sites on their way, and returns the reports that are due.
+    fn advance_uplinks(&mut self) -> Vec<(usize, Input)> {
+        let now_us = self.now.mono_us;
+        while let Some(sent) = self.uplinks.as_mut().and_then(|uplinks| uplinks.take_sent(now_us)) {
+            if !self.cut.contains(&(sent.from, sent.to)) {
+                let arrival_us = now_us + self.latency_between_us(sent.from, sent.to);
+                let arrival = (sent.to, Input::Peer(node_at(sent.from), sent.envelope));
+                self.in_transit.entry(arrival_us).or_default().push(arrival);
+            }
+        }
+        let reports = self.uplinks.as_mut().map(|uplinks| uplinks.take_reports(now_us));
+        let moving = reports
+            .into_iter()
+            .flatten()
+            .filter(|(link, _)| !self.cut.contains(link));
+        moving
+            .map(|((from, to), report)| (from, Input::Link(node_at(to), report)))
+            .collect()
+    }
+
     /// Notes an effect that leads to no further input.
     fn note_effect(&mut self, at: usize, effect: Effect) {
         match effect {
+            Effect::Withdraw { to, op, .. } => {
+                self.uplinks
+                    .iter_mut()
+                    .for_each(|it| it.withdraw(at, to.0 as usize - 1, op));
+            }
             Effect::LayoutAnswer(_, answer) => self.layout_answer = Some(answer),
             Effect::Salvaged(_, outcome) => self.salvaged = Some(outcome),
             Effect::LayoutChanged(layout) if layout.role(node_at(at)).is_none() => self.freeze(at),
@@ -699,7 +755,15 @@ impl SmallCluster {
     fn step_hardware_until(&mut self, until_us: u64) -> bool {
         let disks = self.hard_disks.iter().filter(|(at, _)| self.stalled != Some(**at));
         let disks = disks.filter_map(|(at, disk)| Some((disk.due_us()?, Some(*at))));
-        let arrival = self.in_transit.keys().next().map(|due_us| (*due_us, None));
+        let departure_us = self.uplinks.as_ref().and_then(Uplinks::next_us);
+        let arrival = self
+            .in_transit
+            .keys()
+            .next()
+            .copied()
+            .into_iter()
+            .chain(departure_us)
+            .map(|due_us| (due_us, None));
         let Some((due_us, disk)) = disks.chain(arrival).min().filter(|(due_us, _)| *due_us <= until_us) else {
             return false;
         };
@@ -712,7 +776,10 @@ impl SmallCluster {
                 let inputs = disk.complete(now_us, &mut self.nodes[at].1);
                 inputs.into_iter().map(|input| (at, input)).collect()
             }
-            None => self.in_transit.remove(&due_us).unwrap_or_default(),
+            None => self
+                .in_transit
+                .remove(&due_us)
+                .unwrap_or_else(|| self.advance_uplinks()),
         };
         inputs.into_iter().for_each(|(at, input)| self.feed(at, input));
         true

@@ -8,7 +8,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::{Hinted, Trust};
-use holdfast_core::types::quorum::majority;
+use holdfast_core::types::quorum::{ZoneRule, majority};
 use holdfast_objects::server::MemberStatus;
 use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
@@ -232,7 +232,8 @@ impl ClusterHealth<'_> {
         let writable = &readers & &with_room;
         let fewest_writable = self.homes_among(&writable, n, set).into_iter().min().unwrap_or(0);
         // A member that refills its disk takes writes only as a stand-in (rule S2).
-        let takers = self.copies_taken_by(if sloppy { &with_room } else { &writable }, n, set);
+        let writers = if sloppy { &with_room } else { &writable };
+        let takers = (self.copies_taken_by(writers, n, set)).min(self.copies_in_lone_zone(writers, n, set));
         Reach {
             readable: self.homes_among(&readers, n, set),
             fewest_writable,
@@ -444,6 +445,19 @@ impl ClusterHealth<'_> {
         (writers.len().min(hosts_up * on_each_host)).min(hosts_up + n.saturating_sub(hosts))
     }
 
+    /// If a second zone is required and these members lie in one, only that zone's share of the copies counts (rule Z2).
+    fn copies_in_lone_zone(&self, writers: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> usize {
+        let zone_count = |nodes: &BTreeSet<NodeId>| {
+            BTreeSet::from_iter(nodes.iter().filter_map(|node| Some(&self.layout.member(*node)?.zone))).len()
+        };
+        let is_required = self.layout.settings().zones.rule == ZoneRule::Required;
+        if is_required && zone_count(writers) == 1 && zone_count(&set.members) > 1 {
+            n.div_ceil(zone_count(&set.members))
+        } else {
+            usize::MAX
+        }
+    }
+
     pub(super) fn ids_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> BTreeSet<NodeId> {
         self.members_up()
             .filter(|member| is_meant(member))
@@ -487,12 +501,20 @@ impl ClusterHealth<'_> {
         } else {
             ""
         };
+        let is_required = self.layout.settings().zones.rule == ZoneRule::Required;
+        let may_stay_in_zone =
+            total > 0 && (!is_required || crate::layout_change::is_second_zone_unenforced(self.layout));
+        let zones = if may_stay_in_zone && self.layout.has_stand_ins_within_zones() {
+            " Such writes may exist in only one zone."
+        } else {
+            ""
+        };
         let text = if is_back {
             let writes = counted(total, "write is", "writes are");
-            format!("{at_least}{writes} being delivered to {homes}.")
+            format!("{at_least}{writes} being delivered to {homes}.{zones}")
         } else {
             let writes = counted(total, "write waits", "writes wait");
-            format!("{at_least}{writes} for {homes} on {holders}.")
+            format!("{at_least}{writes} for {homes} on {holders}.{zones}")
         };
         (total > 0).then_some(FindingKind::WritesWaiting.says(text))
     }

@@ -41,6 +41,9 @@ impl HealthDiagnosis {
 impl ClusterHealth<'_> {
     /// `findings` are sorted by severity.
     pub(super) fn diagnose(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> Option<HealthDiagnosis> {
+        if let Some(one_way_count) = self.one_way_count() {
+            return self.diagnose_unreachable(one_way_count, findings);
+        }
         if let Some(outage) = Outage::of(self, idle) {
             return Some(self.diagnose_outage(&outage, findings));
         }
@@ -95,6 +98,22 @@ impl ClusterHealth<'_> {
                 .risk
                 .extend(self.failing_requests().map(|text| format!(" {text}"))),
         }
+        Some(diagnosis)
+    }
+
+    /// Members that run look dead to a node that they cannot reach, so that node must propose no removal.
+    fn diagnose_unreachable(&self, one_way_count: u64, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
+        let are_more_down = (self.view.members.len() - self.members_up().count()) as u64 > one_way_count;
+        let is_explained = |kind| is_consequence(kind) || (kind == FindingKind::NodeDown && !are_more_down);
+        let causes = findings
+            .iter()
+            .filter(|one| needs_action(one.kind) && !is_explained(one.kind));
+        let mut causes = Vec::from_iter(causes.cloned());
+        causes.sort_by_key(|one| one.kind != FindingKind::NodeUnreachable);
+        let mut diagnosis = HealthDiagnosis::of_causes(causes)?;
+        diagnosis
+            .risk
+            .extend(self.failing_requests().map(|text| format!(" {text}")));
         Some(diagnosis)
     }
 
@@ -193,6 +212,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::CatchingUp => {
             "Recent writes have fewer copies than usual, and another stop would leave them fewer still."
         }
+        Kind::NodeUnreachable => "Requests through that node get no answer from those members.",
         Kind::DiskStalled => "Requests may be slow, and the disk may be about to fail.",
         Kind::ClockOff => "Signed requests may be refused there, and deletions free no space.",
         Kind::ClockJumped => "Accepting a wrong time would expire objects and end locks early.",

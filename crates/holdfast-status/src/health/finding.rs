@@ -56,6 +56,7 @@ pub enum FindingKind {
     MasterKeyFileChanged,
     ChecksumsDiffer,
     DeletionRefused,
+    NodeUnreachable,
     NodeDown,
     DiskFailed,
     DiskStalled,
@@ -109,6 +110,7 @@ impl FindingKind {
         Self::MasterKeyFileChanged,
         Self::ChecksumsDiffer,
         Self::DeletionRefused,
+        Self::NodeUnreachable,
         Self::NodeDown,
         Self::DiskFailed,
         Self::DiskStalled,
@@ -168,6 +170,7 @@ impl FindingKind {
             Self::CertificateExpired => "certificate_expired",
             Self::MasterKeyMissing => "master_key_missing",
             Self::MasterKeyFileChanged => "master_key_file_changed",
+            Self::NodeUnreachable => "node_unreachable",
             Self::NodeDown => "node_down",
             Self::DiskFailed => "disk_failed",
             Self::DiskUnused => "disk_unused",
@@ -229,6 +232,7 @@ impl FindingKind {
             Self::CertificateExpired => "A certificate has expired.",
             Self::MasterKeyMissing => "The master key is missing.",
             Self::MasterKeyFileChanged => "A master key file is lost.",
+            Self::NodeUnreachable => "A node port is blocked.",
             Self::DiskFailed => "A disk cannot be used.",
             Self::DiskStalled => "A disk does not answer.",
             Self::DiskFull => "A disk is full.",
@@ -313,6 +317,7 @@ impl FindingKind {
             | Self::CertificateExpired
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged
+            | Self::NodeUnreachable
             | Self::NodeDown
             | Self::DiskFailed
             | Self::DiskStalled
@@ -343,6 +348,7 @@ impl FindingKind {
             Self::MasterKeyFileChanged => "a server has the master key only in memory",
             Self::ChecksumsDiffer => "pieces of one chunk disagreed in the last hour; none is dropped",
             Self::DeletionRefused => "a deletion failed its safety check. The data were kept, and a drain may not end",
+            Self::NodeUnreachable => "a node reaches others that [cannot connect back](sites.md#nat-and-firewalls)",
             Self::NodeDown => "a node or host is down",
             Self::DiskFailed => "a [disk has failed, or cannot be used](#idle-disks)",
             Self::DiskStalled => {
@@ -413,6 +419,10 @@ impl FindingKind {
             Self::MasterKeyFileChanged => {
                 "restart no server; restore the file, or put a new key into it on every server and run `holdfast \
                  secret replace master-key`"
+            }
+            Self::NodeUnreachable => {
+                "let all members reach that address and port by TCP and UDP, for example through a VPN, or correct the \
+                 address that the node advertises"
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
             Self::DiskFailed => {

@@ -44,6 +44,7 @@ mod stalled_disk;
 #[cfg(test)]
 mod tests;
 mod tips;
+mod unreachable;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -76,6 +77,7 @@ pub(crate) use losses::raise_losses;
 pub use recovery::RecoveryPlan;
 pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
+pub(crate) use unreachable::raise_unreachable;
 
 /// Everything that the judgement depends on.
 pub(crate) struct ClusterHealth<'a> {

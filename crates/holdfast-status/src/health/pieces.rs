@@ -52,10 +52,10 @@ impl ClusterHealth<'_> {
             meant.map(|member| member.id).collect()
         };
         let is_unknown = |member: &MemberStatus| member.facts.is_none() && self.layout.is_serving(member.id);
-        let is_non_voter_with_hints = |member: &MemberStatus| {
-            (member.facts.as_ref()).is_some_and(|facts| facts.hinted != Hinted::of(&[]))
-                && self.layout.voters().all(|voter| voter != member.id)
-        };
+        let has_hints =
+            |member: &MemberStatus| (member.facts.as_ref()).is_some_and(|facts| facts.hinted != Hinted::of(&[]));
+        let is_non_voter_with_hints =
+            |member: &MemberStatus| has_hints(member) && self.layout.voters().all(|voter| voter != member.id);
         CodeFacts {
             buckets: self.buckets.iter().map(|(_, row)| *row).collect(),
             refilling: those(&|member| self.lacks_fragments(member)),
@@ -63,6 +63,9 @@ impl ClusterHealth<'_> {
             stray_holders: those(&|member| {
                 piece_facts(member).holds_strays || is_unknown(member) || is_non_voter_with_hints(member)
             }),
+            // Reports can be more recent than gossip.
+            has_hints: self.view.members.iter().any(has_hints)
+                || self.reporting().any(|(_, report)| !report.hints.is_empty()),
             ..CodeFacts::default()
         }
     }

@@ -191,6 +191,23 @@ impl Story {
     }
 }
 
+/// The status of a node behind NAT said "All requests work" while its requests timed out.
+#[test]
+fn a_node_that_others_cannot_reach_names_its_port_and_proposes_no_removal() {
+    let mut story = Story::of(4).down(4, 600);
+    story.member(1).address = "192.0.2.1:9002".to_owned();
+    let conditions = MemberConditions::default();
+    conditions.raise(FindingKind::NodeUnreachable.name(), 1, "node-4");
+    story.report(1).conditions = conditions.all();
+    let found = story.judge().diagnosis.unwrap();
+    assert!(
+        found
+            .problem
+            .starts_with("node-4 cannot connect to node-1 at 192.0.2.1:9002")
+    );
+    assert!(!found.risk.contains("All requests work") && found.plan.is_none() && found.others.is_empty());
+}
+
 #[test]
 fn copies_on_a_removed_member_are_missing() {
     let mut story = Story::of(4).down(4, 60);

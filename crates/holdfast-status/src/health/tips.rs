@@ -8,7 +8,7 @@ use holdfast_objects::server::MemberStatus;
 
 use super::diagnosis::takes_copies;
 use super::{ClusterHealth, FindingKind, HealthSummary};
-use crate::layout_change::{auto_advice, unusable_space};
+use crate::layout_change::{auto_advice, unusable_space, zone_advice};
 use crate::wording::{bytes_text, sentence};
 
 /// A file system must exceed its member's capacity by this fraction of it for a tip. Sizes of ZFS datasets drift a little.
@@ -30,6 +30,7 @@ impl HealthSummary {
         });
         optional
             .map(|one| format!("{} {}", one.text, sentence(&one.advice)))
+            .chain(zone_advice(layout))
             .chain(self.member_tips.iter().cloned())
             .chain(auto_advice(layout).map(|why| format!("{why} Run `holdfast cluster erasure auto`.")))
             .chain(unusable_space(layout))

@@ -9,6 +9,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use super::PlannedChange;
 use super::failure_sentence::tolerance_text;
 use super::tolerance::tolerances;
+use super::zones::with_durable_zones;
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, join_names};
 
@@ -142,7 +143,8 @@ impl PlannedChange<'_> {
             w: new.w,
             added_bytes: bytes_of(has.saturating_sub(chunks_had)),
             freed_bytes: bytes_of(chunks_had.saturating_sub(has)),
-            tolerates_afterwards: tolerances(self.next, &[(name, row)], self.up)[1],
+            tolerates_afterwards: tolerances(self.next, &[(name, row)], self.up)[1]
+                .map(|figures| with_durable_zones(&self.next.converted(), &[(name, row)], figures)),
         };
         (
             bucket,

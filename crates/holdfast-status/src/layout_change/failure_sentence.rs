@@ -26,7 +26,8 @@ pub(crate) fn protection(
     let finished = (layout.is_changing() || layout.is_moving_chunks()).then(|| layout.converted());
     let at_rest = finished.as_ref().unwrap_or(layout);
     let is_healthy = finished.is_none() && facts.refilling.is_empty() && *losses == Losses::default();
-    let healthy = if is_healthy {
+    let has_waiting_writes = facts.has_hints || !facts.stray_holders.is_empty();
+    let healthy = if is_healthy && !(has_waiting_writes && layout.has_stand_ins_within_zones()) {
         budget
     } else {
         drives.lower(at_rest, healthy_budget(at_rest, facts.buckets.clone()))
@@ -52,17 +53,25 @@ pub(crate) fn protection(
             .notes
             .push(format!("The damage on {names} counts as a loss until it is repaired."));
     }
-    if finished.is_some() && (healthy.disks > budget.disks || healthy.hosts > budget.hosts) {
+    if finished.is_some()
+        && (healthy.disks > budget.disks || healthy.hosts > budget.hosts || healthy.zones > budget.zones)
+    {
         shown.notes.push("That rises when all data have moved.".to_owned());
+    } else if is_healthy && healthy.zones > budget.zones {
+        shown
+            .notes
+            .push("It can lose a zone again once the waiting writes are delivered.".to_owned());
     }
     if !weaker.is_empty() {
         shown
             .notes
             .push(format!("The quorums of {} lower that.", join_names(&weaker)));
     }
+    let may_lose_host = budget.hosts > 0 || healthy.zones > 0 && is_each_host_in_one_zone(layout);
     shown
         .notes
-        .extend((is_healthy && budget.hosts == 0).then(|| host_note(layout)).flatten());
+        .extend((is_healthy && !may_lose_host).then(|| host_note(layout)).flatten());
+    shown.zones = budget.zones as u64;
     (shown.disks, shown.hosts) = (budget.disks as u64, budget.hosts as u64);
     (shown.writable_disks, shown.durable_disks) = (budget.writable_disks as u64, budget.durable_disks as u64);
     (shown.healthy_disks, shown.healthy_hosts) = (healthy.disks as u64, healthy.hosts as u64);
@@ -143,7 +152,17 @@ pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
         Budget { hosts: 1.., .. } if are_disks => format!(" or {}", counted(budget.hosts as u64, "host", "hosts")),
         _ => String::new(),
     };
-    format!("{beginning}{ending}.")
+    // The zone comes last and without a comma, because scripts match the beginning of the sentence.
+    let names_zone = budget.zones > 0 && budget.disks > 0 && budget.writable_disks == budget.disks;
+    let zone = if names_zone { " or 1 zone" } else { "" };
+    format!("{beginning}{ending}{zone}.")
+}
+
+fn is_each_host_in_one_zone(layout: &Layout) -> bool {
+    let mut zones = BTreeMap::new();
+    layout
+        .serving()
+        .all(|member| *zones.entry(&member.host).or_insert(&member.zone) == &member.zone)
 }
 
 fn facts_of(buckets: Vec<BucketSettings>) -> CodeFacts {
@@ -153,7 +172,7 @@ fn facts_of(buckets: Vec<BucketSettings>) -> CodeFacts {
     }
 }
 
-fn healthy_budget(layout: &Layout, buckets: Vec<BucketSettings>) -> Budget {
+pub(super) fn healthy_budget(layout: &Layout, buckets: Vec<BucketSettings>) -> Budget {
     layout.budget(&facts_of(buckets), &Losses::default())
 }
 
@@ -163,7 +182,10 @@ fn weaker_buckets<'a>(layout: &Layout, buckets: &[NamedBucket<'a>]) -> Vec<&'a s
     let mut verdicts = BTreeMap::from([(kind(layout.default_settings()), false)]);
     let is_weaker = |row: BucketSettings| {
         let [own, usual] = [vec![row], Vec::new()].map(|rows| healthy_budget(layout, rows));
-        own.disks < usual.disks || own.hosts < usual.hosts || own.writable_disks < usual.writable_disks
+        own.disks < usual.disks
+            || own.hosts < usual.hosts
+            || own.zones < usual.zones
+            || own.writable_disks < usual.writable_disks
     };
     let weaker = buckets.iter().filter(|(_, row)| {
         *verdicts
@@ -281,6 +303,23 @@ mod tests {
         assert_eq!(
             of_nodes("x1 x1"),
             "Cannot afford to lose a node. Losing 1 node would make requests fail, but destroy no object."
+        );
+    }
+
+    #[test]
+    fn a_zone_is_promised_only_while_every_write_is_in_two() {
+        let ignored = layout_of_disks("x1 x1 y1 y1 z1 z1");
+        assert_eq!(sentence(&ignored, &[], 0), "Can lose 1 disk or 1 host.");
+        let counted = ignored.counting_zones();
+        assert_eq!(sentence(&counted, &[], 0), "Can lose 1 disk or 1 host or 1 zone.");
+        let facts = CodeFacts {
+            has_hints: true,
+            ..CodeFacts::default()
+        };
+        let shown = protection(&counted, &[], &facts, &Losses::default(), &SharedDrives::default());
+        assert_eq!(
+            protection_text(&shown),
+            "Can lose 1 disk or 1 host. It can lose a zone again once the waiting writes are delivered."
         );
     }
 

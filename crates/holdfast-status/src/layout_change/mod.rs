@@ -22,6 +22,7 @@ mod take_over;
 mod tests;
 mod tolerance;
 mod traffic;
+mod zones;
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,8 @@ pub(crate) use request::resolve_request;
 pub(crate) use shared_drives::{DriveGroups, SharedDrives};
 pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
+pub use zones::zone_rule_name;
+pub(crate) use zones::{is_second_zone_unenforced, zone_advice};
 
 /// The name of a bucket, and the settings in its row.
 pub type NamedBucket<'a> = (&'a str, BucketSettings);
@@ -85,10 +88,11 @@ pub fn settings_text(settings: LayoutSettings) -> String {
         }
         rate => format!("Each host sends and receives at most {}/s.", bytes_text(rate)),
     };
+    let zones = zones::zone_settings_text(settings.zones);
     match settings.replace_after_ms {
-        0 => format!("{throttle} The autopilot is off."),
+        0 => format!("{throttle} The autopilot is off.{zones}"),
         ms => format!(
-            "{throttle} The autopilot replaces a {} that is dead for {}.",
+            "{throttle} The autopilot replaces a {} that is dead for {}.{zones}",
             if settings.members_are_disks { "disk" } else { "node" },
             duration_text(ms)
         ),

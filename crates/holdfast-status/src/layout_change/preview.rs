@@ -16,6 +16,7 @@ use super::copies::bucket_summary;
 use super::failure_sentence::{failure_sentence, tolerance_text};
 use super::refusal::{leaves_no_copy, member_noun, members_text};
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
+use super::zones::{with_durable_zones, zone_advice};
 use super::{
     NamedBucket, SharedDrives, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text,
     throttled_unit,
@@ -78,8 +79,11 @@ impl PlannedChange<'_> {
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let takes_us = |(node, [sends, receives]): (&NodeId, &[u64; 2])| self.next.move_us(*node, *sends.max(receives));
         let longest_us = traffic.iter().map(takes_us).max().unwrap_or(0);
-        let [tolerates_meanwhile, tolerates_afterwards] = tolerances(self.next, self.buckets, self.up)
+        let [meanwhile, afterwards] = tolerances(self.next, self.buckets, self.up)
             .map(|figures| Some(self.drives.lower_tolerance(self.next, figures?)));
+        let finished = self.next.converted();
+        let tolerates_meanwhile = meanwhile.map(|figures| with_durable_zones(self.next, self.buckets, figures));
+        let tolerates_afterwards = afterwards.map(|figures| with_durable_zones(&finished, self.buckets, figures));
         let [partitions_without_copy, partitions_outdated] = self.endangered_objects();
         let (buckets, of_buckets): (Vec<_>, Vec<_>) = self.edited_buckets().into_iter().unzip();
         let mut preview = ChangePreview {
@@ -105,6 +109,7 @@ impl PlannedChange<'_> {
                 .collect(),
         };
         preview.summary = self.summary(&preview, groups.iter().all(|group| group.partition_bytes.is_some()));
+        preview.summary.extend(zone_advice(&finished));
         preview.warnings = [
             of_buckets.concat(),
             self.removal_warnings(&preview),
@@ -186,6 +191,10 @@ impl PlannedChange<'_> {
                 .any(is_setting)
                 .then(|| settings_text(self.next.settings())),
         );
+        if self.next.settings().zones.rule != self.before.settings().zones.rule {
+            let sentence = failure_sentence(self.next, self.buckets, self.up, self.drives);
+            lines.push(format!("With this setting: {sentence}"));
+        }
         // `conversion.rs` has the sentences on codes.
         if self
             .change

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::layout::{ChangeRequest, DEFAULT_COPIES_KEY, MemberReplacement, MemberUpdate};
+use holdfast_client::types::zones::ZoneTuning;
 use holdfast_core::layout::{
     Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, MemberRole, N_ALL,
 };
@@ -18,6 +19,7 @@ use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
 use super::replacement::pair_replacements;
 use super::take_over::is_take_over;
+use super::zones::tuned_zones;
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::copies_text;
@@ -45,6 +47,7 @@ pub fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<N
 /// `random` distinguishes two forced layouts.
 pub(crate) fn resolve_request(
     request: &ChangeRequest,
+    zones: &ZoneTuning,
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
     up: &BTreeSet<NodeId>,
@@ -60,7 +63,8 @@ pub(crate) fn resolve_request(
     if *based_on != stamp_text(layout.stamp()) {
         return Err(explain_refusal(&LayoutRefusal::Outdated, layout, buckets));
     }
-    if (request.give_up || request.force) && request.remove.is_empty() && !is_take_over(request) {
+    let takes_over = is_take_over(request) && *zones == ZoneTuning::default();
+    if (request.give_up || request.force) && request.remove.is_empty() && !takes_over {
         return Err(ChangeRefusal::bad_request(
             "only the removal of a dead member can give up or be forced",
             "leave that option out",
@@ -72,7 +76,7 @@ pub(crate) fn resolve_request(
             "give less, or turn it off",
         ));
     }
-    let mut edits = edits_of(request, layout, up)?;
+    let mut edits = edits_of(request, zones, layout, up)?;
     let stays = |node: &NodeId| !edits.contains(&LayoutEdit::Remove(*node));
     let serving = layout.serving().map(|member| member.id).filter(stays);
     let down: Vec<NodeId> = serving.filter(|node| !up.contains(node)).collect();
@@ -90,7 +94,7 @@ pub(crate) fn resolve_request(
         )?);
     }
     edits.extend(code_edits(request, layout, buckets)?);
-    if edits.is_empty() && !is_take_over(request) {
+    if edits.is_empty() && !takes_over {
         return Err(ChangeRefusal::bad_request(
             "the change is empty",
             "name a member, a bucket or a setting",
@@ -104,7 +108,12 @@ pub(crate) fn resolve_request(
     })
 }
 
-fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ChangeResult<Vec<LayoutEdit>> {
+fn edits_of(
+    request: &ChangeRequest,
+    zones: &ZoneTuning,
+    layout: &Layout,
+    up: &BTreeSet<NodeId>,
+) -> ChangeResult<Vec<LayoutEdit>> {
     use MemberRole::{Gone, Leaving, Serving, Spare};
     let ids = |names: &[String], roles: &[MemberRole]| -> ChangeResult<BTreeSet<NodeId>> {
         let mut ids = BTreeSet::new();
@@ -149,12 +158,13 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
             edits.push(LayoutEdit::Update(updated_member(update, member)?));
         }
     }
-    if request.move_bytes_per_s.is_some() || request.replace_after_s.is_some() {
+    if request.move_bytes_per_s.is_some() || request.replace_after_s.is_some() || *zones != ZoneTuning::default() {
         let now = layout.settings();
         edits.push(LayoutEdit::Tune(LayoutSettings {
             replace_after_ms: request
                 .replace_after_s
                 .map_or(now.replace_after_ms, |seconds| u64::from(seconds) * 1_000),
+            zones: tuned_zones(now.zones, zones)?,
             ..request.move_bytes_per_s.map_or(now, |rate| now.with_throttle(rate))
         }));
     }

@@ -81,6 +81,7 @@ impl SharedDrives {
             } else {
                 budget.hosts
             },
+            zones: budget.zones.min(disks),
             writable_disks: drives(budget.writable_disks),
             durable_disks: drives(budget.durable_disks),
             ..budget

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_client::types::layout::ChangeRequest;
+use holdfast_client::types::zones::ChangeWithZones;
 use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::BucketSettings;
@@ -80,9 +80,12 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
             },
         )
     });
-    let mut request: ChangeRequest = serde_json::from_value(request).unwrap();
+    let ChangeWithZones {
+        change: mut request,
+        zones,
+    } = serde_json::from_value(request).unwrap();
     pin_request(&mut request, before, up)?;
-    let change = &resolve_request(&request, before, buckets, up, 1)?;
+    let change = &resolve_request(&request, &zones, before, buckets, up, 1)?;
     let next = &before
         .changed(change, quorums)
         .map_err(|refusal| explain_refusal(&refusal, before, buckets))?;
@@ -171,6 +174,25 @@ fn a_drain_moves_what_the_member_holds_if_that_fits() {
         preview("abcd", 350, json!({"drain": ["n4"]})).unwrap_err().error,
         "no_room"
     );
+}
+
+/// Previews promised a whole zone, and 10 of 10 acknowledged objects were lost with it.
+#[test]
+fn a_preview_promises_a_zone_only_if_writes_wait_for_a_second_one() {
+    let shown = |request: Value| preview("aabbcc", 1_000, request).unwrap();
+    let ignored = shown(json!({"replace_after_s": 0}));
+    assert_eq!(ignored["tolerates_afterwards"]["zones"], 0);
+    assert!(ignored["summary"].to_string().contains("--second-zone wait"));
+    let counted = shown(json!({"second_zone": "wait", "uplink_bytes_per_s": 1 << 20}));
+    assert_eq!(counted["tolerates_afterwards"]["zones"], 1);
+    assert_eq!(counted["summary"][1], "With this setting: Can lose 1 node or 1 zone.");
+    for refused in [
+        json!({"second_zone": "on"}),
+        json!({"uplink_bytes_per_s": 65_535}),
+        json!({"second_zone": "wait", "force": true}),
+    ] {
+        assert!(preview("aabbcc", 1_000, refused).is_err());
+    }
 }
 
 #[test]

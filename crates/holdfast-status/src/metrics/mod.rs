@@ -14,6 +14,7 @@ mod process;
 mod replication;
 mod store;
 mod users;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,6 +112,7 @@ async fn anonymous_page(
             late.map_or(0, |late| late.count),
         );
         layout::write(&mut page, node);
+        zones::write(&mut page, node, &view);
         pieces::write(&mut page, node, &health);
         imports::write(&mut page, backend);
         replication::write(&mut page, backend);
@@ -152,9 +154,13 @@ fn write_health(page: &mut MetricsPage, view: &ClusterView, health: &HealthSumma
     if let Some(protection) = &health.protection {
         page.labelled(
             "holdfast_can_lose",
-            "How many more disks (or nodes), or else hosts, the cluster can lose.",
+            "How many more disks (or nodes), or else hosts or zones, the cluster can lose.",
             "unit",
-            [("disks", protection.disks), ("hosts", protection.hosts)],
+            [
+                ("disks", protection.disks),
+                ("hosts", protection.hosts),
+                ("zones", protection.zones),
+            ],
         );
     }
     page.labelled(

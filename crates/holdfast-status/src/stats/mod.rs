@@ -1,17 +1,22 @@
 //! Statistics that a node reports about itself: its load, and its hints for others.
 
 pub mod requests;
+pub(crate) mod zones;
 
 use std::time::Duration;
 
+use holdfast_node::peer::PeerStatus;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use requests::RequestStats;
+use zones::{ZoneLink, zone_links};
 
 /// Most members whose hints are reported, those with the most hints first.
 const HOMES_MAX: usize = 8;
+/// The statistics must fit into a datagram, so only the metrics have the links to further zones.
+const ZONES_MAX: usize = 4;
 
 /// Requests in a time window.
 pub struct StatsWindow<'a> {
@@ -46,6 +51,10 @@ pub struct NodeStats {
     disk_total_bytes: Option<u64>,
     /// The members for which it holds most hints
     hints: Vec<HintsOwed>,
+    /// Its links to the first four other zones. Absent if there is only one zone
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    zones: Vec<ZoneLink>,
     /// How far its clock is ahead of most other clocks, in milliseconds. Negative: behind. Null if
     /// the difference is small
     clock_off_ms: Option<i64>,
@@ -64,7 +73,7 @@ struct HintsOwed {
 }
 
 /// The statistics of this node.
-pub fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: Duration) -> NodeStats {
+pub fn node_stats(view: &ClusterView, peers: &[PeerStatus], window: &StatsWindow<'_>, uptime: Duration) -> NodeStats {
     let StatsWindow {
         request_stats: window,
         over,
@@ -90,6 +99,7 @@ pub fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: Duration
         disk_used_bytes: facts.map(|facts| facts.disk_used_bytes),
         disk_total_bytes: facts.map(|facts| facts.disk_total_bytes),
         hints: hints.collect(),
+        zones: zone_links(view, peers).1.into_iter().take(ZONES_MAX).collect(),
         clock_off_ms: view.clock_off_ms,
         uptime_s: uptime.as_secs(),
     }

@@ -21,7 +21,7 @@ use super::piece_meter::PieceMeter;
 use crate::disk_reading::READ_WITHIN;
 use crate::health::{
     ClusterHealth, DamageReport, HealthSummary, MemberReport, VERSION, clear_recorded_backups, raise_garbage_backlog,
-    raise_losses, raise_refused_deletions, raise_stalled_disk,
+    raise_losses, raise_refused_deletions, raise_stalled_disk, raise_unreachable,
 };
 use crate::layout_change::named_buckets;
 use crate::stats::most_owed;
@@ -286,6 +286,7 @@ impl WatchState {
         let pieces = node.piece_stats();
         let pieces = self.reports().members.pieces.read(pieces, Instant::now());
         raise_losses(&self.backend, node);
+        raise_unreachable(&self.backend.conditions, node);
         raise_garbage_backlog(&self.backend.conditions, view.forgetting);
         raise_refused_deletions(&self.backend.conditions, view.forgetting.refused);
         let refill = node

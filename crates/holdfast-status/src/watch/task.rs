@@ -271,7 +271,8 @@ impl WatchTask {
             request_stats: &reading.since(&before),
             over: now.duration_since(since),
         };
-        let stats = node_stats(&view, &window, self.state.began.elapsed());
+        let peers = self.state.backend.server.node().map(|node| node.peers());
+        let stats = node_stats(&view, &peers.unwrap_or_default(), &window, self.state.began.elapsed());
         let stats = serde_json::to_value(stats).unwrap_or_default();
         if !self.watchers.is_empty() {
             self.send_datagram(&WatchMessage::Stats(stats.clone()));

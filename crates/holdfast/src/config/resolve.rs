@@ -18,6 +18,8 @@ use crate::config::data_list::data_directories;
 use crate::config::host_names::{base_domains, cors_origins, website_hosts};
 use crate::config::{LogFormat, NodeSettings, Provisioning, ServerConfig, metadata, slips, worker};
 
+/// The zone of a node whose settings name none.
+pub const DEFAULT_ZONE: &str = "default";
 pub(super) const S3_PORT: u16 = 9000;
 pub(super) const REST_PORT: u16 = 9001;
 pub(super) const REGION: &str = "us-east-1";
@@ -83,7 +85,7 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         zone: name(
             "zone",
             NAME_BYTES_MAX,
-            non_empty(&settings.zone).unwrap_or_else(|| "default".to_owned()),
+            non_empty(&settings.zone).unwrap_or_else(|| DEFAULT_ZONE.to_owned()),
         )?,
         host: name("host", HOST_BYTES_MAX, non_empty(&settings.host).unwrap_or(hostname))?,
         capacity_bytes: settings.capacity.map(|capacity| capacity.0),

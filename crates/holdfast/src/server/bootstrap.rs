@@ -1,6 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
-use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL};
+use holdfast_core::wire::{DAMAGE_LEVEL, DISKS_LEVEL, EVIDENCE_LEVEL, VERSIONS_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
     CredentialSource, FoundConfig, Founder, FoundingError, JOINING_KEY_FILE, JoinConfig, NodeDescription, Registration,
@@ -14,7 +14,7 @@ use holdfast_terminal::local_node::is_loopback;
 use tracing::{info, warn};
 
 use crate::advice::AdvisedError;
-use crate::config::{BootstrapMode, LostDiskAction, ServerConfig};
+use crate::config::{BootstrapMode, DEFAULT_ZONE, LostDiskAction, ServerConfig};
 use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
@@ -45,7 +45,8 @@ pub async fn bootstrap(
         BootstrapMode::Alone => {
             check_intended(config)?;
             let root = secrets::root_key(config)?;
-            let founding = found_alone(&data, description, encode_cluster(config, root)).map_err(founding_failure)?;
+            let founding =
+                found_alone(&data, description, encode_cluster(config, root, || true)).map_err(founding_failure)?;
             if config.provisioning.import.is_some() {
                 tracing::info!(cluster = %founding.identity.cluster, "this node founded a cluster for the import");
                 return Ok(founding.identity);
@@ -94,6 +95,9 @@ pub async fn bootstrap(
                     DISKS_LEVEL
                 });
                 worker.report(NodeProgress::Founding(founder.token()));
+            } else if config.zone != DEFAULT_ZONE {
+                // Zones count only if every node can read such a layout. All that know the question have this level.
+                founder.require_level(VERSIONS_LEVEL);
             }
             if worker.is_none() || *members as usize > config.directories.len() {
                 admission::log_how_to_join(config, data_dir, *members);
@@ -125,9 +129,10 @@ async fn found_or_return(
     returning: Option<JoinConfig>,
 ) -> Result<NodeIdentity, Failure> {
     let (own, root) = (founder.token().cluster, secrets::root_key(config)?);
+    let all_know_zones = founder.all_have_level(DAMAGE_LEVEL);
     let existing = async move { Some(join_existing(returning?, own).await) };
     tokio::select! {
-        founding = founder.run(listener, encode_cluster(config, root)) => {
+        founding = founder.run(listener, encode_cluster(config, root, all_know_zones)) => {
             let founding = founding.map_err(founding_failure)?;
             info!(cluster = %founding.identity.cluster, members = founding.members.len(), "the cluster is founded");
             Ok(founding.identity)
@@ -243,13 +248,19 @@ fn is_one_machine(config: &ServerConfig) -> bool {
 fn encode_cluster(
     config: &ServerConfig,
     root: RootKey,
+    all_know_zones: impl Fn() -> bool,
 ) -> impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError> {
     move |nodes| {
         let cluster = ClusterSpec::found(nodes, PARTITION_BITS, root)?;
-        Ok(if is_one_machine(config) {
+        let cluster = if is_one_machine(config) {
             cluster.of_disks().coded()
         } else if config.worker.is_some() {
             cluster.of_disks()
+        } else {
+            cluster
+        };
+        Ok(if all_know_zones() {
+            cluster.counting_zones()
         } else {
             cluster
         }

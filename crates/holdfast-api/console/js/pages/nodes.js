@@ -3,6 +3,7 @@
 import { bays } from "../bays.js";
 import { h, put, state, table } from "../dom.js";
 import { bytes, count, ms, rate, span } from "../format.js";
+import { grouped } from "../hosts.js";
 import { hints, live, membersTitle, on, sinceOf, stateOf } from "../live.js";
 import { patch } from "../patch.js";
 import { paths } from "../router.js";
@@ -13,9 +14,11 @@ export function show(main, { query, session, signal }) {
   const figures = h("details", { class: "sheet after", on: { toggle: () => update() } }, h("summary", {}, "The figures of each disk"), rows);
   const title = h("h1", {}, membersTitle());
   const lead = h("p", { class: "lead" }, "Reported by the nodes themselves. Lines show the last 15 minutes, if the console was open.");
-  put(main, h("div", { class: "head" }, title, lead), sheet);
+  const zones = h("div");
+  put(main, h("div", { class: "head" }, title, lead), sheet, zones);
   const update = () => {
     if (!live.view) return;
+    put(zones, betweenZones(live.view));
     title.textContent = membersTitle();
     if (!live.view.members_are_disks) return void put(sheet, live.view.tolerance && h("p", {}, live.view.tolerance), listed(live.view));
     patch(hosts, bays(live.view, session.manages_keys));
@@ -50,6 +53,18 @@ function listed(view) {
       bytes(stats?.memory_bytes), count(sum("holder")), count(sum("home")),
     ];
   }));
+}
+
+/** Adds up what the members of each zone report of their links to another. */
+function betweenZones(view) {
+  const links = view.members.flatMap((one) => (view.stats[one.id]?.zones ?? []).map((link) => ({ ...link, from: one.zone })));
+  const rows = grouped(links, (link) => `${link.from} ${link.zone}`).map((pair) => {
+    const measured = pair.map((link) => link.round_trip_us).filter(Boolean);
+    return [pair[0].from, pair[0].zone, measured.length ? ms(Math.min(...measured) / 1000) : state("alarm", "closed"),
+      bytes(pair.reduce((all, link) => all + link.sent_bytes, 0))];
+  });
+  return rows.length > 0 && h("div", { class: "sheet after" }, h("h2", {}, "Between zones"),
+    table("Between zones", [["From"], ["To"], ["Round trip", "num"], ["Sent since start", "num"]], rows));
 }
 
 function disk(one, stats) {

@@ -9,13 +9,17 @@ use holdfast_client::types::layout::{
     BucketCopies, ChangeApplied, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
 };
 use holdfast_client::types::status::Success;
+use holdfast_client::types::zones::{ChangeWithZones, ZoneTuning};
 use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutStamp};
 use holdfast_status::change_plan::{members_up, plan_change};
 use holdfast_status::layout_change::{
     NamedBucket, code_name, explain_refusal, former_code, largest_n, named_buckets, partition_counts, pin_request,
-    role_name, settings_text, stamp_text,
+    role_name, settings_text, stamp_text, zone_rule_name,
 };
+use serde::Serialize;
+use serde_json::{Value, json};
 use tracing::info;
+use utoipa::ToSchema;
 
 use crate::http::document;
 use crate::json::SortedJson;
@@ -26,14 +30,27 @@ use crate::rest::{App, By, RestState};
 /// A short timeout for the body, so that a thief cannot delay a change until the stolen secret is replaced.
 const BODY_WITHIN: Duration = Duration::from_secs(2);
 
+/// The members, and how far a change is
+#[derive(Serialize, ToSchema)]
+#[schema(as = LayoutStatus)]
+pub(crate) struct LayoutAnswer {
+    // A new field in the client's released type would break programs that construct it.
+    #[serde(flatten)]
+    state: LayoutStatus,
+    /// Whether a write waits for a second zone: `off`, `wait` or `require`
+    second_zone: &'static str,
+    /// The most bytes of background work that leave each zone in a second. 0: no limit
+    uplink_bytes_per_s: u64,
+}
+
 /// Get the roles of the members and the progress of a change
 ///
 /// Needs an operator.
 #[utoipa::path(
     get, path = "/v1/layout/status", operation_id = "layout_status", tag = "cluster",
-    responses((status = 200, description = "Members and progress", body = LayoutStatus), NotThisNode)
+    responses((status = 200, description = "Members and progress", body = LayoutAnswer), NotThisNode)
 )]
-pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<LayoutStatus>> {
+pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<LayoutAnswer>> {
     caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
     // Members and progress must belong to the same layout.
@@ -71,7 +88,7 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
     });
     let mut members: Vec<_> = members.collect();
     members.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(SortedJson(LayoutStatus {
+    let state = LayoutStatus {
         status: Success::Success,
         stamp: stamp_text(layout.stamp()),
         epoch: layout.epoch(),
@@ -84,6 +101,11 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
         throttle_per_disk: layout.settings().is_throttle_per_member,
         replace_after_s: layout.settings().replace_after_ms / 1_000,
         settings: settings_text(layout.settings()),
+    };
+    Ok(SortedJson(LayoutAnswer {
+        state,
+        second_zone: zone_rule_name(layout.settings().zones.rule),
+        uplink_bytes_per_s: layout.settings().zones.uplink_bytes_per_s,
     }))
 }
 
@@ -103,23 +125,22 @@ fn bucket_copies(layout: &Layout, (name, row): NamedBucket<'_>) -> BucketCopies 
 ///
 /// Changes nothing. A replaced member that is down is added to `remove`. Needs an operator.
 #[utoipa::path(
-    post, path = "/v1/layout/preview", operation_id = "preview_layout", tag = "cluster", request_body = ChangeRequest,
+    post, path = "/v1/layout/preview", operation_id = "preview_layout", tag = "cluster", request_body = ChangeWithZones,
     responses(
         (status = 200, description = "What the change would do", body = ChangePreviewed),
         BadRequest, NoSuchMember, AnyConflict, NotThisNode, NoVote,
     )
 )]
-pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangePreviewed>> {
+pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<Value>> {
     caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
-    let mut change: ChangeRequest = document(body).await?;
-    pin_request(&mut change, &node.layout(), &members_up(&app.backend))?;
-    let (_, preview) = plan(&app, &change).await?;
-    Ok(SortedJson(ChangePreviewed {
-        status: Success::Success,
-        change,
-        preview,
-    }))
+    let mut request: ChangeWithZones = document(body).await?;
+    pin_request(&mut request.change, &node.layout(), &members_up(&app.backend))?;
+    let (_, preview) = plan(&app, &request.change, &request.zones).await?;
+    // `ChangePreviewed` describes this answer, but its released `change` cannot hold the settings of zones.
+    Ok(SortedJson(
+        json!({ "status": Success::Success, "change": request, "preview": preview }),
+    ))
 }
 
 /// Change the members, a bucket's copies, or an erasure code
@@ -127,7 +148,7 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
 /// Takes the `change` of a preview, and returns when the members have chosen the new layout. The
 /// data move afterwards. Needs an operator.
 #[utoipa::path(
-    post, path = "/v1/layout/apply", operation_id = "apply_layout", tag = "cluster", request_body = ChangeRequest,
+    post, path = "/v1/layout/apply", operation_id = "apply_layout", tag = "cluster", request_body = ChangeWithZones,
     responses(
         (status = 200, description = "The change has begun", body = ChangeApplied),
         BadRequest, NoSuchMember, AnyConflict, NotThisNode, NoVote,
@@ -136,7 +157,8 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
 pub(crate) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
     caller.require_operator()?;
     app.backend.require_node("layout")?;
-    apply_request(&app, &caller, &prompt_document(body).await?).await
+    let request: ChangeWithZones = prompt_document(body).await?;
+    apply_request(&app, &caller, &request.change, &request.zones).await
 }
 
 pub(super) async fn prompt_document<T: serde::de::DeserializeOwned + Default>(body: Body) -> ApiResult<T> {
@@ -148,14 +170,17 @@ pub(super) async fn apply_request(
     app: &RestState,
     caller: &By,
     request: &ChangeRequest,
+    zones: &ZoneTuning,
 ) -> ApiResult<SortedJson<ChangeApplied>> {
     let operator = caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
-    let (change, _) = plan(app, request).await?;
+    let (change, _) = plan(app, request, zones).await?;
     let asked = serde_json::to_string(request).unwrap_or_default();
     info!(
         by = caller.principal(),
         change = asked,
+        second_zone = zones.second_zone.as_deref(),
+        uplink_bytes_per_s = zones.uplink_bytes_per_s,
         "an operator proposes a change of the layout"
     );
     let stamp = node.change_layout(operator, change).await.map_err(|refusal| {
@@ -173,7 +198,11 @@ pub(super) fn change_applied(stamp: LayoutStamp) -> SortedJson<ChangeApplied> {
     })
 }
 
-pub(super) async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {
+pub(super) async fn plan(
+    app: &RestState,
+    request: &ChangeRequest,
+    zones: &ZoneTuning,
+) -> ApiResult<(LayoutChange, ChangePreview)> {
     let node = app.backend.require_node("layout")?;
-    Ok(plan_change(&app.backend, node, app.watch.state(), request).await?)
+    Ok(plan_change(&app.backend, node, app.watch.state(), request, zones).await?)
 }

@@ -5,6 +5,7 @@ use axum::extract::State;
 use holdfast_client::types::layout::ChangeApplied;
 use holdfast_client::types::recovery::{Recovery, RecoveryConsent, RecoveryProposal};
 use holdfast_client::types::status::Success;
+use holdfast_client::types::zones::ZoneTuning;
 use holdfast_status::health::RecoveryPlan;
 use holdfast_status::json::view::diagnosis_json;
 use http::StatusCode;
@@ -51,7 +52,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
     (proposal.id, proposal.summary, proposal.risks) = (chosen.id, chosen.summary, chosen.risks);
     (proposal.step, proposal.gives_up) = (chosen.step.name().into(), chosen.step.gives_up());
     if let Some(change) = &chosen.change {
-        let (_, preview) = plan(app, change).await.map_err(|refusal| match refusal.error {
+        let (_, preview) = plan(app, change, &ZoneTuning::default()).await.map_err(|refusal| match refusal.error {
             "no_room" => Problem {
                 what_to_do: "add a disk or machine that has room; `holdfast cluster remove` and `replace` overrule this \
                              estimate with --ignore-space",
@@ -111,7 +112,7 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
         "an operator begins a recovery"
     );
     if let Some(change) = &chosen.change {
-        return apply_request(&app, &caller, change).await;
+        return apply_request(&app, &caller, change, &ZoneTuning::default()).await;
     }
     if chosen.admitted.is_empty() {
         app.watch.state().give_up_refills(operator);

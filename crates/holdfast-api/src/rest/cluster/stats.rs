@@ -60,8 +60,8 @@ pub(crate) async fn read(State(app): App) -> SortedJson<Stats> {
         request_stats: &since_start,
         over: uptime,
     };
-    let links = app.backend.server.node().map(|node| node.peers()).unwrap_or_default();
-    let links = links.iter().map(|link| PeerLink {
+    let peers = app.backend.server.node().map(|node| node.peers()).unwrap_or_default();
+    let links = peers.iter().map(|link| PeerLink {
         member: names.node(link.id),
         up: link.up,
         round_trip_us: link.round_trip_us,
@@ -76,7 +76,7 @@ pub(crate) async fn read(State(app): App) -> SortedJson<Stats> {
         failed: since_start.failed,
         bytes_in: since_start.bytes_in,
         bytes_out: since_start.bytes_out,
-        average: node_stats(&view, &window, uptime),
+        average: node_stats(&view, &peers, &window, uptime),
         links: links.collect(),
     })
 }

@@ -12,7 +12,6 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use holdfast_client::types::objects::WriteResultJson;
 use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::types::ids::UploadId;
@@ -31,6 +30,7 @@ use utoipa::openapi::schema::Object;
 use utoipa::{IntoParams, ToSchema};
 
 use super::object::written;
+use super::object_json::WriteAnswer;
 use super::put::{ConditionHeaders, Target, incoming};
 use crate::http::document;
 use crate::json::SortedJson;
@@ -180,7 +180,7 @@ pub(crate) struct UploadGivenUp {
 )]
 pub(crate) enum BegunOrWritten {
     BeginOrCompleteQuery(UploadBegun),
-    Written(Box<WriteResultJson>),
+    Written(Box<WriteAnswer>),
 }
 
 const fn state_name(state: UploadState) -> &'static str {

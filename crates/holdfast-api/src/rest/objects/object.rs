@@ -9,7 +9,7 @@ use std::ops::Range;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use holdfast_client::types::objects::{KeyInfo, WriteResultJson};
+use holdfast_client::types::objects::KeyInfo;
 use holdfast_client::types::status::ProblemJson;
 use holdfast_core::wire::request::PutOutcome;
 use holdfast_objects::access::{self, Caller, WantedAction};
@@ -26,7 +26,7 @@ use http::header::{self, HeaderMap, HeaderValue};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::object_json::{key_info, write_result};
+use super::object_json::{WriteAnswer, key_info, write_result};
 use super::put::{Target, WriteQuery};
 use super::version_query::{BypassQuery, VersionQuery};
 use crate::json::{SortedJson, dot_text};
@@ -285,7 +285,7 @@ pub(crate) fn with_context(response: impl IntoResponse, token: &str) -> Response
         ("x-amz-if-match-last-modified-time" = Option<String>, Header, nullable = false, description = "Delete only if this date is the object's `Last-Modified`"),
     ),
     responses(
-        (status = 200, description = "Deleted. Without a condition, also returned if the object did not exist", body = WriteResultJson,
+        (status = 200, description = "Deleted. Without a condition, also returned if the object did not exist", body = WriteAnswer,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
         BadRequest, ConditionFaults, AnyConflict, WriteFaults,
     )

@@ -1,22 +1,55 @@
 //! JSON for reads and writes of one key: replicas, clocks, hints and siblings (rule Q1).
 
+use std::collections::BTreeSet;
+
 use holdfast_client::types::objects::{Clock, HintedJson, KeyInfo, WriteResultJson};
 use holdfast_client::types::status::Success;
+use holdfast_core::layout::Layout;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::wire::request::{GetOutcome, PutOutcome};
 use holdfast_objects::operations::ObjectRef;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::json::{NodeNames, clock, dot_text, time, version};
 
+/// Everything known about a write
+#[derive(Serialize, ToSchema)]
+#[schema(as = Written)]
+pub(crate) struct WriteAnswer {
+    // A new field in the client's released type would break programs that construct it.
+    #[serde(flatten)]
+    copies: WriteResultJson,
+    /// Present if all copies that have synced the write are in one zone, although writes wait for a second one. Gateways
+    /// know no zones, and never send it
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    in_one_zone: bool,
+}
+
+/// Whether zones count, and the write has reached only one of several (rule Z2).
+fn is_in_one_zone(layout: &Layout, outcome: &PutOutcome) -> bool {
+    if layout.settings().zones.rule == ZoneRule::Ignored {
+        return false;
+    }
+    let holders = outcome
+        .written
+        .iter()
+        .chain(outcome.hinted.iter().map(|(_, stand_in)| stand_in));
+    let zones = BTreeSet::from_iter(holders.filter_map(|node| Some(&layout.member(*node)?.zone)));
+    zones.len() == 1 && layout.serving().any(|member| !zones.contains(&member.zone))
+}
+
 /// Converts the result of a write.
-pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &str) -> WriteResultJson {
+pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &str) -> WriteAnswer {
     let names = NodeNames::of(object.backend());
     let hinted = outcome.hinted.iter().map(|(home, stand_in)| HintedJson {
         home: names.node(*home),
         at: names.node(*stand_in),
     });
-    WriteResultJson {
+    let copies = WriteResultJson {
         status: Success::Success,
         bucket: object.bucket().name.clone(),
         key: object.key().to_owned(),
@@ -33,6 +66,11 @@ pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &
         down: names.nodes(&outcome.down),
         hinted: hinted.collect(),
         clocks: clocks(&names, &outcome.clocks),
+    };
+    let node = object.backend().server.node();
+    WriteAnswer {
+        copies,
+        in_one_zone: node.is_some_and(|node| is_in_one_zone(&node.layout(), outcome)),
     }
 }
 

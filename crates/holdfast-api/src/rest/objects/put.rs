@@ -5,7 +5,6 @@ use axum::extract::{FromRequest, FromRequestParts, Multipart, Path, State};
 use bytes::Bytes;
 use futures_core::Stream;
 use futures_util::TryStreamExt;
-use holdfast_client::types::objects::WriteResultJson;
 use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::backend::records::WriteOptions;
@@ -24,6 +23,7 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 
 use super::form_body::FormBody;
 use super::object::written;
+use super::object_json::WriteAnswer;
 use crate::http::RequestInfo;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::buckets::InBucket;
@@ -167,7 +167,7 @@ impl WriteQuery {
     params(Target, WriteQuery, WriteHeaders, ConditionHeaders),
     request_body(description = "The object, at most 5 GiB", content(("*/*"), (Form = "multipart/form-data"))),
     responses(
-        (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResultJson,
+        (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteAnswer,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
         BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )
@@ -203,7 +203,7 @@ pub(crate) async fn put(
     params(Target, WriteQuery, WriteHeaders, ConditionHeaders),
     request_body(description = "The object, at most 5 GiB", content(("*/*"), (Form = "multipart/form-data"))),
     responses(
-        (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResultJson,
+        (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteAnswer,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
         BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )
@@ -226,7 +226,7 @@ pub(crate) async fn post(
     params(InBucket, WriteQuery, WriteHeaders, ConditionHeaders),
     request_body(content = Form, content_type = "multipart/form-data"),
     responses(
-        (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResultJson,
+        (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteAnswer,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
         BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )

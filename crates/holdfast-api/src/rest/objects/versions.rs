@@ -1,7 +1,6 @@
 //! Lists versions, and brings objects back: by undelete, by restoring a version, or by the plan of a rewind.
 
 use axum::extract::{Path, State};
-use holdfast_client::types::objects::WriteResultJson;
 use holdfast_client::types::status::Success;
 use holdfast_client::types::versions::{
     ListedVersionJson, RewindAction, RewindChange, RewindPage, Undeleted, VersionPageJson,
@@ -17,6 +16,7 @@ use utoipa::IntoParams;
 use super::list::{KeyQuery, ListOptions};
 use super::lock::retention_json;
 use super::object::written;
+use super::object_json::WriteAnswer;
 use super::put::{ConditionHeaders, Target, WriteQuery};
 use super::version_query::time_of;
 use crate::json::{SortedJson, time};
@@ -135,7 +135,7 @@ pub(crate) struct RestoreQuery {
         ("Holdfast-Request-Id" = Option<String>, Header, nullable = false, description = "Identifies the write. Send the same id when you retry"),
     ),
     responses(
-        (status = 201, description = "Written", body = WriteResultJson,
+        (status = 201, description = "Written", body = WriteAnswer,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
         BadRequest, ConditionFaults, AnyConflict, WriteFaults,
     )

@@ -99,6 +99,10 @@ impl EntryDifference {
                 "LESS PROTECTION: dead members are no longer replaced",
             ),
             (
+                self.changes("second_zone") && self.new["second_zone"] == "off",
+                "LESS PROTECTION: writes no longer wait for a second zone",
+            ),
+            (
                 new.iter().any(is_new),
                 "OPENS ACCESS: web pages of more origins can use the buckets that have no CORS rules",
             ),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::access::KeyCreated;
-use holdfast_client::types::layout::ChangeRequest;
+use holdfast_client::types::zones::ChangeWithZones;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control, note};
 use holdfast_terminal::wording::grouped;
@@ -26,16 +26,19 @@ use super::steps::{EntrySteps, phases};
 const ENTRIES_AT_ONCE: usize = 8;
 
 /// The one change of the layout for all copies and codes and for the cluster's settings, if any is needed.
-pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> Option<ChangeRequest> {
-    let mut request = None;
+pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> Option<ChangeWithZones> {
+    let mut whole: Option<ChangeWithZones> = None;
     for entry in all.into_iter().filter(|entry| changes_layout(entry)) {
-        let request: &mut ChangeRequest = request.get_or_insert_default();
+        let ChangeWithZones { change: request, zones } = whole.get_or_insert_default();
         let changed = |field: &str| entry.changes(field).then(|| entry.new[field].as_u64().unwrap_or(0));
         let code = (entry.changes("erasure")).then(|| entry.new["erasure"].as_str().unwrap_or("default").to_owned());
         if entry.section == Section::Cluster {
             request.move_bytes_per_s = changed("throttle");
             request.replace_after_s = changed("autopilot").and_then(|seconds| u32::try_from(seconds).ok());
             request.default_erasure = code;
+            let rule = entry.new["second_zone"].as_str().unwrap_or("off");
+            zones.second_zone = entry.changes("second_zone").then(|| rule.to_owned());
+            zones.uplink_bytes_per_s = changed("uplink");
             continue;
         }
         let copies = changed("copies").filter(|_| entry.action == EntryAction::Change);
@@ -43,7 +46,7 @@ pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> 
         request.copies.extend(copies.map(|copies| (entry.name.clone(), copies)));
         request.erasure.extend(code.map(|code| (entry.name.clone(), code)));
     }
-    request
+    whole
 }
 
 /// A new bucket is created with its copies, but only the layout has its code.
@@ -143,8 +146,8 @@ impl Execution<'_> {
         if let Some(failure) = self.progress.borrow_mut().failure.take() {
             return Err(failure);
         }
-        if let Some(request) = layout_change(all) {
-            let previewed = self.rest.preview_layout_change(&request).await?;
+        if let Some(whole) = layout_change(all) {
+            let (previewed, request) = (self.rest.preview_change_with_zones(&whole).await?, &whole.change);
             self.rest.apply_layout_change(&previewed).await?;
             let mut progress = self.progress.borrow_mut();
             for entry in all.iter().filter(|entry| changes_layout(entry)) {

@@ -2,6 +2,7 @@
 //!
 //! `deploy/declared.toml` shows every field, and a test holds it to these tables.
 
+use holdfast_client::types::zones::SECOND_ZONE_WORDS;
 use holdfast_s3::admin::audit::KEEP_DAYS_DEFAULT;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
@@ -106,6 +107,8 @@ use FieldLife::{Fixed, Kept, Pruned};
 const CLUSTER: &[FieldSpec] = &[
     field("autopilot", Kind::Duration, Kept),
     field("throttle", Kind::Size, Kept),
+    field("second_zone", Kind::Word(&SECOND_ZONE_WORDS), Kept),
+    field("uplink", Kind::Size, Kept),
     field("erasure", Kind::Code, Kept),
     field("object_ownership", Kind::Word(OWNERSHIPS), Kept),
     field("cors_origins", Kind::List, Kept),
@@ -117,7 +120,7 @@ const CLUSTER: &[FieldSpec] = &[
 ];
 
 /// The fields of the cluster that are part of its layout.
-pub const LAYOUT_FIELDS: [&str; 3] = ["autopilot", "throttle", "erasure"];
+pub const LAYOUT_FIELDS: [&str; 5] = ["autopilot", "throttle", "second_zone", "uplink", "erasure"];
 
 /// The other fields of the cluster, which `holdfast cluster defaults` changes.
 pub fn defaults_fields() -> impl Iterator<Item = &'static str> {

@@ -229,6 +229,8 @@ impl LiveReader<'_> {
         let or_off = |number: u64| (number > 0).then_some(number);
         Ok(json!({
             "autopilot": or_off(layout.replace_after_s), "throttle": or_off(layout.move_bytes_per_s),
+            "second_zone": layout.json()["second_zone"].as_str().unwrap_or("off"),
+            "uplink": layout.json()["uplink_bytes_per_s"].as_u64().and_then(or_off),
             "erasure": layout.default_erasure, "object_ownership": defaults.object_ownership,
             "cors_origins": or_null(json!(defaults.cors_origins)),
             "ignore_acl_headers": or_null(json!(defaults.ignore_acl_headers)),

@@ -110,7 +110,7 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
         .iter()
         .filter(|entry| entry.action != difference::EntryAction::Create);
     if let Some(request) = execution::layout_change(existing) {
-        let previewed = rest.preview_layout_change(&request).await;
+        let previewed = rest.preview_change_with_zones(&request).await;
         let previewed = previewed.map_err(|error| Failure::from(error).changes(Changes::None))?;
         print_warnings(&previewed.preview.warnings);
     }

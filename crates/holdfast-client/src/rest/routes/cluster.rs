@@ -16,6 +16,7 @@ use crate::types::recovery::{Recovery, RecoveryConsent, RecoveryRequest};
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus, UnreadablePage};
 use crate::types::ring::{ChordRoute, ChordTableJson};
 use crate::types::versions::VersionPageJson;
+use crate::types::zones::ChangeWithZones;
 use crate::uri::HfUri;
 
 impl RestClient {
@@ -67,6 +68,15 @@ impl RestClient {
 
     /// Says what a change would do. It changes nothing.
     pub async fn preview_layout_change(&self, change: &ChangeRequest) -> Result<RestAnswer<ChangePreviewed>, Error> {
+        self.ask(Call::new(Method::POST, &["layout", "preview"]).json(change))
+            .await
+    }
+
+    /// Like [`Self::preview_layout_change`], for a change that may also set how zones count.
+    pub async fn preview_change_with_zones(
+        &self,
+        change: &ChangeWithZones,
+    ) -> Result<RestAnswer<ChangePreviewed>, Error> {
         self.ask(Call::new(Method::POST, &["layout", "preview"]).json(change))
             .await
     }

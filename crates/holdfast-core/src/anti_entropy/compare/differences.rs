@@ -11,7 +11,7 @@ use crate::anti_entropy::read_repair::REPAIRS_MAX;
 use crate::bodies::compare::shared_chunks;
 use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};
 use crate::bodies::placement::Placement;
-use crate::bodies::push::PushChunk;
+use crate::bodies::push::{PushChunk, PushReply};
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::disk::trust::MISSING_MAX;
 use crate::replica::parts::Parts;
@@ -380,9 +380,33 @@ impl CompareOp {
         entry.ok().flatten()
     }
 
+    pub(super) fn take_push_reply(&mut self, step: &mut AntiEntropyStep<'_>, message: &Message) -> Progress {
+        let reply =
+            (self.pushing.as_mut()).map(|push| push.take_reply(step.replica_mut(), self.id, self.peer, message));
+        let Some(PushReply::Ended(result)) = reply else {
+            if matches!(reply, Some(PushReply::UnderWay)) {
+                self.attempts = 0;
+            }
+            return Progress::Until(step.now().after_ms(4 * RESEND_MS));
+        };
+        if let Some(refused) = self.pushing.take().filter(|_| result.is_err()) {
+            step.anti_entropy.repair.note_degraded(&refused.header.owner);
+        }
+        match &result {
+            Ok(()) => step.anti_entropy.repair.note_sent(),
+            Err(_) => self.is_partial = true,
+        }
+        self.is_peer_full = result == Err(Refusal::DiskFull);
+        if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys() {
+            // Its full disk would refuse one body after the other.
+            return self.finish(step);
+        }
+        self.work(step)
+    }
+
     pub(super) fn send_chunk(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if let Some(push) = &self.pushing {
-            push.send(step.replica_mut(), self.id, self.peer);
+            push.offer(step.replica_mut(), self.id, self.peer);
         }
         Progress::Until(step.now().after_ms(4 * RESEND_MS))
     }

@@ -488,20 +488,10 @@ impl Operation<AntiEntropyLayer> for CompareOp {
             Message::ReadMultipartReply { result, .. } if from == self.peer && self.fetch_count > 0 => {
                 self.take_fetched(step, result)
             }
-            Message::WriteChunkReply { result, .. } if from == self.peer && self.pushing.is_some() => {
-                if let Some(refused) = self.pushing.take().filter(|_| result.is_err()) {
-                    step.anti_entropy.repair.note_degraded(&refused.header.owner);
-                }
-                match &result {
-                    Ok(()) => step.anti_entropy.repair.note_sent(),
-                    Err(_) => self.is_partial = true,
-                }
-                self.is_peer_full = result == Err(Refusal::DiskFull);
-                if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys() {
-                    // Its full disk would refuse one body after the other.
-                    return self.finish(step);
-                }
-                self.work(step)
+            Message::WriteChunkReply { .. } | Message::PieceReply { .. }
+                if from == self.peer && self.pushing.is_some() =>
+            {
+                self.take_push_reply(step, &message)
             }
             _ => Progress::Until(step.now().after_ms(RESEND_MS)),
         }
@@ -520,6 +510,9 @@ impl Operation<AntiEntropyLayer> for CompareOp {
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if self.naming.is_some() {
             return self.advance_naming(step, OperationEvent::Timer);
+        }
+        if step.was_in_transit(self.id, 4 * RESEND_MS) && self.pushing.is_some() {
+            return Progress::Until(step.now().after_ms(RESEND_MS));
         }
         self.attempts += 1;
         let gives_up = self.attempts > ATTEMPTS_MAX;

@@ -219,6 +219,9 @@ impl Gather {
 
     fn note_overdue_reads(&mut self, step: &mut ReplicaStep<'_>) {
         let (now_us, slow_count) = (step.now().mono_us, self.slow.len());
+        for read in &mut self.reads {
+            read.sent_us = step.timeouts_begin_us(self.op, read.sent_us);
+        }
         // The read of a slow member is sent again only if the next plan still needs it.
         let resend_after_us = self.timeout_us() * RESEND_AFTER_HEDGES;
         self.reads.retain(|read| {
@@ -230,7 +233,9 @@ impl Gather {
                 continue;
             }
             let Fetch { node, piece, .. } = read.fetch;
-            if !self.slow.contains(&node) && !self.uses_read_only_disks() && try_hedge(step, node, piece, read.asked_us)
+            if !self.slow.contains(&node)
+                && !self.uses_read_only_disks()
+                && try_hedge(step, self.op, node, piece, read.asked_us)
             {
                 self.slow.push(node);
             } else if self.resend_us(read) <= now_us {
@@ -274,7 +279,7 @@ impl Gather {
                 if Some(slice.chunk_length) == self.wanted.chunk_length && slice.bytes.len() == fetch.range.len() =>
             {
                 if !self.uses_read_only_disks() {
-                    measure(step, node, self.reads[at].asked_us);
+                    measure(step, self.op, node, self.reads[at].asked_us);
                 }
                 let digest = slice.digest;
                 self.slow.retain(|slow| *slow != node);

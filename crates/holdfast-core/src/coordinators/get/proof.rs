@@ -9,6 +9,7 @@ use crate::coordinators::get::GetOp;
 use crate::coordinators::hint_holders::HintHolders;
 use crate::coordinators::survey::{HintSurvey, HintSurveyOp};
 use crate::replica::step::Step;
+use crate::types::context::Context;
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
@@ -36,6 +37,9 @@ impl GetOp {
         };
         let mut next = Box::new(Self::new(step, self.origin, 0, &get));
         (next.deadline_us, next.skips_own) = (self.deadline_us, self.skips_own);
+        if self.versions.is_none() {
+            next.shown_before_survey = self.shown_writes();
+        }
         HintSurveyOp::spawn(
             step,
             &self.settings,
@@ -48,6 +52,15 @@ impl GetOp {
             }),
         );
         Progress::Done
+    }
+
+    /// The writes that the copies of this get hold or have replaced.
+    fn shown_writes(&self) -> Context {
+        let mut shown = Context::new();
+        for record in self.copies.iter().filter_map(|(_, record)| record.as_ref()) {
+            shown.merge(record.context());
+        }
+        shown
     }
 
     /// Asks the holders of hints that the survey has found.
@@ -89,7 +102,9 @@ impl GetOp {
             return Some(ReadFault::Damaged);
         }
         let survey = self.survey.as_ref()?;
-        if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(step, survey) {
+        let knows_more =
+            self.is_older_than_former_home(step, survey) || !self.shown_writes().includes(&self.shown_before_survey);
+        if self.is_written_on_this_side(step, survey) && !knows_more {
             return None;
         }
         // Where homes must stand in for each other, no member was there to take hints, and the proof relies on hints.

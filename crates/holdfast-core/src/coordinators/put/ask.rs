@@ -103,14 +103,26 @@ impl PutOp {
 
     /// A slow home is not down, but the client does not wait for it unless a stand-in would be as slow (rule Q2).
     pub(super) fn replace_late(&mut self, step: &mut CoordinatorStep<'_>) {
+        // A link that is still carrying the record would carry it no faster to a stand-in (rule Z1).
+        if step.was_in_transit(self.id, RESEND_MS) {
+            return self.ask_abstaining_if_needed(step);
+        }
         let mut late = self.pass.tally.asked();
         let are_all_queued = step.remove_queued(DiskWork::RecordWrite, &mut late, self.pass.asked_us);
         step.note_unanswered(&late, self.pass.asked_us);
-        if !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending {
-            if !are_all_queued {
-                self.ask_stand_ins(step, Vote::Asked);
-                self.replace_overdue(step);
-            }
+        if self.is_pending() && !are_all_queued {
+            self.ask_stand_ins(step, Vote::Asked);
+            self.replace_overdue(step);
+        }
+        self.ask_abstaining_if_needed(step);
+    }
+
+    fn is_pending(&self) -> bool {
+        !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending
+    }
+
+    fn ask_abstaining_if_needed(&mut self, step: &mut CoordinatorStep<'_>) {
+        if self.is_pending() {
             self.ask_abstaining(step);
         }
     }

@@ -287,7 +287,7 @@ pub(super) fn seat_nodes(
 ) -> (Tally, StandIns, Role) {
     let mut tally = step
         .buckets()
-        .tally(place.partition, settings, settings.w)
+        .write_tally(place.partition, settings)
         .requiring(step.me())
         .counting_twice(step.is_planted(Planted::StandInCountsBesideHome));
     ask_those_up(step, &mut tally, is_sloppy(settings, multipart));

@@ -520,8 +520,9 @@ impl Operation<CoordinatorLayer> for PutOp {
                     _ => {}
                 }
             }
+            let is_passing = matches!(result, Err(Refusal::Overloaded | Refusal::Io));
             self.note(step, from, result);
-            if is_like_away {
+            if is_like_away || is_passing && !self.pass.tally.may_have_zones() {
                 // A home without room, or with a damaged copy, is treated like one that is down: a
                 // stand-in takes the write.
                 self.ask_stand_ins(step, Vote::No);
@@ -559,6 +560,12 @@ impl Operation<CoordinatorLayer> for PutOp {
         }
         if !self.is_answered() && self.wants_second_pass(step) && self.pass.tally.verdict() == QuorumState::Met {
             return self.begin_second_pass(step);
+        }
+        if step.now().mono_us >= self.request.begun_us.midpoint(self.request.deadline_us)
+            && !step.is_in_transit(self.id)
+            && self.pass.tally.do_without_second_zone()
+        {
+            return self.judge(step);
         }
         self.replace_late(step);
         self.leave_hints(step, false);

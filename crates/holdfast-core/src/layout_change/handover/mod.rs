@@ -385,6 +385,9 @@ impl Operation<LayoutLayer> for HandoverOp {
         let Some(task) = self.tasks.front().copied() else {
             return self.next_page(step);
         };
+        if step.was_in_transit(self.id, CHUNK_WAIT_MS) {
+            return self.wait_until(step.now().after_ms(RESEND_MS));
+        }
         self.attempts += 1;
         match task {
             PageTask::Offer(home) | PageTask::AskForTurn(home, _) | PageTask::Send(home, _)

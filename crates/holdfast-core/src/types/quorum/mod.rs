@@ -3,13 +3,16 @@
 //!
 //! A tally counts homes, each once, by name: W answers stand for W different homes (rule Q1). In a joint
 //! layout it counts the old and the new homes apart, and reports on the set that lags (rule L3). Where
-//! members are disks, it counts hosts as well (`hosts.rs`).
+//! members are disks, it counts hosts as well, and a write may count zones (`spread.rs`).
 
-mod hosts;
+mod spread;
 
 use alloc::vec::Vec;
 
 use crate::types::ids::NodeId;
+
+pub(crate) use spread::FailureDomain;
+pub use spread::ZoneRule;
 
 /// The size of a majority: any two sets of this size share a home.
 #[must_use]
@@ -55,8 +58,8 @@ struct Seat {
     sets: [bool; 2],
     vote: Vote,
     stand_in: Option<(NodeId, Vote)>,
-    /// The numbers of the home's host and of the stand-in's (rule K6).
-    hosts: [usize; 2],
+    /// By [`FailureDomain`], the number of the home's host or zone and that of the stand-in's (rules K6, Z2).
+    places: [[usize; 2]; 2],
 }
 
 impl Seat {
@@ -83,6 +86,7 @@ pub struct Tally {
     required: Option<NodeId>,
     /// The most hosts that a quorum with stand-ins must lie on (rule T2).
     hosts_max: usize,
+    zone_rule: ZoneRule,
     /// A planted fault: a home and its stand-in count twice.
     counts_twice: bool,
 }
@@ -98,7 +102,7 @@ impl Tally {
                 vote: Vote::Spare,
                 sets: [true, false],
                 stand_in: None,
-                hosts: [0; 2],
+                places: [[0; 2]; 2],
             })
             .collect();
         let needed = [needed.clamp(1, seats.len().max(1)), 0];
@@ -107,6 +111,7 @@ impl Tally {
             needed,
             required: None,
             hosts_max: usize::MAX,
+            zone_rule: ZoneRule::Ignored,
             counts_twice: false,
         }
     }
@@ -203,7 +208,8 @@ impl Tally {
             for at in 0..self.seats.len() {
                 let mut trial = self.clone();
                 let seat = &mut trial.seats[at];
-                (seat.stand_in, seat.hosts[1]) = (Some((spare.home, spare.vote)), spare.hosts[0]);
+                seat.stand_in = Some((spare.home, spare.vote));
+                seat.places = [0, 1].map(|domain| [seat.places[domain][0], spare.places[domain][0]]);
                 let [before, after] = [reach(self), reach(&trial)];
                 if self.seats[at].vote == Vote::Down && after != before && (0..2).all(|set| after[set] >= before[set]) {
                     *self = trial;
@@ -343,7 +349,7 @@ impl Tally {
                     .count();
         }
         let nodes = by.iter().enumerate().filter(|(at, node)| !by[..*at].contains(node));
-        nodes.count().min(self.limit_by_hosts(set, counts))
+        nodes.count().min(self.limit_by_places(set, counts))
     }
 
     /// Copies that exist, on homes and stand-ins.
@@ -361,7 +367,7 @@ impl Tally {
     #[must_use]
     pub fn verdict(&self) -> QuorumState {
         let required = self.required.and_then(|node| self.get(node)).unwrap_or(Vote::Yes);
-        if self.yes() >= self.needed() && required == Vote::Yes {
+        if self.yes() >= self.needed() && required == Vote::Yes && !self.awaits_zone() {
             return QuorumState::Met;
         }
         if self.possible() < self.needed() || matches!(required, Vote::No | Vote::Down) {

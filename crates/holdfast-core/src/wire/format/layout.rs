@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use crate::layout::{Layout, LayoutStamp};
+use crate::layout::{Layout, LayoutStamp, ZoneSettings};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::wire::format::field::{Field, in_order};
 use crate::wire::format::limit::BODY_ROW_BYTES_MAX;
@@ -73,7 +73,7 @@ impl Layout {
     /// The format level that every member needs for this layout, apart from the one for changing layouts (rule L8).
     #[must_use]
     pub fn format_level(&self) -> u16 {
-        if self.recalled().next().is_some() {
+        if self.recalled().next().is_some() || self.settings().zones != ZoneSettings::default() {
             DAMAGE_LEVEL
         } else if self.names_default_n() || self.lists_eras() {
             EVIDENCE_LEVEL

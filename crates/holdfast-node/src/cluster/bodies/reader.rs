@@ -306,7 +306,9 @@ impl BodyReader {
 
     fn may_read_ahead(&self) -> bool {
         let bytes: u32 = self.ahead.iter().map(|ahead| ahead.read.length).sum();
-        let window_bytes = self.window.bytes(self.pace());
+        let window_bytes = self
+            .window
+            .bytes(self.pace(), self.client.inner.handler.farthest_round_trip());
         // Each range costs a seek, however short it is. Only a window that has grown is filled with short ones.
         let count_max = window_bytes / RANGE_BYTES as usize * if window_bytes > AHEAD_BYTES { 2 } else { 1 };
         self.ahead.len() < count_max && (bytes as usize) < window_bytes
@@ -408,8 +410,11 @@ impl BodyReader {
         };
         let begun = Instant::now();
         let answer = request.await;
-        self.window
-            .note_wait(&self.client.inner.bodies.read_pace, begun.elapsed());
+        self.window.note_wait(
+            &self.client.inner.bodies.read_pace,
+            begun.elapsed(),
+            self.client.inner.handler.farthest_round_trip(),
+        );
         match answer {
             Ok(Some(Answer::ChunkRead(bytes))) => Ok(bytes),
             Ok(Some(Answer::ReadFailed(fault))) => Err(fault),

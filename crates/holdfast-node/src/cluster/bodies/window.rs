@@ -4,7 +4,8 @@
 //! doubles whenever its stream had to wait although the disks keep up. While their queues are long it shrinks, because
 //! further requests would only wait there.
 //!
-//! **Weak**: a slow network looks like a long queue, so no window grows beyond round trips of [`KEEPS_UP`].
+//! Where members are far, requests may take some round trips longer, and no window shrinks: the queue is then that of a
+//! link, which must not run empty (rule Z3).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,8 @@ const GROWN_BYTES_MAX: usize = 32 << 20;
 const STALL: Duration = Duration::from_millis(10);
 /// The disks keep up while the average request takes less than this.
 pub(super) const KEEPS_UP: Duration = Duration::from_millis(200);
+/// TCP needs about so many round trips for a chunk on a connection that was idle.
+const ROUND_TRIPS_ALLOWED: u32 = 10;
 /// From this average on windows are halved, and from twice as much they are quartered.
 const LONG_QUEUE: Duration = Duration::from_millis(400);
 /// What was measured holds for this long.
@@ -102,21 +105,23 @@ impl StreamWindow {
     }
 
     /// Notes how long the stream has waited for its oldest request.
-    pub(super) fn note_wait(&mut self, pace: &DiskPace, waited: Duration) {
-        if (STALL..KEEPS_UP).contains(&waited) {
+    pub(super) fn note_wait(&mut self, pace: &DiskPace, waited: Duration, round_trip: Duration) {
+        let keeps_up = KEEPS_UP + ROUND_TRIPS_ALLOWED * round_trip;
+        if (STALL..keeps_up).contains(&waited) {
             self.wanted_bytes = (2 * self.wanted_bytes).min(GROWN_BYTES_MAX);
             self.grown = Some((pace.grown.clone(), Instant::now()));
-        } else if waited >= KEEPS_UP || !is_within(self.grown.as_ref().map(|(_, stalled)| *stalled), REMEMBERED) {
+        } else if waited >= keeps_up || !is_within(self.grown.as_ref().map(|(_, stalled)| *stalled), REMEMBERED) {
             // The disks or the client limit this stream, so it leaves its share to others.
             *self = Self::new(self.initial_bytes);
         }
     }
 
     /// The stream must still reserve memory for what it has in flight.
-    pub(super) fn bytes(&self, pace: &DiskPace) -> usize {
+    pub(super) fn bytes(&self, pace: &DiskPace, round_trip: Duration) -> usize {
         let average = pace.times.lock().average();
-        if average >= KEEPS_UP {
-            return self.initial_bytes >> (average.as_millis() / LONG_QUEUE.as_millis()).min(2);
+        if average >= KEEPS_UP + ROUND_TRIPS_ALLOWED * round_trip {
+            let halvings = (average.as_millis() / LONG_QUEUE.as_millis()).min(2);
+            return self.initial_bytes >> if round_trip.is_zero() { halvings } else { 0 };
         }
         let share_bytes = GROWN_BYTES_MAX / (Arc::strong_count(&pace.grown) - 1).max(1);
         self.wanted_bytes.min(share_bytes).max(self.initial_bytes)

@@ -41,6 +41,14 @@ const OVERHEAD_BYTES: u64 = 2 << 20;
 /// A chunk on its way to its homes.
 type ChunkUpload = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
+struct AbortOnDrop(tokio::task::AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
 /// Whether the stored time is past a deadline. Sweeps go by that time, and this server's clock may be behind it (rule J2).
 async fn has_cluster_passed(client: &ClusterClient, deadline_ms: u64) -> bool {
     let setting = client.setting(TIME_SETTING).await.ok().flatten();
@@ -258,13 +266,17 @@ impl ChunkedWriter {
 
     async fn send_chunk(&mut self, body: Bytes) -> Result<(), WriteError> {
         let pace = &self.client.inner.bodies.write_pace;
-        let (count_max, begun) = (self.window.bytes(pace) / CHUNK_BYTES as usize, Instant::now());
+        let round_trip = self.client.inner.handler.farthest_round_trip();
+        let (count_max, begun) = (
+            self.window.bytes(pace, round_trip) / CHUNK_BYTES as usize,
+            Instant::now(),
+        );
         while self.uploads.len() >= count_max
             && let Some(oldest) = self.uploads.pop_front()
         {
             oldest.await?;
         }
-        self.window.note_wait(pace, begun.elapsed());
+        self.window.note_wait(pace, begun.elapsed(), round_trip);
         let write = WriteChunk {
             settings: self.settings,
             owner: self.owner.clone(),
@@ -297,7 +309,7 @@ impl ChunkedWriter {
         let client = self.client.clone();
         // Spawned, so that it continues while the client's next bytes are awaited.
         let task = tokio::spawn(async move {
-            // The chunk is sent even if the client goes away, so its memory stays reserved.
+            // The chunk may be sent even if the client goes away, so its memory stays reserved.
             let _memory = (own, more);
             let answer = client.handle(NO_REQUEST_ID, CHUNK_DEADLINE_MS, Request::WriteChunk(write));
             match client.inner.bodies.write_pace.measure(answer).await {
@@ -306,7 +318,10 @@ impl ChunkedWriter {
                 _ => Err(unchanged(WriteFault::Overloaded)),
             }
         });
+        // On a thin link, the retry of a client that has timed out would wait behind its first attempt (rule Z1).
+        let abort = (!round_trip.is_zero()).then(|| AbortOnDrop(task.abort_handle()));
         self.uploads.push_back(Box::pin(async move {
+            let _abort = abort;
             task.await.unwrap_or(Err(unchanged(WriteFault::Damaged)))
         }));
         if is_alone {

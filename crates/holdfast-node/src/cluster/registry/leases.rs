@@ -9,7 +9,7 @@
 //! side of a partition could take no writes (promise P2).
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -26,6 +26,8 @@ use crate::cluster::{CachedEntry, ClusterClient, LEASE};
 
 /// How long requests wait for the lease of the registry before they read their rows instead.
 const RENEWAL_WAIT: Duration = Duration::from_millis(100);
+/// Where members are far, a lease is renewed for this long after its last use. A request would otherwise wait for that.
+const KEPT_WARM: Duration = Duration::from_secs(300);
 /// The pause after a renewal has failed. It leaves time for a second attempt before the lease ends.
 const RETRY_AFTER: Duration = Duration::from_millis(400);
 /// An older lease is renewed before it is passed on, so that its next holder can use it for a while.
@@ -52,7 +54,10 @@ impl ClusterClient {
     /// Whether the lease of the registry covers this row. The caller must take the row from the cache
     /// afterwards: one that it took before may be older than the lease.
     pub(in crate::cluster) async fn is_leased(&self, row_key: &str) -> bool {
-        let lease = self.registry_lease();
+        let (lease, is_used) = (self.registry_lease(), &self.inner.leases.is_used);
+        if !is_used.load(Ordering::Relaxed) {
+            is_used.store(true, Ordering::Relaxed);
+        }
         if lease != Lease::Fresh {
             self.begin_renewal();
         }
@@ -76,8 +81,10 @@ impl ClusterClient {
 
     /// Renews the lease in the background, unless a renewal is running or has just failed.
     fn begin_renewal(&self) {
-        let now = Instant::now();
-        if self.inner.leases.renewal.send_if_modified(|renewal| renewal.begin(now)) {
+        // A renewal may pass through the first member, and so take two round trips.
+        let (now, round_trip) = (Instant::now(), self.inner.handler.farthest_round_trip());
+        let begin = |renewal: &mut Renewal| renewal.begin(now, RENEWAL_WAIT + 2 * round_trip);
+        if self.inner.leases.renewal.send_if_modified(begin) {
             let client = self.clone();
             tokio::spawn(async move {
                 let outcome = if client.inner.handler.renew_lease().await {
@@ -86,7 +93,20 @@ impl ClusterClient {
                     Renewal::Failed { at: Instant::now() }
                 };
                 client.inner.leases.renewal.send_replace(outcome);
+                if !round_trip.is_zero() && client.inner.leases.was_used_within(KEPT_WARM) {
+                    client.renew_when_due(outcome).await;
+                }
             });
+        }
+    }
+
+    async fn renew_when_due(self, last: Renewal) {
+        let (Renewal::Idle, Some(start)) = (last, self.inner.handler.lease_start()) else {
+            return;
+        };
+        sleep_until((start + LEASE / 2).into()).await;
+        if self.registry_lease() != Lease::Fresh {
+            self.begin_renewal();
         }
     }
 
@@ -236,9 +256,9 @@ enum Renewal {
 
 impl Renewal {
     /// Returns whether the caller is to renew the lease.
-    fn begin(&mut self, now: Instant) -> bool {
+    fn begin(&mut self, now: Instant, wait: Duration) -> bool {
         let awaited_until = match *self {
-            Self::Idle => Some(now + RENEWAL_WAIT),
+            Self::Idle => Some(now + wait),
             Self::Failed { at } if now >= at + RETRY_AFTER => None,
             Self::Running { .. } | Self::Failed { .. } => return false,
         };
@@ -250,6 +270,9 @@ impl Renewal {
 #[derive(Default)]
 pub(in crate::cluster) struct Leases {
     renewal: watch::Sender<Renewal>,
+    /// Whether a request has used the lease of the registry since `used`. Requests set it without reading a clock.
+    is_used: AtomicBool,
+    used: Mutex<Option<Instant>>,
     /// For each row with a lease of its own: when the majority that confirmed it was asked.
     confirmed: RwLock<HashMap<String, Instant>>,
     /// After a timeout, no request waits for a majority before this time. One time serves all rows,
@@ -261,6 +284,14 @@ pub(in crate::cluster) struct Leases {
 }
 
 impl Leases {
+    fn was_used_within(&self, time: Duration) -> bool {
+        let mut used = self.used.lock();
+        if self.is_used.swap(false, Ordering::Relaxed) {
+            *used = Some(Instant::now());
+        }
+        used.is_some_and(|used| used.elapsed() < time)
+    }
+
     fn of_row(&self, row_key: &str) -> Lease {
         let asked_at = self.confirmed.read().get(row_key).copied();
         match Lease::since(asked_at) {
@@ -294,11 +325,11 @@ mod tests {
     #[test]
     fn one_renewal_runs_at_a_time_and_no_request_waits_for_a_retry() {
         let (mut renewal, now) = (Renewal::Idle, Instant::now());
-        assert!(renewal.begin(now) && !renewal.begin(now + LEASE));
+        assert!(renewal.begin(now, RENEWAL_WAIT) && !renewal.begin(now + LEASE, RENEWAL_WAIT));
         let awaited_until = Some(now + RENEWAL_WAIT);
         assert_eq!(renewal, Renewal::Running { awaited_until });
         renewal = Renewal::Failed { at: now };
-        assert!(!renewal.begin(now) && renewal.begin(now + RETRY_AFTER));
+        assert!(!renewal.begin(now, RENEWAL_WAIT) && renewal.begin(now + RETRY_AFTER, RENEWAL_WAIT));
         assert_eq!(renewal, Renewal::Running { awaited_until: None });
     }
 }

@@ -141,15 +141,15 @@ async fn receive_message(reader: &mut FrameReader) -> Result<JoinMessage, Challe
     }
 }
 
-/// Refuses a node whose newest format level is below this one. A release that does not know the question disconnects.
+/// Returns a node's newest format level, or refuses the node if that is below this one. A release that does not know the question disconnects.
 pub async fn require_level(
     level_min: u16,
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
-) -> Result<(), ChallengeFailure> {
+) -> Result<u32, ChallengeFailure> {
     send_message(writer, &JoinMessage::AskLevel).await?;
     match receive_message(reader).await {
-        Ok(JoinMessage::Level(level)) if level >= level_min.into() => Ok(()),
+        Ok(JoinMessage::Level(level)) if level >= level_min.into() => Ok(level),
         _ => Err(ChallengeFailure::Later(format!(
             "the cluster uses versions or several disks for each node, or erasure coding, and the node did not confirm \
              format level {level_min}; upgrade it"

@@ -53,6 +53,9 @@ pub(crate) trait Admitter: Send + Sync + 'static {
         1
     }
 
+    /// Takes the format level that a node is known to have, before it registers.
+    fn note_level(&self, _level: u32) {}
+
     /// Makes the node's id durable. Returns it with the message `Registered`.
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure>;
     /// Waits until the node can start, and returns what it needs for that.
@@ -139,9 +142,10 @@ impl JoinService {
     ) -> Result<(), ChallengeFailure> {
         let applicant = challenge(&self.admitter.proof_keys().await?, reader, writer).await?;
         drop(unproved);
-        if let level_min @ 2.. = self.admitter.level_min() {
-            require_level(level_min, reader, writer).await?;
-        }
+        self.admitter.note_level(match self.admitter.level_min() {
+            level_min @ 2.. => require_level(level_min, reader, writer).await?,
+            _ => 1,
+        });
         let (node, registered) = self.admitter.register(&applicant).await?;
         send_message(writer, &registered).await?;
         let answer = tokio::select! {

@@ -102,6 +102,13 @@ impl Founder {
         self.registrar.level_min.store(level_min, Ordering::Relaxed);
     }
 
+    /// Returns a test of whether all nodes that have registered are known to have this format level. They are only
+    /// asked after [`Self::require_level`].
+    pub fn all_have_level(&self, level: u16) -> impl Fn() -> bool + use<> {
+        let registrar = self.registrar.clone();
+        move || registrar.lowest_level.load(Ordering::Relaxed) >= level.into()
+    }
+
     /// The token that the operator gives to the other nodes.
     #[must_use]
     pub fn token(&self) -> JoinToken {

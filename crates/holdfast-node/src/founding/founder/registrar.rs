@@ -19,7 +19,7 @@ use holdfast_core::types::ids::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -38,6 +38,8 @@ pub struct Registrar {
     progress: watch::Sender<FoundingProgress>,
     /// The lowest format level that a node may register with.
     pub(super) level_min: AtomicU16,
+    /// All nodes that have registered are known to have this format level.
+    pub lowest_level: AtomicU32,
 }
 
 impl std::fmt::Debug for Registrar {
@@ -64,6 +66,10 @@ impl Admitter for Registrar {
 
     fn level_min(&self) -> u16 {
         self.level_min.load(Ordering::Relaxed)
+    }
+
+    fn note_level(&self, level: u32) {
+        self.lowest_level.fetch_min(level, Ordering::Relaxed);
     }
 
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
@@ -94,7 +100,10 @@ impl Admitter for Registrar {
 impl Registrar {
     pub fn new(data: PathBuf, state: FoundingState, secret: Option<&SharedSecret>) -> Arc<Self> {
         let (progress, _) = watch::channel(FoundingProgress::of(&state));
+        // The levels of the nodes that registered before a restart are not stored.
+        let lowest_level = if state.registrations.len() > 1 { 1 } else { u32::MAX };
         Arc::new(Self {
+            lowest_level: AtomicU32::new(lowest_level),
             data,
             secret: secret.cloned(),
             state: Mutex::new(state),

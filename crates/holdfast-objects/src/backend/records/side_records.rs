@@ -118,7 +118,7 @@ impl KeyLines {
     pub(crate) fn apply(&self, sibling: &Sibling, headers: &mut StoredHeaders) {
         for (header, side) in self.0.iter().filter(|(header, _)| !sibling.content.is_amended(*header)) {
             match side.text_of(sibling) {
-                Some(text) if text.is_empty() => headers.retain(|(name, _)| name != header.name()),
+                Some("") => headers.retain(|(name, _)| name != header.name()),
                 Some(text) => object_headers::set(headers, header.name(), text.to_owned()),
                 None => {}
             }

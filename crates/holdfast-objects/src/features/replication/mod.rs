@@ -9,6 +9,7 @@
 //! | `key_state.rs` | reads a key, and decides what the target must get |
 //! | `deletions.rs` | demands the evidence for each deletion at the target |
 //! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
+//! | `pacing.rs` | keeps the bodies within the limit on the zone's uplink |
 //! | `replica_key.rs` | lifts the holds, and removes or outranks the versions, that only a replica still has |
 //! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
 //! | `differences.rs` | names the keys for which the target serves something else |
@@ -35,6 +36,7 @@ mod key_state;
 mod late_requests;
 mod lease;
 pub mod ledger;
+mod pacing;
 mod pass;
 mod queue;
 mod queued_key;

@@ -19,6 +19,7 @@ use http::Method;
 use parking_lot::Mutex;
 
 use super::key_state::{KeyReader, KeyState, tick_of};
+use super::pacing::paced;
 use super::state::ReplicationProgress;
 use super::target::{ReplicationTarget, SendError, SendResult, TargetCall, origin_id, shortened};
 use crate::features::imports::state::Amount;
@@ -294,6 +295,8 @@ impl ReplicaWrites<'_> {
     }
 
     async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<(Vec<VersionReceipt>, StreamEnd)> {
+        // This waits for what earlier requests have booked beyond their pauses (rule Z4).
+        self.target.backend.client.await_uplink(0).await;
         let (frames, end) = post_frames(self.target, &self.reader.bucket, self.read_ms, frames).await?;
         if let Some(id) = &end.replica {
             let now_ms = self.reader.backend.agreed_ms();
@@ -336,7 +339,7 @@ async fn post_frames(
         method: Method::POST,
         query: vec![(REPLICA_PARAMETER, String::new())],
         headers: vec![("content-type".into(), CONTENT_TYPE.into())],
-        body: Some(pieces.boxed()),
+        body: Some(paced(&target.backend, pieces.boxed())),
         ..TargetCall::default()
     };
     read_frames(target.send(call).await?.successful()?.body)

@@ -231,6 +231,9 @@ impl StoreWrites<'_> {
         }
         call.headers
             .push(("content-md5".into(), binary::base64(&md5.finalize())));
+        // The wait precedes the request, so that no timeout runs meanwhile (rule Z4).
+        let bytes: usize = pieces.iter().map(Bytes::len).sum();
+        self.target.backend.client.await_uplink(bytes).await;
         call.pieces = pieces;
         self.target.send(call).await?.successful()
     }

@@ -13,6 +13,7 @@ use holdfast_client::types::layout::{
     ChangePhase, ChangePreview, ChangeRequest, DEFAULT_COPIES_KEY, LayoutStatus, MemberReplacement, MemberShare,
     MemberUpdate, PreviewedBucket, PreviewedMember,
 };
+use holdfast_client::types::zones::{ChangeWithZones, SECOND_ZONE_WORDS, ZoneTuning};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
@@ -115,15 +116,23 @@ pub enum LayoutCommand {
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Set how fast data move, and when the autopilot replaces a dead member
+    /// Set how fast data move, when the autopilot replaces a dead member, and whether writes wait for a second zone
     Tune {
         /// What each host sends, and receives, in a second at most, or `off`. At first 64MiB, for each disk of a
         /// host that has several
-        #[arg(long, value_name = "SIZE", value_parser = throttle, required_unless_present = "autopilot")]
+        #[arg(long, value_name = "SIZE", value_parser = throttle, required_unless_present_any = ["autopilot", "second_zone", "uplink"])]
         throttle: Option<u64>,
         /// Replace a member that is dead for this long, or `off`. At first 1h
         #[arg(long, value_name = "DURATION", value_parser = autopilot)]
         autopilot: Option<u32>,
+        /// wait: a write waits for a second zone, but a zone that is cut off takes writes alone. require: that zone
+        /// refuses them. off: a write may be acknowledged in one zone
+        #[arg(long, value_name = "RULE", value_parser = SECOND_ZONE_WORDS)]
+        second_zone: Option<String>,
+        /// What repairs, moves and replication send out of each zone in a second at most, in bytes such as 2MB, or
+        /// `off`. At first off
+        #[arg(long, value_name = "SIZE", value_parser = uplink)]
+        uplink: Option<u64>,
         #[command(flatten)]
         how: ChangeArgs,
     },
@@ -165,6 +174,15 @@ fn throttle(text: &str) -> Result<u64, &'static str> {
     }
 }
 
+/// Links are sold in bits, so `16Mb` must not pass for eight times that rate.
+fn uplink(text: &str) -> Result<u64, &'static str> {
+    let means_bits = ["Kb", "Mb", "Gb"]
+        .iter()
+        .any(|unit| text.trim_end_matches("/s").ends_with(unit));
+    let rate = throttle(text).ok().filter(|_| !means_bits);
+    rate.ok_or("write bytes, not bits, like 2MB for 16 Mbit/s, or `off` for no limit")
+}
+
 fn autopilot(text: &str) -> Result<u32, String> {
     let seconds = or_off(text, duration::seconds)?.0.unwrap_or(0);
     u32::try_from(seconds).map_err(|_| "write at most 365d, or `off`".to_owned())
@@ -204,7 +222,7 @@ fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recove
 }
 
 pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
-    let mut request = ChangeRequest::default();
+    let (mut request, mut zones) = (ChangeRequest::default(), ZoneTuning::default());
     let how = match command {
         LayoutCommand::Layout { wait, rest } => return show(&rest, wait, json).await,
         LayoutCommand::Add { names, how } => {
@@ -278,13 +296,16 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
         LayoutCommand::Tune {
             throttle,
             autopilot,
+            second_zone,
+            uplink,
             how,
         } => {
             (request.move_bytes_per_s, request.replace_after_s) = (throttle, autopilot);
+            (zones.second_zone, zones.uplink_bytes_per_s) = (second_zone, uplink);
             how
         }
     };
-    change(request, &how, json).await
+    change(request, zones, &how, json).await
 }
 
 /// Runs `bucket set --erasure`.
@@ -293,7 +314,7 @@ pub async fn set_bucket_code(bucket: String, code: String, how: &ChangeArgs, jso
         erasure: [(bucket, code)].into(),
         ..ChangeRequest::default()
     };
-    change(request, how, json).await
+    change(request, ZoneTuning::default(), how, json).await
 }
 
 async fn read_status(rest: &RestClient) -> Result<RestAnswer<LayoutStatus>, Failure> {
@@ -318,18 +339,23 @@ async fn show(args: &RestArgs, waits: bool, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-async fn change(mut request: ChangeRequest, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+async fn change(mut request: ChangeRequest, zones: ZoneTuning, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
     request.ignore_space = how.ignore_space;
     let (rest, mut out) = (how.rest.client()?, Printer::for_changes(json));
     let before = read_status(&rest).await?;
     if request.default_erasure.is_some() || !request.erasure.is_empty() {
         erasure::require_support(&before)?;
     }
-    let mut previews = 0;
+    if zones != ZoneTuning::default() && before.json().get("second_zone").is_none() {
+        let why = "the node runs a release without settings for zones";
+        return Err(Failure::new(why, "upgrade all nodes"));
+    }
+    let whole = ChangeWithZones { change: request, zones };
+    let (request, mut previews) = (&whole.change, 0_u32);
     let (previewed, applied) = loop {
         previews += 1;
         let previewed = rest
-            .preview_layout_change(&request)
+            .preview_change_with_zones(&whole)
             .await
             .map_err(|error| Failure::from(error).changes(Changes::None))?;
         out.lines(output::preview_text(&field!(previewed.preview)), || {
@@ -338,7 +364,7 @@ async fn change(mut request: ChangeRequest, how: &ChangeArgs, json: bool) -> Res
         out.flush()?;
         let codes = previewed.preview.erasure.as_ref();
         let is_repeated = codes.is_some_and(|codes| codes.changes_nothing);
-        if is_repeated && !how.dry_run && !how.no_wait && erasure::is_converting(&request, &before) {
+        if is_repeated && !how.dry_run && !how.no_wait && erasure::is_converting(request, &before) {
             let status = wait::until(&[ChangePhase::Idle], &how.rest, &before, before.epoch, json).await?;
             out.line("The conversion has ended.", || status.into_json())?;
             return out.finish();

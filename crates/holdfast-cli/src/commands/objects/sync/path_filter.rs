@@ -14,6 +14,12 @@ impl PathFilter {
     /// An `--exclude` that ends in a slash or in a plain name also covers all that is in a folder of that name. `*.d` does
     /// not, because it is meant for files. Nor does an `--include`, because rsync's `--include '*/'` selects no files.
     pub fn new(exclude: Vec<String>, include: Vec<String>) -> Self {
+        // As in rsync, `./a` and `/a` mean `a` at the top, and `**/a` means it at any depth. Keys may begin with a slash.
+        let also_at_top = |pattern: String| {
+            let at_top = ["./", "/", "**/"].iter().find_map(|start| pattern.strip_prefix(start));
+            let at_top = at_top.filter(|rest| !rest.is_empty()).map(str::to_owned);
+            at_top.into_iter().chain([pattern])
+        };
         let with_contents = |pattern: String| {
             let may_be_folder = pattern
                 .rsplit('/')
@@ -23,7 +29,11 @@ impl PathFilter {
             contents.into_iter().chain([pattern])
         };
         Self {
-            exclude: exclude.into_iter().flat_map(with_contents).collect(),
+            exclude: exclude
+                .into_iter()
+                .flat_map(also_at_top)
+                .flat_map(with_contents)
+                .collect(),
             include,
         }
     }
@@ -96,6 +106,9 @@ mod tests {
         let patterns = PathFilter::new(vec!["cache/".to_owned()], vec!["*/".to_owned()]);
         let paths = ["cache/a", "cache/sub/b", "cache", "cached/a"];
         assert_eq!(paths.map(|path| patterns.includes(path)), [false, false, true, true]);
+        for spelling in ["./.git", "/.git", "**/.git"] {
+            assert!(!PathFilter::new(vec![spelling.to_owned()], Vec::new()).includes(".git/HEAD"));
+        }
         let patterns = PathFilter::new([".git", "*/.git", "*.d"].map(str::to_owned).into(), Vec::new());
         let paths = [".git", ".git/HEAD", "a/.git/HEAD", "a.d", ".gitignore", "conf.d/a"];
         assert_eq!(

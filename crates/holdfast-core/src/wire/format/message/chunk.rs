@@ -215,6 +215,7 @@ fn write_piece_reply(to: &mut Encoder, reply: &PieceReply) {
             chunk.write(to);
             outcome.write(to);
         }
+        PieceReply::InTransit => to.u8(4),
     }
 }
 
@@ -232,6 +233,7 @@ fn read_piece_reply(from: &mut Decoder<'_>, payload: &mut Payload) -> Result<Pie
         },
         2 => PieceReply::Confirmed(Field::read(from)?),
         3 => PieceReply::Made(Field::read(from)?, Field::read(from)?),
+        4 => PieceReply::InTransit,
         tag => {
             let what = "reply about a piece";
             return Err(DecodeError::BadTag { what, tag });

@@ -1,0 +1,53 @@
+//! Passes the runtime's reports on links to the operations that they concern, also on other members (rule Z1).
+
+use super::{Node, Turn};
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
+use crate::wire::DAMAGE_LEVEL;
+use crate::wire::effect::Effect;
+use crate::wire::link::{LinkReport, Transfer};
+use crate::wire::message::OpId;
+use crate::wire::piece_message::PieceReply;
+
+impl Node {
+    /// The round trip to the farthest member that is up, in microseconds. 0: none is far (rule Z3).
+    #[must_use]
+    pub fn farthest_us(&self) -> u64 {
+        self.membership.links.farthest_us(|node| self.membership.is_up(node))
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn take_link_report(&mut self, node: NodeId, report: LinkReport) {
+        if self.step.is_planted(Planted::TransitIgnored) {
+            return;
+        }
+        let io = self.step.io_mut();
+        for transfer in io.membership.links.take_report(node, report, io.now.mono_us) {
+            if let Transfer::Reply(op) = transfer
+                && self.step.membership().is_known_to_have(node, DAMAGE_LEVEL)
+            {
+                self.step.reply_about_piece(node, op, PieceReply::InTransit);
+            }
+        }
+    }
+
+    /// The workers of one machine may be slow to answer a ping, but no link lies between them.
+    pub(super) fn note_ping(&mut self, node: NodeId, round_trip_us: u64) {
+        if !self.step.is_on_this_host(node) {
+            self.step.io_mut().membership.links.note_ping(node, round_trip_us);
+        }
+    }
+
+    /// Takes back the pieces that an operation has queued, now that no answer can reach it.
+    pub(super) fn withdraw(&mut self, op: OpId, was_acknowledged: bool) {
+        for to in self.step.io_mut().membership.links.end_operation(op) {
+            self.step.emit(Effect::Withdraw {
+                to,
+                op,
+                was_acknowledged,
+            });
+        }
+    }
+}

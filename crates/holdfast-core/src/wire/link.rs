@@ -1,0 +1,57 @@
+//! What the runtime tells the core about the links to other members (rules Z1, Z3).
+//!
+//! A link that keeps up causes no report. Otherwise the runtime names the messages that are still on their way, a few
+//! times a second, and the core does not count that time against their timeouts.
+
+use alloc::vec::Vec;
+
+use crate::wire::message::{Message, OpId};
+use crate::wire::piece_message::{PieceReply, PieceRequest};
+
+/// The time between two reports on a link, in microseconds. No younger message causes one.
+pub const REPORT_EVERY_US: u64 = 250_000;
+
+/// No operation waits longer for a link, in microseconds. At 5 Mbit/s that allows a queue of 375 MB.
+pub(crate) const TRANSIT_US_MAX: u64 = 600_000_000;
+
+/// A member is *far* from this round trip on, in microseconds. Within one building it is well below a millisecond.
+pub const FAR_US: u64 = 5_000;
+
+/// A message with bytes of objects. It may be long on its way, and is expensive to send twice.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Transfer {
+    /// An operation of the sender writes a record.
+    Record(OpId),
+    /// An operation of the sender writes a copy or a fragment. It holds those bytes until it withdraws the message.
+    Piece(OpId),
+    /// An operation of the receiver has asked for a range of a chunk.
+    Reply(OpId),
+}
+
+impl Transfer {
+    #[must_use]
+    pub fn of(message: &Message) -> Option<Self> {
+        match message {
+            Message::Write(write) => Some(Self::Record(write.op)),
+            Message::WriteChunk { op, .. } => Some(Self::Piece(*op)),
+            Message::Piece { op, ask } if matches!(**ask, PieceRequest::Write(..)) => Some(Self::Piece(*op)),
+            Message::ReadChunkReply { op, result: Ok(_) } => Some(Self::Reply(*op)),
+            Message::PieceReply { op, reply } if matches!(**reply, PieceReply::Read { result: Ok(_), .. }) => {
+                Some(Self::Reply(*op))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The transfers to one member that its machine has not received yet.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct LinkReport {
+    pub transfers: Vec<Transfer>,
+    /// The age of the oldest one, in microseconds.
+    pub waited_us: u64,
+    /// How long the member's machine has acknowledged no byte, in microseconds. At most `waited_us`.
+    pub idle_us: u64,
+    /// Further transfers, which wait for the limit on background work and not for the link (rule Z4).
+    pub held: Vec<Transfer>,
+}

@@ -1,0 +1,62 @@
+//! Keeps the bodies that replication sends within the limit on the zone's uplink (rule Z4).
+//!
+//! **Invariant**: a wait of any length comes only before a request, where no timeout runs and the lease is still renewed.
+//!
+//! **Weak**: another store gets each part at full speed after the wait, so the limit holds only on average. Every target
+//! counts as outside the zone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_core::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt, stream};
+use tokio::time::timeout;
+
+use super::target::SendResult;
+use crate::backend::Backend;
+
+/// A stream pauses after this many bytes, which take half a second at the lowest limit.
+const SLICE_BYTES: usize = 32 << 10;
+/// Repairs may have booked the uplink for minutes, but both ends give a silent request up. The slice stays booked, so
+/// the next request waits for the rest.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+type BodyStream = BoxStream<'static, SendResult<Bytes>>;
+
+/// The same body, slowed down if there is a limit.
+pub(super) fn paced(backend: &Arc<Backend>, body: BodyStream) -> BodyStream {
+    let limit = backend
+        .server
+        .node()
+        .map(|node| node.layout().settings().zones.uplink_bytes_per_s);
+    if limit.unwrap_or(0) == 0 {
+        return body;
+    }
+    let (backend, mut unpaused_bytes) = (Arc::clone(backend), 0_usize);
+    let book = move |slice: SendResult<Bytes>| {
+        let (backend, bytes) = (Arc::clone(&backend), slice.as_ref().map_or(0, Bytes::len));
+        let pauses = unpaused_bytes + bytes >= SLICE_BYTES;
+        unpaused_bytes = if pauses { 0 } else { unpaused_bytes + bytes };
+        async move {
+            if pauses {
+                let _ = timeout(PAUSE_MAX, backend.client.await_uplink(bytes)).await;
+            } else {
+                // The first poll books the bytes.
+                let _ = backend.client.await_uplink(bytes).now_or_never();
+            }
+            slice
+        }
+    };
+    body.flat_map(|piece| stream::iter(slices(piece))).then(book).boxed()
+}
+
+fn slices(piece: SendResult<Bytes>) -> Vec<SendResult<Bytes>> {
+    match piece {
+        Ok(bytes) => bytes
+            .chunks(SLICE_BYTES)
+            .map(|slice| Ok(bytes.slice_ref(slice)))
+            .collect(),
+        Err(error) => vec![Err(error)],
+    }
+}

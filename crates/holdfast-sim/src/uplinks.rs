@@ -1,0 +1,164 @@
+//! Sites that lie apart, each behind an uplink with a limited rate (rules Z1 to Z4).
+//!
+//! An uplink sends one transfer at a time: records first, and then the pieces of clients. Other messages overtake them, as they do on a
+//! connection of their own. The queues report to their nodes as the runtime's do.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use holdfast_core::types::disk_class::DiskClass;
+use holdfast_core::wire::format::message::encode;
+use holdfast_core::wire::link::{LinkReport, REPORT_EVERY_US, Transfer};
+use holdfast_core::wire::message::{Envelope, OpId};
+
+/// What lies between the sites.
+#[derive(Clone, Copy, Debug)]
+pub struct WideArea {
+    pub round_trip_us: u64,
+    pub bytes_per_s: u64,
+}
+
+#[derive(Debug)]
+pub struct QueuedTransfer {
+    pub from: usize,
+    pub to: usize,
+    pub envelope: Envelope,
+    transfer: Transfer,
+    queued_us: u64,
+}
+
+#[derive(Debug, Default)]
+struct Uplink {
+    /// With the time at which its last byte leaves.
+    sending: Option<(QueuedTransfer, u64)>,
+    waiting: VecDeque<QueuedTransfer>,
+}
+
+#[derive(Debug)]
+pub struct Uplinks {
+    pub wide_area: WideArea,
+    /// The site of each machine.
+    sites: Vec<usize>,
+    uplinks: BTreeMap<usize, Uplink>,
+    report_us: u64,
+    /// The bytes of all transfers that have left their sites.
+    pub crossed_bytes: u64,
+}
+
+impl Uplinks {
+    #[must_use]
+    pub const fn new(wide_area: WideArea, sites: Vec<usize>) -> Self {
+        Self {
+            wide_area,
+            sites,
+            uplinks: BTreeMap::new(),
+            report_us: 0,
+            crossed_bytes: 0,
+        }
+    }
+
+    /// A process without a site, such as a gateway, is near all members.
+    #[must_use]
+    pub fn are_apart(&self, from: usize, to: usize) -> bool {
+        (self.sites.get(from).zip(self.sites.get(to))).is_some_and(|(one, other)| one != other)
+    }
+
+    #[must_use]
+    pub fn round_trip_us(&self, from: usize, to: usize) -> u64 {
+        u64::from(self.are_apart(from, to)) * self.wide_area.round_trip_us
+    }
+
+    /// Queues a transfer between sites, and gives any other message back.
+    pub fn queue(&mut self, now_us: u64, from: usize, to: usize, envelope: Envelope) -> Option<Envelope> {
+        let Some(transfer) = Transfer::of(&envelope.message).filter(|_| self.are_apart(from, to)) else {
+            return Some(envelope);
+        };
+        if self.next_us().is_none() {
+            self.report_us = now_us + REPORT_EVERY_US;
+        }
+        let queued = QueuedTransfer {
+            from,
+            to,
+            envelope,
+            transfer,
+            queued_us: now_us,
+        };
+        self.uplinks
+            .entry(self.sites[from])
+            .or_default()
+            .waiting
+            .push_back(queued);
+        self.begin_next(self.sites[from], now_us);
+        None
+    }
+
+    fn begin_next(&mut self, site: usize, now_us: u64) {
+        let uplink = self.uplinks.entry(site).or_default();
+        let rank = |it: &QueuedTransfer| {
+            let is_piece = !matches!(it.transfer, Transfer::Record(_));
+            (is_piece, DiskClass::of_request(it.envelope.header.request))
+        };
+        let first = uplink.waiting.iter().enumerate().min_by_key(|(_, it)| rank(it));
+        let at = first.map_or(0, |(at, _)| at);
+        if uplink.sending.is_none()
+            && let Some(next) = uplink.waiting.remove(at)
+        {
+            let (head, payload) = encode(&next.envelope);
+            let bytes = (head.len() + payload.len()) as u64;
+            self.crossed_bytes += bytes;
+            uplink.sending = Some((next, now_us + bytes * 1_000_000 / self.wide_area.bytes_per_s));
+        }
+    }
+
+    pub fn withdraw(&mut self, from: usize, to: usize, op: OpId) {
+        for uplink in self.uplinks.values_mut() {
+            (uplink.waiting).retain(|it| (it.from, it.to, it.transfer) != (from, to, Transfer::Piece(op)));
+        }
+    }
+
+    /// Loses all that a process has queued, and all that is queued for it.
+    pub fn end_process(&mut self, now_us: u64, machine: usize) {
+        let is_lost = |it: &QueuedTransfer| it.from == machine || it.to == machine;
+        for site in Vec::from_iter(self.uplinks.keys().copied()) {
+            let uplink = self.uplinks.entry(site).or_default();
+            uplink.waiting.retain(|it| !is_lost(it));
+            uplink.sending.take_if(|(it, _)| is_lost(it));
+            self.begin_next(site, now_us);
+        }
+    }
+
+    /// When a transfer leaves or reports are due. `None`: all queues are empty.
+    #[must_use]
+    pub fn next_us(&self) -> Option<u64> {
+        let ends = self
+            .uplinks
+            .values()
+            .filter_map(|uplink| Some(uplink.sending.as_ref()?.1));
+        ends.min().map(|end_us| end_us.min(self.report_us))
+    }
+
+    /// Takes a transfer whose last byte has left.
+    pub fn take_sent(&mut self, now_us: u64) -> Option<QueuedTransfer> {
+        let (site, (sent, _)) = (self.uplinks.iter_mut())
+            .find_map(|(site, uplink)| Some((*site, uplink.sending.take_if(|(_, end_us)| *end_us <= now_us)?)))?;
+        self.begin_next(site, now_us);
+        Some(sent)
+    }
+
+    /// The reports that are due, by sender and receiver. The caller drops those of links that do not move.
+    pub fn take_reports(&mut self, now_us: u64) -> BTreeMap<(usize, usize), LinkReport> {
+        let mut reports = BTreeMap::new();
+        if now_us < self.report_us {
+            return reports;
+        }
+        self.report_us = now_us + REPORT_EVERY_US;
+        for uplink in self.uplinks.values() {
+            for it in uplink.sending.iter().map(|(it, _)| it).chain(&uplink.waiting) {
+                let report: &mut LinkReport = reports.entry((it.from, it.to)).or_default();
+                report.transfers.push(it.transfer);
+                report.waited_us = report.waited_us.max(now_us - it.queued_us);
+            }
+        }
+        reports.retain(|_, report| report.waited_us >= REPORT_EVERY_US);
+        reports
+    }
+}

@@ -1,0 +1,222 @@
+//! Three sites of two nodes, each behind a thin uplink (rules Z1 to Z3). Bodies and rates are a hundredth of real ones, so a
+//! chunk takes as long as 4 MiB at 20 Mbit/s.
+
+use bytes::Bytes;
+use holdfast_core::layout::{Layout, Member, ZoneSettings};
+use holdfast_core::node::Input;
+use holdfast_core::types::erasure::Code;
+use holdfast_core::types::ids::{ChunkId, PartId};
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::quorum::ZoneRule;
+use holdfast_core::wire::request::{Answer, PutOutcome, ReadChunk, Request, WriteChunk};
+use holdfast_sim::uplinks::WideArea;
+
+use crate::busy_disks::BUCKET;
+use crate::one_key::register_bucket;
+use crate::planted::holds_only_without;
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, put};
+
+const CHUNK_BYTES: usize = 40 << 10;
+const THIN: WideArea = WideArea {
+    round_trip_us: 50_000,
+    bytes_per_s: 25_000,
+};
+
+/// The nodes 0 and 1 are the first site.
+fn layout(rule: ZoneRule) -> Layout {
+    let members = (0..6).map(|at| Member {
+        zone: format!("z{}", at / 2),
+        ..member(at + 1)
+    });
+    let zones = ZoneSettings {
+        rule,
+        ..ZoneSettings::default()
+    };
+    Layout::new(members.collect(), PARTITION_BITS).with_zone_settings(zones)
+}
+
+fn spread(layout: Layout, fault: Option<Planted>) -> SmallCluster {
+    let mut cluster = SmallCluster::founded(layout, fault, |config| config.block_bytes = 1_024);
+    register_bucket(&mut cluster, "bucket", BUCKET);
+    cluster.pass_ms(20_000);
+    cluster.spread(THIN);
+    cluster.deadline_ms = 60_000;
+    cluster
+}
+
+fn copies(fault: Option<Planted>) -> (SmallCluster, ()) {
+    (spread(layout(ZoneRule::Counted), fault), ())
+}
+
+fn coded(fault: Option<Planted>) -> (SmallCluster, ()) {
+    let coded = layout(ZoneRule::Counted).with_default_code(Code::new(4, 2).expect("a code"));
+    (spread(coded.expect("the code fits").with_raised_default(), fault), ())
+}
+
+const fn chunk(number: u128) -> ChunkId {
+    ChunkId {
+        part: PartId(number + 1),
+        index: 0,
+    }
+}
+
+/// Writes so many chunks at once through the first node. Returns whether all succeed.
+fn write_chunks(cluster: &mut SmallCluster, count: u128) -> bool {
+    for number in 0..count {
+        let write = WriteChunk {
+            settings: BUCKET,
+            owner: key("k"),
+            id: chunk(number),
+            commit_deadline_ms: u64::MAX,
+            body: Bytes::from_static(&[7; CHUNK_BYTES]),
+        };
+        cluster.begin(number + 100, 0, Request::WriteChunk(write));
+    }
+    cluster.pass_ms(150_000);
+    cluster.answers() == vec![Answer::ChunkWritten; count as usize]
+}
+
+/// The bytes that have left their sites since the last call, for each byte of so many chunks.
+fn take_crossed(cluster: &mut SmallCluster, chunks: usize) -> f64 {
+    let bytes = std::mem::take(&mut cluster.uplinks.as_mut().expect("sites").crossed_bytes);
+    bytes as f64 / (chunks * CHUNK_BYTES) as f64
+}
+
+fn cut_off(cluster: &mut SmallCluster, site: usize) {
+    for (inside, outside) in (0..36).map(|pair| (pair / 6, pair % 6)) {
+        if inside / 2 == site && outside / 2 != site {
+            cluster.part(inside, outside);
+        }
+    }
+}
+
+fn small_put(cluster: &mut SmallCluster, number: u128) -> Option<PutOutcome> {
+    match cluster.ask_as(number + 100, 0, put(BUCKET, key(&number.to_string()))) {
+        Answer::Put(outcome) => Some(outcome),
+        _ => None,
+    }
+}
+
+/// The last chunk waits longer than its deadline.
+#[test]
+fn each_copy_crosses_a_thin_link_once() {
+    holds_only_without(Planted::TransitIgnored, copies, |cluster, ()| {
+        write_chunks(cluster, 30) && (2.0..2.05).contains(&take_crossed(cluster, 30))
+    });
+}
+
+#[test]
+fn a_thin_link_is_no_reason_to_give_up_a_code() {
+    holds_only_without(Planted::TransitIgnored, coded, |cluster, ()| {
+        write_chunks(cluster, 30) && (1.0..1.1).contains(&take_crossed(cluster, 30))
+    });
+}
+
+#[test]
+fn a_returning_site_fetches_each_missed_chunk_once() {
+    holds_only_without(Planted::TransitIgnored, copies, |cluster, ()| {
+        cut_off(cluster, 2);
+        let is_written = write_chunks(cluster, 8);
+        take_crossed(cluster, 8);
+        (0..8).for_each(|pair| cluster.join(4 + pair % 2, pair / 2));
+        cluster.pass_ms(120_000);
+        let has_hints = cluster
+            .nodes
+            .iter()
+            .flat_map(|(node, _)| node.hints())
+            .any(|owed| owed.count > 0);
+        is_written && !has_hints && (1.0..1.1).contains(&take_crossed(cluster, 8))
+    });
+}
+
+#[test]
+fn reads_of_fragments_are_not_repeated_while_they_wait_for_the_link() {
+    let (mut cluster, ()) = coded(None);
+    assert!(write_chunks(&mut cluster, 30));
+    take_crossed(&mut cluster, 30);
+    for number in 0..30 {
+        let read = ReadChunk {
+            settings: BUCKET,
+            id: chunk(number),
+            from: 0,
+            length: CHUNK_BYTES as u32,
+            chunk_length: Some(CHUNK_BYTES as u32),
+        };
+        cluster.begin(number + 200, 0, Request::ReadChunk(read));
+    }
+    cluster.pass_ms(120_000);
+    assert!(cluster.answers() == vec![Answer::ChunkRead(Bytes::from_static(&[7; CHUNK_BYTES])); 30]);
+    let crossed = take_crossed(&mut cluster, 30);
+    assert!(crossed < 0.8, "{crossed}");
+}
+
+#[test]
+fn with_one_site_down_a_put_waits_for_the_other() {
+    holds_only_without(Planted::AcknowledgedInOneZone, copies, |cluster, ()| {
+        cut_off(cluster, 2);
+        // The stand-ins of the second site are down, too, so that the first site's are chosen.
+        let (absent, present) = (3, 2);
+        cluster.isolate(absent);
+        (0..40).all(|number| {
+            let begun_ms = cluster.passed_ms();
+            let outcome = small_put(cluster, number).expect("acknowledged");
+            let mut holders = outcome
+                .written
+                .iter()
+                .chain(outcome.hinted.iter().map(|(_, node)| node));
+            holders.any(|node| *node == node_at(present))
+                && cluster.passed_ms() - begun_ms < 3 * THIN.round_trip_us / 2_000
+        })
+    });
+}
+
+#[test]
+fn a_site_that_is_alone_takes_writes_unless_a_second_zone_is_required() {
+    for (rule, is_taken) in [(ZoneRule::Counted, true), (ZoneRule::Required, false)] {
+        let mut cluster = spread(layout(rule), None);
+        let promised_zones =
+            |cluster: &SmallCluster| Vec::from_iter(cluster.nodes.iter().map(|(node, _)| node.budget().zones));
+        assert_eq!(promised_zones(&cluster), [1; 6]);
+        cut_off(&mut cluster, 0);
+        assert!((0..20).all(|number| small_put(&mut cluster, number).is_some() == is_taken));
+        assert_eq!(promised_zones(&cluster), [0; 6]);
+        (0..8).for_each(|pair| cluster.join(pair % 2, 2 + pair / 2));
+        cluster.pass_ms(120_000);
+        assert_eq!(promised_zones(&cluster), [1; 6]);
+    }
+}
+
+#[test]
+fn no_zone_is_promised_while_zones_do_not_count() {
+    assert_eq!(spread(layout(ZoneRule::Ignored), None).nodes[0].0.budget().zones, 0);
+}
+
+#[test]
+fn a_copy_is_read_from_the_nearer_site() {
+    let (mut cluster, ()) = copies(None);
+    assert!(write_chunks(&mut cluster, 12));
+    cluster.uplinks = None;
+    cluster.latency_us = |from, to| if from / 2 == 1 || to / 2 == 1 { 100_000 } else { 10_000 };
+    for other in 2..6 {
+        (0..4).for_each(|_| {
+            cluster.feed(
+                0,
+                Input::Pinged(node_at(other), if other < 4 { 200_000 } else { 20_000 }),
+            )
+        });
+    }
+    cluster.isolate(1);
+    for number in 0..12 {
+        let (begun_ms, id) = (cluster.passed_ms(), chunk(number));
+        let (settings, from, length, chunk_length) = (BUCKET, 0, 1, None);
+        let read = ReadChunk {
+            settings,
+            id,
+            from,
+            length,
+            chunk_length,
+        };
+        assert!(matches!(cluster.ask(0, Request::ReadChunk(read)), Answer::ChunkRead(_)));
+        assert!(cluster.passed_ms() - begun_ms <= 20);
+    }
+}
