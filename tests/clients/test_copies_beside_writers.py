@@ -470,7 +470,8 @@ def test_a_copy_in_parts_onto_itself_undoes_no_change_of_tags(site, is_versioned
     tagger.create_bucket(Bucket="photos")
     if is_versioned:
         tagger.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
-    copier.meta.events.register("before-sign.s3.CompleteMultipartUpload", lambda request, **_: request.headers.add_header(SAME_TAGS, "true"))
+    event = "before-sign.s3.CompleteMultipartUpload"
+    copier.meta.events.register(event, lambda request, **_: request.headers.add_header(SAME_TAGS, "true"))
 
     def begin(key):
         at = {"Bucket": "photos", "Key": key}

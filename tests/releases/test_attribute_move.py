@@ -110,7 +110,8 @@ def test_a_backup_reads_side_records(binary, archive):
             cluster.s3().put_object(Bucket=BUCKET, Key=str(number))
         environment = os.environ | cluster.environment
         place = [archive / "backups", "--key-file", archive / "backup-key"]
-        for command in (["backup", "key", place[2]], ["backup", "create", *place, "--new-archive"], ["restore", *place, "--bucket", BUCKET, "--as", "copy"]):
+        restore = ["restore", *place, "--bucket", BUCKET, "--as", "copy"]
+        for command in (["backup", "key", place[2]], ["backup", "create", *place, "--new-archive"], restore):
             subprocess.run([binary, *command], env=environment, check=True, capture_output=True)
         assert not log_lines(cluster, "Moved")
         restored = {key: cluster.s3().get_object_tagging(Bucket="copy", Key=key)["TagSet"] for key in TAGS}

@@ -53,6 +53,8 @@ const FORGETTING_US: u64 = 400_000_000;
 const BUDGET_READ_EVERY_US: u64 = 500_000;
 const BUDGET_READS_MAX: usize = 50;
 const ZONE_READS_MAX: usize = 60;
+/// A failed repair waits for five minutes, and then for the next comparison.
+const RETRYING_US: u64 = 360_000_000;
 /// How long requests must succeed without the destroyed disks.
 const DEGRADED_US: u64 = 6_000_000;
 /// How long clients go on working once the recovery has begun.
@@ -210,6 +212,7 @@ impl Run {
         self.workloads.check_disks(&mut self.world, &mut self.monitor);
         self.world.check_former_homes(&mut self.monitor);
         self.world.check_pieces_at_rest(&mut self.monitor);
+        self.retry_repairs();
         self.absence();
         if !self.is_over() {
             self.world.check_budget_recovered(&mut self.monitor);
@@ -317,6 +320,19 @@ impl Run {
         self.until_silent("become silent again", CONVERGING_US_MAX + gate_us);
         let found = self.world.rotten();
         self.monitor.report(self.world.now_us, Promise::RotRepaired, found);
+    }
+
+    /// A repair that has failed is retried at a later comparison. The world wakes no idle node for those unless it is told to.
+    fn retry_repairs(&mut self) {
+        if !self.world.knows_damage() {
+            return;
+        }
+        self.world.await_scrubs(true);
+        let ends_us = self.world.now_us + RETRYING_US;
+        self.until("retry failed repairs", RETRYING_US + 1, |run| {
+            !run.world.knows_damage() || run.world.now_us >= ends_us
+        });
+        self.world.await_scrubs(false);
     }
 
     /// Garbage must be removed once nothing else happens.

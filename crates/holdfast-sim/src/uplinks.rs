@@ -10,6 +10,9 @@ use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::link::{LinkReport, REPORT_EVERY_US, Transfer};
 use holdfast_core::wire::message::{Envelope, OpId};
 
+/// Seeds shrink their chunks, and their rates with them. Records keep their real size, and so cross at 5 Mbit/s or more.
+const RECORD_BYTES_PER_S_MIN: u64 = 625_000;
+
 /// What lies between the sites.
 #[derive(Clone, Copy, Debug)]
 pub struct WideArea {
@@ -105,7 +108,11 @@ impl Uplinks {
             let (head, payload) = encode(&next.envelope);
             let bytes = (head.len() + payload.len()) as u64;
             self.crossed_bytes += bytes;
-            uplink.sending = Some((next, now_us + bytes * 1_000_000 / self.wide_area.bytes_per_s));
+            let bytes_per_s = match next.transfer {
+                Transfer::Record(_) => self.wide_area.bytes_per_s.max(RECORD_BYTES_PER_S_MIN),
+                _ => self.wide_area.bytes_per_s,
+            };
+            uplink.sending = Some((next, now_us + bytes * 1_000_000 / bytes_per_s));
         }
     }
 

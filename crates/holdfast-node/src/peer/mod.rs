@@ -33,6 +33,7 @@ mod member_lists;
 mod node_connections;
 mod outbox;
 mod payload_offset;
+mod pings;
 mod record;
 mod transit;
 mod unix_socket;

@@ -2,6 +2,7 @@
 //! (rule V6). Earlier releases may have stored that in a side record.
 
 use holdfast_core::types::amendment::Change;
+use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::notification::EventName;
@@ -14,6 +15,7 @@ use crate::access::open_object::ShownSiblings;
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes};
+use crate::backend::configurations::BucketFeature;
 use crate::buckets::ownership::{check_acl, ignores_acls, requested_acl};
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::sibling_name;
@@ -81,6 +83,16 @@ impl ObjectRef<'_> {
         Ok((found.version_name(), changed.of(&found.sibling)))
     }
 
+    /// Whether a confirmed read shows this ACL on the sibling. A request that changes nothing is no event.
+    async fn is_known_to_have(self, sibling: &Sibling, acl: &Acl) -> bool {
+        let Ok(changed) = self.unjudged().changed_acls().await else {
+            return false;
+        };
+        let read = self.unjudged().read_confirmed(WantedBodies::None).await;
+        let has_acl = |found: &Sibling| found.request == sibling.request && changed.of(found) == *acl;
+        read.is_ok_and(|read| read.record.visible().is_some_and(has_acl))
+    }
+
     /// Replaces the ACL of the newest sibling.
     pub async fn set_acl(self, caller: &Caller, requested: &RequestedAcl) -> BackendResult<VersionName> {
         let (backend, access) = (self.backend, &self.bucket.access);
@@ -104,9 +116,13 @@ impl ObjectRef<'_> {
             // The owner never changes, so the one in the stored header is always correct.
             let acl = requested.resolve(Attributes::of(sibling).get::<Acl>().owner, bucket_owner)?;
             self.check_acl(caller, &acl).await?;
+            let is_event =
+                BucketFeature::Events.is_in(self.bucket) && !Box::pin(self.is_known_to_have(sibling, &acl)).await;
             self.before_change(EventName::PUT_ACL).await?;
             if self.amend((version, sibling), Change::Acl(acl.encode()), false).await? {
-                self.after_change(EventName::PUT_ACL, version, sibling).await?;
+                if is_event {
+                    self.after_change(EventName::PUT_ACL, version, sibling).await?;
+                }
                 return Ok(sibling_name(version, sibling));
             }
         }

@@ -118,6 +118,13 @@ impl World {
         monitor.report(self.now_us, Promise::BudgetHolds, found);
     }
 
+    /// Whether any member counts its disk as damaged (rule R5).
+    #[must_use]
+    pub fn knows_damage(&self) -> bool {
+        let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
+        nodes.any(|node| node.disk_health().damage.is_damaged)
+    }
+
     /// In a repaired cluster, every member must state the full budget.
     pub fn check_budget_recovered(&self, monitor: &mut Monitor) {
         for (member, of) in self.members.iter().enumerate() {
@@ -135,8 +142,10 @@ impl World {
             let buckets = Vec::from_iter(buckets.chain([self.layout.default_settings()]));
             let (disks, hosts) = owed_when_repaired(&self.layout, &buckets);
             if budget.writable_disks != disks || budget.hosts < hosts || budget.is_exceeded {
-                let what =
-                    format!("the cluster can lose {disks} disks or {hosts} hosts, but n{member} says {budget:?}");
+                let damage = node.disk_health().damage;
+                let what = format!(
+                    "the cluster can lose {disks} disks or {hosts} hosts, but n{member} says {budget:?}, and has {damage:?}"
+                );
                 monitor.violated(self.now_us, Promise::BudgetRecovers, what);
             }
         }

@@ -101,11 +101,7 @@ impl World {
                 Effect::LayoutChanged(layout) => self.layout_adopted(monitor, member, &layout),
                 Effect::LayoutAnswer(token, result) => self.change_answered(monitor, token, &result),
                 Effect::Send(to, envelope) => self.send(monitor, member, to, envelope),
-                Effect::Withdraw { to, op, .. } => {
-                    if let Some((to, uplinks)) = self.number_of(to).zip(self.uplinks.as_mut()) {
-                        uplinks.withdraw(member, to, op);
-                    }
-                }
+                Effect::Withdraw { to, op, .. } => self.withdraw(member, to, op),
                 Effect::Answer(token, answer) => self.answer(monitor, member, token, answer),
                 Effect::Load(token, load) => loads.push((token, load)),
                 Effect::Code(op, job) => self.begin_coding(member, op, job),

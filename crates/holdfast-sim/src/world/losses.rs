@@ -186,18 +186,19 @@ impl World {
         (!may_fail).then_some(Promise::HalvesRead)
     }
 
-    /// Whether a write was refused without effect for want of a whole read, in which only destroyed spares were silent.
-    fn awaits_only_destroyed_spares(&self, answer: &Answer) -> bool {
+    /// Whether a write was refused without effect for want of a whole read, in which only destroyed members were silent
+    /// that no budget covers: spares, or a zone, which may be taking writes alone (rules V8, Z2).
+    fn awaits_only_uncovered_members(&self, answer: &Answer) -> bool {
         let (Some(loss), Answer::WriteFailed(error)) = (&self.loss, answer) else {
             return false;
         };
-        let is_destroyed_spare = |node: &NodeId| {
-            self.layout.role(*node) == Some(MemberRole::Spare)
+        let is_uncovered = |node: &NodeId| {
+            (loss.is_zone || self.layout.role(*node) == Some(MemberRole::Spare))
                 && self.number_of(*node).is_some_and(|disk| loss.disks.has(disk))
         };
         error.state == StateChange::Unchanged
             && matches!(&error.fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
-                if !down.is_empty() && down.iter().all(is_destroyed_spare))
+                if !down.is_empty() && down.iter().all(is_uncovered))
     }
 
     pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
@@ -207,7 +208,7 @@ impl World {
         } else {
             Situation::RequestsAfterLoss
         });
-        if asked.locks_null_version && self.awaits_only_destroyed_spares(answer) {
+        if asked.locks_null_version && self.awaits_only_uncovered_members(answer) {
             return;
         }
         // The client has spent the time of its body on retries during the earlier faults.

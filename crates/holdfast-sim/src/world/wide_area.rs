@@ -1,7 +1,8 @@
 //! Carries transfers through the uplinks of a run whose sites lie apart, and reports to their senders (rules Z1, Z3).
 
 use holdfast_core::node::Input;
-use holdfast_core::wire::message::Envelope;
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::message::{Envelope, OpId};
 
 use super::{Event, World};
 use crate::coverage::Situation;
@@ -16,6 +17,12 @@ impl World {
         let unqueued = uplinks.queue(self.now_us, from, to, envelope);
         self.plan_uplinks();
         unqueued
+    }
+
+    pub(super) fn withdraw(&mut self, from: usize, to: NodeId, op: OpId) {
+        if let Some((to, uplinks)) = self.number_of(to).zip(self.uplinks.as_mut()) {
+            uplinks.withdraw(from, to, op);
+        }
     }
 
     pub(super) fn plan_uplinks(&mut self) {

@@ -1,0 +1,75 @@
+//! Pings the peer of a session. That detects its loss, measures the round trip (rule Z3), and shows whether it can
+//! connect back.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::dial::timed_out;
+use super::frame::FrameKind;
+use super::frame_io::{FrameReader, WireError};
+use super::{Peer, Shared};
+
+/// Together with [`PONG_WITHIN`] this detects a frozen peer within 9 s. A ping costs some twenty
+/// microseconds.
+const PING_EVERY: Duration = Duration::from_secs(4);
+/// A new session measures its round trip by a few quick pings, because one alone may meet a busy node.
+const FIRST_PINGS: u32 = 3;
+const FIRST_PING_EVERY: Duration = Duration::from_millis(100);
+/// The time between two pings while the peer has no connection to this node.
+const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A busy node answers a ping late, because it first reads the messages that came before.
+const PONG_WITHIN: Duration = Duration::from_secs(5);
+
+/// Replies travel on the connections that the peer dials. If it has none for long, requests to it would only time out, so
+/// it counts as down. `dialled_back` is when it last had one. Returns the time until the next check.
+fn check_way_back(shared: &Shared, peer: &Peer, dialled_back: &mut Instant) -> Duration {
+    let has_way_back = shared.accepted.has(peer.id);
+    if has_way_back {
+        *dialled_back = Instant::now();
+    }
+    let is_one_way = dialled_back.elapsed() > PING_EVERY + WAY_BACK_CHECK_EVERY;
+    if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
+        shared.receiver.one_way(peer.id, is_one_way);
+    }
+    if has_way_back { PING_EVERY } else { WAY_BACK_CHECK_EVERY }
+}
+
+/// Detects that the peer is gone: the connection ends, or a ping is not answered.
+pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, peer: Arc<Peer>) -> WireError {
+    let due = sleep(FIRST_PING_EVERY);
+    tokio::pin!(due);
+    let mut dialled_back = Instant::now();
+    let mut pauses = (1..FIRST_PINGS).map(|_| FIRST_PING_EVERY);
+    let mut asked: Option<Instant> = None;
+    loop {
+        tokio::select! {
+            // Poll the socket first: after this process was descheduled, both the pong and the timeout are ready.
+            biased;
+            frame = reader.next() => match frame {
+                Ok(frame) if frame.kind == FrameKind::Pong => {
+                    if let Some(asked) = asked.take() {
+                        let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
+                        peer.outbox.counters.round_trip_us.store(micros, Ordering::Relaxed);
+                        shared.receiver.pinged(peer.id, micros);
+                    }
+                    let pause = check_way_back(&shared, &peer, &mut dialled_back);
+                    due.as_mut().reset(tokio::time::Instant::now() + pauses.next().unwrap_or(pause));
+                }
+                Ok(frame) => return WireError::Unexpected(frame.kind),
+                Err(error) => return error,
+            },
+            () = &mut due => {
+                if asked.is_none() {
+                    asked = Some(Instant::now());
+                    peer.outbox.request_ping();
+                } else if peer.backlog_moved.lock().is_none_or(|moved| moved.elapsed() > PONG_WITHIN) {
+                    return timed_out("no answer to a ping");
+                }
+                due.as_mut().reset(tokio::time::Instant::now() + PONG_WITHIN);
+            }
+        }
+    }
+}
