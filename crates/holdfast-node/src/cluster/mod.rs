@@ -56,6 +56,10 @@ pub use withheld_secrets::{
 /// releases wait this long after a change, so it must not grow.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
 
+/// The zone's uplink is booked for longer than the sender may wait (rule Z4).
+#[derive(Debug)]
+pub struct Overbooked;
+
 /// Carries out requests: a node's core, or a gateway that forwards them.
 #[async_trait]
 pub trait RequestHandler: Send + Sync + 'static {
@@ -93,9 +97,9 @@ pub trait RequestHandler: Send + Sync + 'static {
     }
 
     /// Books bytes of background work that leave the zone, and returns when they may. `None`: at once (rule Z4).
-    fn book_uplink(&self, bytes: usize) -> Option<Instant> {
+    fn book_uplink(&self, bytes: usize) -> Result<Option<Instant>, Overbooked> {
         let _ = bytes;
-        None
+        Ok(None)
     }
 
     /// The start of the lease of the registry (rule B7): covered rows have every change that was chosen

@@ -22,8 +22,12 @@ pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 impl ClusterClient {
     /// Waits until a job may send so many bytes out of its zone (rule Z4).
     pub async fn await_uplink(&self, bytes: usize) {
-        if let Some(start) = self.inner.handler.book_uplink(bytes) {
-            tokio::time::sleep_until(start.into()).await;
+        loop {
+            match self.inner.handler.book_uplink(bytes) {
+                Ok(None) => return,
+                Ok(Some(start)) => return tokio::time::sleep_until(start.into()).await,
+                Err(super::Overbooked) => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
+            }
         }
     }
 

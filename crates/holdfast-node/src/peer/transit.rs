@@ -20,6 +20,9 @@ use parking_lot::Mutex;
 /// that it has stopped.
 pub(super) const SAMPLE_EVERY: Duration = Duration::from_micros(REPORT_EVERY_US / 2);
 
+/// Long enough to cover the parts that a client begins together, in milliseconds.
+const SPARE_COPY_DELAY_MS: u64 = 2_500;
+
 /// What the connections must know of a message that carries bytes of objects.
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket {
@@ -49,6 +52,18 @@ impl Ticket {
                 _ => None,
             },
         })
+    }
+
+    #[must_use]
+    pub fn is_for_client(&self) -> bool {
+        self.class == DiskClass::Client
+    }
+
+    /// The same ticket for a copy that the write's quorum can do without. It queues as if its upload had begun later.
+    #[must_use]
+    pub fn of_spare_copy(self) -> Self {
+        let body_ms = self.body_ms.map(|ms| ms.saturating_add(SPARE_COPY_DELAY_MS));
+        Self { body_ms, ..self }
     }
 
     /// The same ticket of background work, whose message must not leave before this moment (rule Z4).

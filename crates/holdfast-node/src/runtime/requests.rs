@@ -94,7 +94,7 @@ impl RequestHandler for Inner {
         std::time::Duration::from_micros(self.farthest_us.load(Ordering::Relaxed))
     }
 
-    fn book_uplink(&self, bytes: usize) -> Option<Instant> {
+    fn book_uplink(&self, bytes: usize) -> Result<Option<Instant>, crate::cluster::Overbooked> {
         Self::book_uplink(self, bytes)
     }
 

@@ -1,20 +1,26 @@
-//! Keeps the background work that leaves this node's zone within the operator's limit (rule Z4).
+//! Decides when bytes leave this node's zone: copies that a client waits for go first, and background work keeps to the
+//! operator's limit (rules Z1, Z4).
 //!
 //! **Weak**: each member of the zone gets an equal share, so one that works alone leaves the rest of the limit unused.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use holdfast_core::layout::Layout;
 use holdfast_core::types::disk_class::DiskClass;
-use holdfast_core::types::ids::NodeId;
-use holdfast_core::wire::message::Envelope;
+use holdfast_core::types::ids::{ChunkId, NodeId};
+use holdfast_core::wire::message::{Envelope, Message};
 
 use super::Inner;
+use crate::cluster::Overbooked;
 use crate::peer::Ticket;
 
 /// A message that would be held back for longer is dropped. Its operation gives up after ten minutes (rule Z1), and each
 /// retry would book the link again.
 const HELD_MAX: Duration = Duration::from_mins(5);
+
+/// A job books no further ahead, so that it cannot crowd out repairs.
+const JOB_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The bytes that have been booked and may not have left yet. They are kept as bytes, so that a new limit applies to them.
 #[derive(Debug)]
@@ -22,9 +28,6 @@ pub(super) struct UplinkBacklog {
     bytes: f64,
     at: Instant,
 }
-
-/// The uplink is booked for longer than a message may wait.
-pub(super) struct Overbooked;
 
 impl UplinkBacklog {
     pub(super) const fn empty(at: Instant) -> Self {
@@ -58,10 +61,23 @@ fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
     Some(limit as f64 / senders.count() as f64)
 }
 
+/// One copy in another zone usually completes a write's quorum. The other zones take turns to get that one, so that the
+/// client's wait does not include the rest (rule Z1).
+fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bool {
+    let [own, other] = [from, to].map(|node| layout.member(node).map(|member| member.zone.as_str()));
+    if own == other {
+        return false;
+    }
+    let zones = layout.serving().map(|member| Some(member.zone.as_str()));
+    let others = BTreeSet::from_iter(zones.filter(|zone| *zone != own));
+    let turn = (chunk.part.0 as usize).wrapping_add(chunk.index as usize) % others.len().max(1);
+    others.into_iter().nth(turn) != Some(other)
+}
+
 impl Inner {
-    /// Books so many bytes of background work on the zone's uplink, and returns when they may leave. `None`: at once.
-    pub(super) fn book_uplink(&self, bytes: usize) -> Option<Instant> {
-        self.book_uplink_within(bytes, Duration::MAX).ok().flatten()
+    /// Books a job's bytes on the zone's uplink, and returns when they may leave. `None`: at once.
+    pub(super) fn book_uplink(&self, bytes: usize) -> Result<Option<Instant>, Overbooked> {
+        self.book_uplink_within(bytes, JOB_WAIT_MAX)
     }
 
     fn book_uplink_within(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
@@ -83,6 +99,12 @@ impl Inner {
         let Some(ticket) = Ticket::of(envelope) else {
             return Ok(None);
         };
+        if let Message::WriteChunk { header, .. } = &envelope.message
+            && ticket.is_for_client()
+        {
+            let is_spare = is_spare_copy(&self.layout(), [self.identity.node, to], header.id);
+            return Ok(Some(if is_spare { ticket.of_spare_copy() } else { ticket }));
+        }
         let leaves_zone = || {
             let layout = self.layout();
             let [own, other] = [self.identity.node, to].map(|node| layout.member(node).map(|member| &member.zone));

@@ -83,14 +83,15 @@ impl ObjectRef<'_> {
         Ok((found.version_name(), changed.of(&found.sibling)))
     }
 
-    /// Whether a confirmed read shows this ACL on the sibling. A request that changes nothing is no event.
-    async fn is_known_to_have(self, sibling: &Sibling, acl: &Acl) -> bool {
-        let Ok(changed) = self.unjudged().changed_acls().await else {
-            return false;
-        };
-        let read = self.unjudged().read_confirmed(WantedBodies::None).await;
-        let has_acl = |found: &Sibling| found.request == sibling.request && changed.of(found) == *acl;
-        read.is_ok_and(|read| read.record.visible().is_some_and(has_acl))
+    /// How often the sibling was amended, if a confirmed read shows this ACL on it. Only buckets with events ask.
+    async fn revision_with(self, sibling: &Sibling, acl: &Acl) -> Option<u32> {
+        if !BucketFeature::Events.is_in(self.bucket) {
+            return None;
+        }
+        let changed = self.unjudged().changed_acls().await.ok()?;
+        let read = self.unjudged().read_confirmed(WantedBodies::None).await.ok()?;
+        let found = read.record.visible()?;
+        (found.request == sibling.request && changed.of(found) == *acl).then_some(found.content.revision.number)
     }
 
     /// Replaces the ACL of the newest sibling.
@@ -116,11 +117,17 @@ impl ObjectRef<'_> {
             // The owner never changes, so the one in the stored header is always correct.
             let acl = requested.resolve(Attributes::of(sibling).get::<Acl>().owner, bucket_owner)?;
             self.check_acl(caller, &acl).await?;
-            let is_event =
-                BucketFeature::Events.is_in(self.bucket) && !Box::pin(self.is_known_to_have(sibling, &acl)).await;
+            let before = Box::pin(self.revision_with(sibling, &acl)).await;
             self.before_change(EventName::PUT_ACL).await?;
             if self.amend((version, sibling), Change::Acl(acl.encode()), false).await? {
-                if is_event {
+                // A request that changes nothing is no event, unless another change has come in between.
+                let is_unchanged = match before {
+                    Some(before) => Box::pin(self.revision_with(sibling, &acl))
+                        .await
+                        .is_some_and(|after| after <= before + 1),
+                    None => false,
+                };
+                if !is_unchanged {
                     self.after_change(EventName::PUT_ACL, version, sibling).await?;
                 }
                 return Ok(sibling_name(version, sibling));
