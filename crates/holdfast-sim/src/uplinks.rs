@@ -13,7 +13,7 @@ use holdfast_core::wire::message::{Envelope, OpId};
 /// Seeds shrink their chunks, and their rates with them. Records keep their real size, and so cross at 5 Mbit/s or more.
 const RECORD_BYTES_PER_S_MIN: u64 = 625_000;
 
-/// What lies between the sites.
+/// The latency and bandwidth of the links between sites.
 #[derive(Clone, Copy, Debug)]
 pub struct WideArea {
     pub round_trip_us: u64,

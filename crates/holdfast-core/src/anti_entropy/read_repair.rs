@@ -63,10 +63,14 @@ pub(crate) struct ReadRepairOp {
 }
 
 impl ReadRepairOp {
-    /// Begins a repair of a key. Returns false if one is running already.
+    /// Begins a repair of a key. Returns false if one is running already, or this node cannot repair it now.
     pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, place: &Place, n: u8) -> bool {
         // What an old copy of a disk holds must not reach the other homes (rule S1).
-        if !step.disk().trust().is_confirmed() || !step.anti_entropy.repairing.insert(place.clone()) {
+        if !step.disk().trust().is_confirmed() {
+            return false;
+        }
+        // With a guessed N, this node could skip homes, or write a copy of which it is no home.
+        if step.buckets().may_have_forgotten(place.bucket) || !step.anti_entropy.repairing.insert(place.clone()) {
             return false;
         }
         let op = Self {

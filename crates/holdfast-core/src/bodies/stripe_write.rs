@@ -267,7 +267,7 @@ impl WriteStripeOp {
         }
     }
 
-    /// Postpones all timeouts while fragments are on their way. Copies would only make those queues longer (rule Z1).
+    /// Postpones all timeouts while fragments are in transit. A fallback to copies would only lengthen the send queues (rule Z1).
     fn wait_for_links(&mut self, step: &ReplicaStep<'_>) {
         for holder in &mut self.holders {
             holder.asked_us = step.timeouts_begin_us(self.id, holder.asked_us);

@@ -107,7 +107,7 @@ impl ConfirmationTimes {
     }
 
     /// The deadline of a write, postponed while pieces are on their way (rule Z1). No confirmation may count for longer
-    /// than a message lives, because its disk may have been lost and refilled since (rule S2).
+    /// than two message lives, because its disk may have been lost and refilled since (rule S2).
     pub(super) fn deadline_us(&self, step: &ReplicaStep<'_>, op: OpId, deadline_us: u64, is_answered: bool) -> u64 {
         let first_us = self.first_us.filter(|_| !is_answered);
         let latest_us = first_us.map_or(u64::MAX, |first_us| first_us + 2_000 * step.config().message_life_ms);
@@ -118,7 +118,7 @@ impl ConfirmationTimes {
 
     /// Whether a holder may count as unresponsive: it takes far longer than those that have confirmed, or it is `latest_us`.
     /// A sudden load delays all holders before any congestion is measured, and other members would be no faster. A far
-    /// holder is compared only with other far ones (rule Z2).
+    /// holder is compared only with other far ones (rule Z3).
     pub(super) fn lags(&self, step: &ReplicaStep<'_>, node: NodeId, asked_us: u64, latest_us: u64) -> bool {
         let slowest_us = self.slowest_us[usize::from(step.is_far(node))];
         let outlier_us = slowest_us.map_or(u64::MAX, |took_us| asked_us + OUTLIER_FACTOR * took_us);

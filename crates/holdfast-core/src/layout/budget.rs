@@ -80,7 +80,7 @@ impl Layout {
         let cover = self.cover(&lost, &quorums, facts.planted);
         let unsound = self.unsound_members(&(&lost | &losses.damaged), facts);
         let durable_disks = match self.cover(&unsound, &quorums, facts.planted) {
-            Some(Cover::Count { left }) => left,
+            Some(Cover::Count { left }) => left.saturating_sub(self.fall_at_settling(facts)),
             _ => 0,
         };
         // The operator has already decided about the members that are being removed.
@@ -190,6 +190,15 @@ impl Layout {
             .map(|(_, w)| w - 1)
             .min()
             .unwrap_or(0)
+    }
+
+    /// By how much the weakest W falls when this layout settles. That may happen at any moment, and a member that was lost
+    /// within the higher budget could then not be removed.
+    fn fall_at_settling(&self, facts: &CodeFacts) -> usize {
+        let rows = facts.buckets.iter().copied().chain([DEFAULT_ROW]);
+        let settled = rows.map(|row| self.effective_settings(row)[1]);
+        let quorums = settled.map(|bucket| (bucket.n, bucket.w)).collect();
+        (self.spare_copies(&self.quorums_of(facts))).saturating_sub(self.spare_copies(&quorums))
     }
 
     /// The N and the effective W of all buckets but the registry, whose majority is at least as large. A W above the

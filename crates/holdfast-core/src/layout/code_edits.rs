@@ -29,7 +29,7 @@ pub struct CodeFacts {
     pub damaged: BTreeSet<NodeId>,
     /// Members that may hold the only copies of a write that fell back, in any partition, or hints as no old home.
     pub stray_holders: BTreeSet<NodeId>,
-    /// Whether some member holds hints. The writes that a zone has taken alone are among those (rule Z2).
+    /// Whether some member holds hints. A write that was acknowledged in a single zone always leaves one (rule Z2).
     pub has_hints: bool,
     /// Whether some member is not known to have format level 8, so that the layout must not list recalled members.
     pub has_earlier_release: bool,

@@ -388,10 +388,6 @@ impl Turn<'_> {
             self.step.anti_entropy_mut().catch_up_with(node);
         }
         for place in follow_ups.read_repairs {
-            // With a guessed N, this node could write a copy of which it is no home.
-            if self.step.buckets().may_have_forgotten(place.bucket) {
-                continue;
-            }
             let n = self.step.buckets().n_of(place.bucket);
             ReadRepairOp::spawn(self.step.anti_entropy_mut(), &place, n);
         }

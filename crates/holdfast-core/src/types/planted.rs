@@ -31,7 +31,7 @@ pub enum Planted {
     ReadJoinedAcrossWrite,
     /// Q7: reads and forwarded puts go to the first home, however far away it is.
     DistanceIgnored,
-    /// Z1: timeouts run while a message waits for a thin link, so it is sent again and again.
+    /// Z1: timeouts keep running while a message is queued for a slow link, so the message is resent endlessly.
     TransitIgnored,
     /// Z2: a stand-in beside the coordinator completes a quorum, although another zone can be reached.
     AcknowledgedInOneZone,

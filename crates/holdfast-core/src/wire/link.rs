@@ -12,7 +12,7 @@ use crate::wire::piece_message::{PieceReply, PieceRequest};
 pub const REPORT_EVERY_US: u64 = 250_000;
 
 /// No operation waits longer for a link, in microseconds. At 5 Mbit/s that allows a queue of 375 MB.
-pub(crate) const TRANSIT_US_MAX: u64 = 600_000_000;
+pub const TRANSIT_US_MAX: u64 = 600_000_000;
 
 /// A member is *far* from this round trip on, in microseconds. Within one building it is well below a millisecond.
 pub const FAR_US: u64 = 5_000;

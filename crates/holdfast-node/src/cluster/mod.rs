@@ -97,8 +97,10 @@ pub trait RequestHandler: Send + Sync + 'static {
     }
 
     /// Books bytes of background work that leave the zone, and returns when they may. `None`: at once (rule Z4).
-    fn book_uplink(&self, bytes: usize) -> Result<Option<Instant>, Overbooked> {
-        let _ = bytes;
+    ///
+    /// Nothing is booked if the bytes would have to wait for longer than `wait_max`.
+    fn book_uplink(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
+        let _ = (bytes, wait_max);
         Ok(None)
     }
 

@@ -1,5 +1,7 @@
 //! Requests by kind, each with the answer that belongs to it.
 
+use std::time::{Duration, Instant};
+
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
 use holdfast_core::wire::format::limit::SEARCH_BYTES_MAX;
@@ -19,14 +21,23 @@ pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
 /// For reads and chunks. The core needs an id only to recognize a retried put (rule D7).
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 
+/// A job begins no request while the uplink is booked further ahead, so that it cannot crowd out repairs.
+const JOB_WAIT_MAX: Duration = Duration::from_secs(10);
+
 impl ClusterClient {
+    /// Books bytes of a request that is already running, and returns when they may leave the zone. `None`: at once.
+    #[must_use]
+    pub fn book_uplink(&self, bytes: usize) -> Option<Instant> {
+        self.inner.handler.book_uplink(bytes, Duration::MAX).ok().flatten()
+    }
+
     /// Waits until a job may send so many bytes out of its zone (rule Z4).
     pub async fn await_uplink(&self, bytes: usize) {
         loop {
-            match self.inner.handler.book_uplink(bytes) {
+            match self.inner.handler.book_uplink(bytes, JOB_WAIT_MAX) {
                 Ok(None) => return,
                 Ok(Some(start)) => return tokio::time::sleep_until(start.into()).await,
-                Err(super::Overbooked) => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
+                Err(super::Overbooked) => tokio::time::sleep(Duration::from_secs(1)).await,
             }
         }
     }

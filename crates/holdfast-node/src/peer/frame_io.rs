@@ -28,7 +28,7 @@ use tokio::time::timeout;
 /// Bytes that are encrypted before they are handed to the kernel. Enough to make the cost of the
 /// system call small, few enough to be still in the cache when the kernel copies them.
 const WRITE_BYTES: usize = 256 << 10;
-/// How often a blocked write checks whether its connection makes progress.
+/// A blocked write checks at this interval whether the peer still acknowledges bytes.
 const STALL: Duration = Duration::from_secs(5);
 /// The most bytes read at a time from a connection that carries messages.
 pub const READ_BYTES: usize = 256 << 10;

@@ -82,7 +82,7 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn up(&self, peer: &Hello);
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
-    /// This node is connected to a member that has no connection back, and so cannot answer. Or that has ended.
+    /// Reports that a connected member has no connection back to this node, and so cannot answer, or that it has one again.
     fn one_way(&self, peer: NodeId, is_one_way: bool) {
         let _ = (peer, is_one_way);
     }
@@ -421,6 +421,13 @@ impl PeerConnections {
             None if to == self.shared.config.credentials.node => SendOutcome::Unknown,
             // A node that is no member can only be a gateway, which may have gone.
             None => self.shared.gateways.send(to, OutgoingMessage::new(head, payload)),
+        }
+    }
+
+    /// Counts a message that was dropped before it reached the member's queue, because too much was waiting.
+    pub fn count_overflow(&self, to: NodeId) {
+        if let Some(peer) = self.shared.peer(to) {
+            peer.outbox.counters.dropped_full.fetch_add(1, Ordering::Relaxed);
         }
     }
 

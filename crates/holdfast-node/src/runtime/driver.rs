@@ -208,7 +208,7 @@ impl Inner {
                 self.delay_departure(&mut envelope.message);
                 let (head, payload) = encode(&envelope);
                 let Ok(ticket) = self.ticket_for(to, &envelope, head.len() + payload.len()) else {
-                    return;
+                    return peers.count_overflow(to);
                 };
                 match peers.send_with_ticket(to, head, payload, ticket) {
                     SendOutcome::Queued | SendOutcome::Down => {}

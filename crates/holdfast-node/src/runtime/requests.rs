@@ -94,8 +94,12 @@ impl RequestHandler for Inner {
         std::time::Duration::from_micros(self.farthest_us.load(Ordering::Relaxed))
     }
 
-    fn book_uplink(&self, bytes: usize) -> Result<Option<Instant>, crate::cluster::Overbooked> {
-        Self::book_uplink(self, bytes)
+    fn book_uplink(
+        &self,
+        bytes: usize,
+        wait_max: std::time::Duration,
+    ) -> Result<Option<Instant>, crate::cluster::Overbooked> {
+        Self::book_uplink(self, bytes, wait_max)
     }
 
     fn lease_start(&self) -> Option<Instant> {

@@ -9,18 +9,16 @@ use std::time::{Duration, Instant};
 use holdfast_core::layout::Layout;
 use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::ids::{ChunkId, NodeId};
+use holdfast_core::wire::link::TRANSIT_US_MAX;
 use holdfast_core::wire::message::{Envelope, Message};
 
 use super::Inner;
 use crate::cluster::Overbooked;
 use crate::peer::Ticket;
 
-/// A message that would be held back for longer is dropped. Its operation gives up after ten minutes (rule Z1), and each
-/// retry would book the link again.
-const HELD_MAX: Duration = Duration::from_mins(5);
-
-/// A job books no further ahead, so that it cannot crowd out repairs.
-const JOB_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A message that would be held back for longer is dropped. Its operation might time out before it has crossed (rule Z1),
+/// and each retry would book the link again.
+const HELD_MAX: Duration = Duration::from_micros(TRANSIT_US_MAX / 2);
 
 /// The bytes that have been booked and may not have left yet. They are kept as bytes, so that a new limit applies to them.
 #[derive(Debug)]
@@ -53,21 +51,22 @@ impl UplinkBacklog {
     }
 }
 
+fn leaves_zone(layout: &Layout, [from, to]: [NodeId; 2]) -> bool {
+    (layout.member(from).zip(layout.member(to))).is_some_and(|(from, to)| from.zone != to.zone)
+}
+
 /// The bytes that a member may send in a second. `None`: there is no limit.
 fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
     let limit = Some(layout.settings().zones.uplink_bytes_per_s).filter(|limit| *limit > 0)?;
     let zone = &layout.member(node)?.zone;
-    let senders = layout.members().iter().filter(|member| member.zone == *zone);
-    Some(limit as f64 / senders.count() as f64)
+    let senders = layout.serving().filter(|member| member.zone == *zone);
+    Some(limit as f64 / senders.count().max(1) as f64)
 }
 
 /// One copy in another zone usually completes a write's quorum. The other zones take turns to get that one, so that the
 /// client's wait does not include the rest (rule Z1).
 fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bool {
     let [own, other] = [from, to].map(|node| layout.member(node).map(|member| member.zone.as_str()));
-    if own == other {
-        return false;
-    }
     let zones = layout.serving().map(|member| Some(member.zone.as_str()));
     let others = BTreeSet::from_iter(zones.filter(|zone| *zone != own));
     let turn = (chunk.part.0 as usize).wrapping_add(chunk.index as usize) % others.len().max(1);
@@ -75,12 +74,8 @@ fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bo
 }
 
 impl Inner {
-    /// Books a job's bytes on the zone's uplink, and returns when they may leave. `None`: at once.
-    pub(super) fn book_uplink(&self, bytes: usize) -> Result<Option<Instant>, Overbooked> {
-        self.book_uplink_within(bytes, JOB_WAIT_MAX)
-    }
-
-    fn book_uplink_within(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
+    /// Books bytes on the zone's uplink, and returns when they may leave. `None`: at once.
+    pub(super) fn book_uplink(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
         let Some(share) = share_bytes_per_s(&self.layout(), self.identity.node) else {
             return Ok(None);
         };
@@ -99,21 +94,20 @@ impl Inner {
         let Some(ticket) = Ticket::of(envelope) else {
             return Ok(None);
         };
+        let (layout, link) = (self.layout(), [self.identity.node, to]);
+        if !leaves_zone(&layout, link) {
+            return Ok(Some(ticket));
+        }
         if let Message::WriteChunk { header, .. } = &envelope.message
             && ticket.is_for_client()
         {
-            let is_spare = is_spare_copy(&self.layout(), [self.identity.node, to], header.id);
+            let is_spare = is_spare_copy(&layout, link, header.id);
             return Ok(Some(if is_spare { ticket.of_spare_copy() } else { ticket }));
         }
-        let leaves_zone = || {
-            let layout = self.layout();
-            let [own, other] = [self.identity.node, to].map(|node| layout.member(node).map(|member| &member.zone));
-            other.is_some() && own != other
-        };
-        if DiskClass::of_request(envelope.header.request) != DiskClass::Background || !leaves_zone() {
+        if DiskClass::of_request(envelope.header.request) != DiskClass::Background {
             return Ok(Some(ticket));
         }
-        let start = self.book_uplink_within(bytes, HELD_MAX)?;
+        let start = self.book_uplink(bytes, HELD_MAX)?;
         Ok(Some(start.map_or(ticket, |start| ticket.held_until(start))))
     }
 }

@@ -216,7 +216,7 @@ impl World {
         let mut members = self.members.iter().zip(&self.contacts);
         let is_misled = members.any(|(member, contacts)| {
             member.down_since_us >= died_us
-                && contacts[dead].revived_us >= died_us
+                && contacts[dead].heard_us >= member.down_since_us
                 && self.now_us < contacts[dead].heard_us + membership::DEAD_WITHIN_US
         });
         is_misled.then_some(Exemption::DeadHeardAfterRestart)

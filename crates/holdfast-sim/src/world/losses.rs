@@ -5,10 +5,13 @@
 
 use holdfast_core::layout::MemberRole;
 use holdfast_core::types::amendment::Change;
-use holdfast_core::types::ids::{NodeId, SYSTEM_BUCKET};
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::ids::{NodeId, Partition, RequestId, SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
+use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::Space;
+use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::{Answer, PutValue, Request, StateChange, WriteFault};
 use holdfast_store::MemoryStore;
 
@@ -34,11 +37,48 @@ pub(super) struct Loss {
     is_service_owed: bool,
 }
 
-/// Whether a request changes the lock of a null version, which must hear a spare that may hold hints (rule V8).
-pub(super) fn locks_null_version(request: &Request) -> bool {
-    let Request::Put(put) = request else { return false };
-    matches!(&put.value, PutValue::Amendment(amendment)
-        if amendment.version.is_null() && matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_)))
+/// What an amendment or a removal changes. Its round may need a whole read of that (rule V8).
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ChangedVersion {
+    settings: BucketSettings,
+    partition: Partition,
+    version: VersionId,
+    /// The write whose sibling is changed, if this is the null version.
+    null_sibling: Option<RequestId>,
+    is_lock: bool,
+}
+
+impl ChangedVersion {
+    pub(super) fn of(request: &Request, partition_bits: u8) -> Option<Self> {
+        let Request::Put(put) = request else { return None };
+        let (version, null_sibling, is_lock) = match &put.value {
+            PutValue::Amendment(amendment) => (
+                amendment.version,
+                amendment.version.is_null().then_some(amendment.sibling),
+                matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_)),
+            ),
+            PutValue::Removal { version, .. } if !version.is_null() => (*version, None, false),
+            _ => return None,
+        };
+        Some(Self {
+            settings: put.settings,
+            partition: Place::of_object(&put.settings, &put.key, partition_bits).partition,
+            version,
+            null_sibling,
+            is_lock,
+        })
+    }
+
+    fn is_held_by(&self, store: &MemoryStore) -> bool {
+        store.rows(Space::Rows).any(|(key, row)| {
+            let is_of_bucket = Place::parse(key).is_some_and(|(place, _)| place.bucket == self.settings.id);
+            let holds = |record: &Record| match self.null_sibling {
+                Some(request) => record.find_request(request).is_some(),
+                None => record.shown().is_some(),
+            };
+            is_of_bucket && decode_row(row).is_ok_and(|(_, record)| record.version() == self.version && holds(&record))
+        })
+    }
 }
 
 impl World {
@@ -201,6 +241,20 @@ impl World {
                 if !down.is_empty() && down.iter().all(is_uncovered))
     }
 
+    /// Whether a round cannot do without the destroyed members: it locks a null version, or a surviving home lacks the
+    /// version, which a silent zone may hold alone (rules V8, Z2).
+    fn needs_whole_read(&self, changed: &ChangedVersion) -> bool {
+        let Some(loss) = &self.loss else { return false };
+        let homes = self.layout.homes(changed.partition, changed.settings.copies());
+        let mut survivors = homes
+            .filter_map(|home| self.number_of(home))
+            .filter(|home| !loss.disks.has(*home));
+        changed.is_lock && changed.version.is_null()
+            || loss.is_zone
+                && changed.settings.sloppy
+                && survivors.any(|home| !changed.is_held_by(&self.members[home].disk.store))
+    }
+
     pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
         let Some(promise) = asked.owed_by else { return };
         monitor.coverage.note(if promise == Promise::HalvesRead {
@@ -208,7 +262,9 @@ impl World {
         } else {
             Situation::RequestsAfterLoss
         });
-        if asked.locks_null_version && self.awaits_only_uncovered_members(answer) {
+        if self.awaits_only_uncovered_members(answer)
+            && asked.changed.is_some_and(|changed| self.needs_whole_read(&changed))
+        {
             return;
         }
         // The client has spent the time of its body on retries during the earlier faults.

@@ -108,7 +108,7 @@ struct InFlight {
     chunk: Option<pieces::ChunkRequest>,
     /// The promise that it breaks if it fails.
     owed_by: Option<Promise>,
-    locks_null_version: bool,
+    changed: Option<losses::ChangedVersion>,
 }
 
 pub enum WorldStep {
@@ -358,7 +358,7 @@ impl World {
                 write,
                 chunk: None,
                 owed_by: self.promise_of_service(&request.what),
-                locks_null_version: losses::locks_null_version(&request.what),
+                changed: losses::ChangedVersion::of(&request.what, self.layout.partition_bits()),
             },
         );
         self.queue.push(arrival_us, Event::Arrive { member, token, request });

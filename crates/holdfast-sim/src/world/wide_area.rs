@@ -1,4 +1,4 @@
-//! Carries transfers through the uplinks of a run whose sites lie apart, and reports to their senders (rules Z1, Z3).
+//! Sends transfers between sites through the simulated uplinks, and tells each sender what is still in transit (rules Z1, Z3).
 
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::NodeId;
@@ -50,7 +50,7 @@ impl World {
         self.plan_uplinks();
     }
 
-    /// A new session measures its round trip.
+    /// Reports the round trip time to a member that has just connected to another.
     pub(super) fn ping(&mut self, monitor: &mut Monitor, from: usize, to: usize) {
         if let Some(round_trip_us) = self.uplinks.as_ref().map(|uplinks| uplinks.round_trip_us(from, to)) {
             self.feed(monitor, from, Input::Pinged(self.ids[to], round_trip_us));

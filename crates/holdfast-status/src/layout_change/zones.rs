@@ -14,10 +14,10 @@ use crate::wording::bytes_text;
 
 /// At this rate one chunk already takes a minute. A lower one is more likely a forgotten unit.
 const UPLINK_BYTES_PER_S_MIN: u64 = 64 << 10;
-/// As for the throttle.
+/// The highest uplink limit, which equals the highest throttle of a move.
 const UPLINK_BYTES_PER_S_MAX: u64 = 1 << 40;
 
-/// The word for a rule in commands and in JSON.
+/// The value of `--second-zone` that selects this rule. JSON uses the same word.
 pub const fn zone_rule_name(rule: ZoneRule) -> &'static str {
     SECOND_ZONE_WORDS[rule as usize]
 }
@@ -42,7 +42,7 @@ pub(super) fn tuned_zones(now: ZoneSettings, tuning: &ZoneTuning) -> ChangeResul
     })
 }
 
-/// A sentence for each setting that is not the default, each after a space.
+/// Describes the zone settings that differ from the default. Each sentence begins with a space, so the text can be appended.
 pub(super) fn zone_settings_text(settings: ZoneSettings) -> String {
     let rule = match settings.rule {
         ZoneRule::Ignored => "",

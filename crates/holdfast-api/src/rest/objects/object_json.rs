@@ -29,7 +29,7 @@ pub(crate) struct WriteAnswer {
     in_one_zone: bool,
 }
 
-/// Whether zones count, and the write has reached only one of several (rule Z2).
+/// Whether the write is stored in only one of several zones, in a cluster that waits for a second zone (rule Z2).
 fn is_in_one_zone(layout: &Layout, outcome: &PutOutcome) -> bool {
     if layout.settings().zones.rule == ZoneRule::Ignored {
         return false;

@@ -103,7 +103,7 @@ impl PutOp {
 
     /// A slow home is not down, but the client does not wait for it unless a stand-in would be as slow (rule Q2).
     pub(super) fn replace_late(&mut self, step: &mut CoordinatorStep<'_>) {
-        // A link that is still carrying the record would carry it no faster to a stand-in (rule Z1).
+        // The record is still in transit, and the same uplink would deliver it to a stand-in no sooner (rule Z1).
         if step.was_in_transit(self.id, RESEND_MS) {
             return self.ask_abstaining_if_needed(step);
         }

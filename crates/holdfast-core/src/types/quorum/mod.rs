@@ -58,7 +58,7 @@ struct Seat {
     sets: [bool; 2],
     vote: Vote,
     stand_in: Option<(NodeId, Vote)>,
-    /// By [`FailureDomain`], the number of the home's host or zone and that of the stand-in's (rules K6, Z2).
+    /// For each [`FailureDomain`], the index of the home's host or zone, and then that of its stand-in (rules K6, Z2).
     places: [[usize; 2]; 2],
 }
 

@@ -270,7 +270,7 @@ impl Renewal {
 #[derive(Default)]
 pub(in crate::cluster) struct Leases {
     renewal: watch::Sender<Renewal>,
-    /// Whether a request has used the lease of the registry since `used`. Requests set it without reading a clock.
+    /// Whether a request has relied on the registry's lease since the time in `used`. The flag saves each request a clock read.
     is_used: AtomicBool,
     used: Mutex<Option<Instant>>,
     /// For each row with a lease of its own: when the majority that confirmed it was asked.

@@ -53,7 +53,7 @@ pub(crate) trait Admitter: Send + Sync + 'static {
         1
     }
 
-    /// Takes the format level that a node is known to have, before it registers.
+    /// Records the format level of a node that is about to register.
     fn note_level(&self, _level: u32) {}
 
     /// Makes the node's id durable. Returns it with the message `Registered`.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt, stream};
-use tokio::time::timeout;
+use futures_util::{StreamExt, stream};
+use tokio::time::{sleep_until, timeout};
 
 use super::target::SendResult;
 use crate::backend::Backend;
@@ -35,15 +35,13 @@ pub(super) fn paced(backend: &Arc<Backend>, body: BodyStream) -> BodyStream {
     }
     let (backend, mut unpaused_bytes) = (Arc::clone(backend), 0_usize);
     let book = move |slice: SendResult<Bytes>| {
-        let (backend, bytes) = (Arc::clone(&backend), slice.as_ref().map_or(0, Bytes::len));
+        let bytes = slice.as_ref().map_or(0, Bytes::len);
         let pauses = unpaused_bytes + bytes >= SLICE_BYTES;
         unpaused_bytes = if pauses { 0 } else { unpaused_bytes + bytes };
+        let start = backend.client.book_uplink(bytes).filter(|_| pauses);
         async move {
-            if pauses {
-                let _ = timeout(PAUSE_MAX, backend.client.await_uplink(bytes)).await;
-            } else {
-                // The first poll books the bytes.
-                let _ = backend.client.await_uplink(bytes).now_or_never();
+            if let Some(start) = start {
+                let _ = timeout(PAUSE_MAX, sleep_until(start.into())).await;
             }
             slice
         }

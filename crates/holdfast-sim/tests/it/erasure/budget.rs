@@ -154,6 +154,23 @@ fn a_raised_quorum_counts_only_after_the_handover() {
     );
 }
 
+/// W was raised and lowered again before the chunks had moved. The joint layout promised a disk, and once it had settled,
+/// the removal of that disk was refused for ever.
+#[test]
+fn settling_a_lowered_quorum_does_not_lower_the_budget() {
+    let (mut cluster, [a, b, ..]) = on_hosts::<2, 2, 5, 1>(None);
+    write(&mut cluster, a);
+    erase(&mut cluster, b);
+    cluster.delay(|_, _, message| is_make(message));
+    edit(&mut cluster, a, LayoutEdit::default_copies(5));
+    wait_for_layout(&mut cluster, a, |layout| !layout.is_joint());
+    let (settled, facts) = (cluster.nodes[a].0.layout().clone(), CodeFacts::default());
+    let change = edits([LayoutEdit::default_copies(3)]);
+    let joint = settled.changed(&change, &QuorumsInUse::new()).expect("allowed");
+    let disks = [&*settled, &joint, &joint.settled()].map(|layout| layout.budget(&facts, &Losses::default()).disks);
+    assert_eq!(disks, [1, 0, 0]);
+}
+
 fn holds_until_two_disks_are_promised(cluster: &mut SmallCluster, at: usize) -> bool {
     wait_for_layout(cluster, at, |layout| !layout.is_joint());
     let has_held = is_promise_true(cluster, at);
