@@ -13,8 +13,9 @@
 //! | [`joint`] | L2 to L5, S2 | does a change of members keep every write? |
 //! | [`leases`] | B4, B7 | does a change of the registry hold everywhere once it is answered? |
 //! | [`locks`] | V2, V7, V8, V10 | does a lock hold, and is a removal forgotten safely? |
+//! | [`absence`] | X1 | when may a replaced body be freed while members are absent? |
 //!
-//! The tests take half a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
+//! The tests take under a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
 //! **Weak**: one key, at most three writes, fixed homes except in [`joint`]. Clocks are only
 //! ordered.
@@ -25,6 +26,7 @@ pub mod record;
 pub mod search;
 
 // Layer: the models.
+pub mod absence;
 pub mod gc_barrier;
 pub mod joint;
 pub mod leases;

@@ -9,6 +9,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
+use holdfast_models::absence::{Absence, AbsenceScope, Source};
 use holdfast_models::gc_barrier::{BarrierPromises, BarrierRules, BarrierScope, GcBarrier};
 use holdfast_models::joint::{Joint, JointScope};
 use holdfast_models::lives::{Lives, LivesRules, LivesScope};
@@ -49,6 +50,9 @@ fn main() -> ExitCode {
     for (name, scope) in locks_scopes() {
         kept &= !is_selected(name) || is_kept(name, &Locks { scope, planted: None });
     }
+    for (name, scope) in absence_scopes() {
+        kept &= !is_selected(name) || is_kept(name, &Absence { scope, planted: &[] });
+    }
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -70,6 +74,35 @@ fn is_kept<M: Model>(name: &str, model: &M) -> bool {
         }
     }
     result.complete && result.counter_example.is_none()
+}
+
+fn absence_scopes() -> Vec<(&'static str, AbsenceScope)> {
+    let [retry, completion, round] = [Source::Retry, Source::Completion, Source::Round].map(AbsenceScope::of);
+    let plain = |scope| AbsenceScope {
+        proposals: false,
+        ..scope
+    };
+    let zone = AbsenceScope {
+        replacers: 1,
+        ..plain(retry)
+    }
+    .two_of(0b1100);
+    let any_two = |scope| plain(scope).without_hints().two_of(0b1110);
+    let covered = AbsenceScope { budget: 2, ..zone }.without_hints();
+    vec![
+        ("absence, completion and hints", completion),
+        ("absence, round and hints", round),
+        ("absence, round and lost disk", round.without_hints().losing_a_disk()),
+        ("absence, retry, hints and lost disk", plain(retry).losing_a_disk()),
+        (
+            "absence, completion, hints and lost disk",
+            plain(completion).losing_a_disk(),
+        ),
+        ("absence, zone and hints", zone),
+        ("absence, zone and lost disk", zone.without_hints().losing_a_disk()),
+        ("absence, two within the budget and lost disk", covered.losing_a_disk()),
+        ("absence, completion and any two", any_two(completion)),
+    ]
 }
 
 fn barrier_scopes() -> Vec<(&'static str, BarrierScope)> {

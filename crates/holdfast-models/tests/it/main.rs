@@ -1,5 +1,6 @@
 //! Every state of small models: the rules keep their promises, and each planted fault breaks one.
 
+mod absence;
 mod gc_barrier;
 mod joint;
 mod leases;
