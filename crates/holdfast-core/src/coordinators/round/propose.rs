@@ -32,6 +32,9 @@ use crate::wire::round_message::{PrepareReply, RoundId, RoundReply, RoundRequest
 const BATCH_MAX: usize = 64;
 /// The longest pause after a higher ballot was met, in microseconds.
 const BACKOFF_US_MAX: u64 = 1_000_000;
+/// A round without writes ends after one pause, and a waiting read begins the next. So its pause never grows, and has this many
+/// doublings at once. Homes that all finish one proposal would otherwise outbid each other for as long as reads arrive.
+const FINISHING_DOUBLINGS: u32 = 3;
 /// How long a round waits for this node's copy, in microseconds.
 const LOAD_WAIT_US: u64 = 200_000;
 /// The pause after homes have refused, in milliseconds.
@@ -58,6 +61,7 @@ pub(super) struct ProposeOp {
     decisions: Vec<Option<Decision>>,
     /// When the round or its earliest whole read began, in Unix milliseconds. No record in it was read earlier (rule G2).
     content_ms: u64,
+    prepared_us: u64,
     asked_us: u64,
     wake_us: u64,
     /// Rounds in a row that met a higher ballot.
@@ -85,6 +89,7 @@ impl ProposeOp {
             question: None,
             decisions: Vec::new(),
             content_ms: 0,
+            prepared_us: 0,
             asked_us: 0,
             wake_us: 0,
             outbid: 0,
@@ -212,7 +217,7 @@ impl ProposeOp {
         for write in self.batch.iter().flatten().filter(|write| write.needs_versions()) {
             self.question.get_or_insert_default().ask(write.version);
         }
-        self.content_ms = step.now().wall_ms;
+        (self.content_ms, self.prepared_us) = (step.now().wall_ms, step.now().mono_us);
         let prepare = RoundRequest::Prepare {
             round: RoundId {
                 place: self.place.clone(),
@@ -418,8 +423,13 @@ impl ProposeOp {
         rounds.ballot_number = rounds.ballot_number.max(higher.number);
         rounds.stats.outbid += 1;
         self.outbid += 1;
-        let took_us = (step.now().mono_us - self.asked_us).clamp(2_000, BACKOFF_US_MAX);
-        let bound_us = (took_us << self.outbid.min(10)).min(BACKOFF_US_MAX);
+        let (since_us, doublings) = if self.batch.is_empty() {
+            (self.prepared_us, FINISHING_DOUBLINGS)
+        } else {
+            (self.asked_us, self.outbid.min(10))
+        };
+        let took_us = (step.now().mono_us - since_us).clamp(2_000, BACKOFF_US_MAX);
+        let bound_us = (took_us << doublings).min(BACKOFF_US_MAX);
         let pause_us = SeededRandom::new(step.config().gossip_seed ^ self.id.0).below(bound_us as u32);
         self.pause(step, pause_us.into())
     }
