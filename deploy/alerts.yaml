@@ -77,15 +77,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} has been owed writes for more than a day"
-          do: "bring it back: until then the others keep its writes, and nothing that is deleted gives its space back"
+          do: "bring it back: until then the others keep its writes, and the tombstones of deleted keys"
       - alert: HoldfastSpaceHeld
         # A member that reconnects clears the metric until the next attempt, which must not restart the six hours.
         expr: max without (worker) (max_over_time(holdfast_gate_held[10m])) == 1
         for: 6h
         labels: { severity: warning }
         annotations:
-          summary: "the space of what was deleted waits for {{ $labels.member }}"
-          do: "`holdfast cluster status --details` says why; start that member, or set its clock"
+          summary: "some cleanup after deletions waits for {{ $labels.member }}"
+          do: "`holdfast cluster status --details` says why, and how many bytes; start or replace that member, or set its clock"
       - alert: HoldfastGarbageBacklog
         expr: max by (job) (holdfast_health_finding{kind="garbage_backlog"}) == 1
         for: 1h

@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import fields
 
 from scale import cpu, hard_disks, many_disks, page, registry
+from scale.absent import absent
 from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
+from scale.deleted_keys import deleted_keys
 from scale.disk_use import disk_use
 from scale.erasure import erasure
 from scale.feature_costs import feature_costs
@@ -48,9 +50,11 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "bucket-changes": registry.bucket_changes,
     "identities": identities,
     "garbage": garbage,
+    "absent": absent,
     "versions": versions,
     "audit": audit,
     "listings": listings,
+    "deleted-keys": deleted_keys,
     "many-objects": many_objects,
     "disk-use": disk_use,
     "import": imports,
@@ -73,7 +77,9 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "sites": sites,
 }
 # These take long, and the page shows none of their figures.
-ONLY_BY_NAME = "many-objects disk-use import backup replication disks-and-cores erasure identities idle-cluster sites".split()
+ONLY_BY_NAME = (
+    "many-objects disk-use import backup replication disks-and-cores erasure identities idle-cluster sites absent deleted-keys".split()
+)
 
 
 def sizes(text: str) -> tuple[int, ...]:

@@ -20,7 +20,7 @@ class Key(NamedTuple):
 
 
 def request_head(key: Key, method: str, target: str, length: int, headers: dict[str, str] | None = None) -> bytes:
-    """Signs with SigV4. `target` needs no escaping, and has at most one parameter, with its `=`."""
+    """Signs with SigV4. `target` needs no escaping, and its parameters are sorted, each with its `=`."""
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     scope = f"{now[:8]}/us-east-1/s3/aws4_request"
     signed = {"host": "127.0.0.1", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}

@@ -1,4 +1,4 @@
-"""What is overwritten, deleted or given up loses its place on the disks, and what lives does not; a node that is away stops it.
+"""What is overwritten, deleted or given up loses its place on the disks, and what lives does not; tombstones wait for a node that is away.
 
 The cluster runs with short waits (tests/scripts.toml): bodies stay a second for readers, and messages live a second.
 """
@@ -160,8 +160,10 @@ with check("a body whose client goes away in the middle loses its place, too, af
         time.sleep(0.5)
     print(f"              {(peak - before) // MIB} MiB gone after {time.monotonic() - began:.1f} s")
 
-with check("while a node is away nothing goes, and the others say for whom they wait"):
+with check("while a node is away tombstones stay, and the others say for whom they wait"):
     kill(2)
+    s3.put_object(Bucket=BUCKET, Key="brief", Body=b"brief")
+    s3.delete_object(Bucket=BUCKET, Key="brief")
     s3.put_object(Bucket=BUCKET, Key="changing", Body=random_bytes(LARGE, seed=200))
     began = time.monotonic()
     while not any(waiting(node)["held_by"] for node in (0, 1)):

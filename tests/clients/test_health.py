@@ -172,8 +172,9 @@ with check("with room again, the node takes writes and sets space aside"):
     (disk / "other").unlink()
     until(lambda: put("again") and (disk / "BALLAST").exists())
 
-with check("free-space refuses while a node is down"):
-    cluster("free-space", 4)
+with check("free-space goes on while a node is down, and says what stays"):
+    told = cluster("free-space")
+    assert "node-0 frees up to" in told and "node-1 frees" not in told and "While node-1 is down" in told, told
     nodes.start(1)
     says("All 3 nodes up.", 0)
 

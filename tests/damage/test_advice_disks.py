@@ -318,10 +318,11 @@ def test_a_full_cluster_without_a_disk_gets_its_deleted_space_back(bays):
     action = wait_for_diagnosis(machine, "action", "Space is low")["action"]
     assert set(re.findall(r"`holdfast ([^`]+)`", action)) == {"recover"}
     machine.s3().delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key} for key in keys]})
-    assert "`holdfast recover`" in machine.holdfast("cluster", "free-space", check=False).stderr
+    assert "`holdfast recover`" in machine.holdfast("cluster", "free-space").stdout
     # The rebuild may need some of the deleted space itself.
     machine.holdfast("recover", "--yes", "--no-wait")
-    until(lambda: machine.holdfast("cluster", "free-space", check=False).returncode == 0)
+    # The objects were written just before the disk failed, so some wait for its removal.
+    until(lambda: machine.holdfast("cluster", "free-space", check=False).stdout.endswith("may break.\n"))
     machine.wait_for(lambda: takes_write(machine, "more"), bool)
     machine.holdfast("cluster", "layout", "--wait")
     assert readable(machine) == set(BODIES)

@@ -3,6 +3,7 @@
 Three machines of two disks found a cluster with the last release, and are upgraded. Rounds of faults follow (`nemesis.py`). All the
 while clients use every feature (`clients.py`), and the oracle judges each answer (`oracle.py`). `ending.py` has the final checks.
 `conditions.py` can give the machines other file systems, another user and little memory. `slow_links.py` can spread them over sites.
+`absence.py` can keep one member away throughout the faults.
 
 Exit status: 0 if all promises held, 1 if not, and 2 if this machine cannot make network namespaces or a condition.
 """
@@ -26,6 +27,7 @@ from fixtures.machine import ACCESS_KEY, SECRET_KEY
 from fixtures.programs import TARGET
 
 from gauntlet import conditions, ending, slow_links
+from gauntlet.absence import AbsenceNemesis
 from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES, WEIGHTS, WITH_LIFECYCLE, Client
 from gauntlet.nemesis import AT_ONCE, CHANGES, CODES, OUTAGES, Nemesis
 from gauntlet.oracle import Oracle, Violation
@@ -174,8 +176,11 @@ class Run:
     def play_faults(self):
         tally, minutes = self.tally, self.options.minutes
         kinds = (*KINDS, *slow_links.SITE_OUTAGES) if self.options.sites else KINDS
+        changes = () if self.options.absent else CHANGES
+        kinds = [kind for kind in kinds if kind in changes or kind not in CHANGES]
         required = (*kinds, *["upgrade"] * bool(self.options.old)) if minutes >= FULL_MINUTES else ()
         new_nemesis = partial(slow_links.SiteNemesis, self.oracle) if self.options.sites else Nemesis
+        new_nemesis = AbsenceNemesis if self.options.absent else new_nemesis
         nemesis = new_nemesis(self.options.seed, self.cluster, self.replica, self.new_server)
 
         def play_rounds(share, lacks_kinds):
@@ -188,14 +193,24 @@ class Run:
                 nemesis.upgrade(self.options.binary)
             if self.options.sites:
                 nemesis.wait_for_second_zone()
-            nemesis.play_round()
-            self.finish_import()
-            play_rounds(1 / 2, lambda: len(tally.missing(CHANGES)) > len(CHANGES) / 2)
+            if self.options.absent:
+                # An import can be finished only while all members are up.
+                self.finish_import()
+                nemesis.leave()
+            else:
+                nemesis.play_round()
+                self.finish_import()
+            play_rounds(1 / 2, lambda: len(tally.missing(changes)) > len(changes) / 2)
             if not tally.violations:
                 # In the second half no daily pass runs, so writes reach the replica only through the queue.
                 self.cluster.restart(REAL_DAY_S)
                 nemesis.play_round()
             play_rounds(1, lambda: tally.missing(required))
+            if self.options.absent and not tally.violations:
+                nemesis.come_back()
+                self.figures["freed_while_absent_kib"] = nemesis.freed_bytes >> 10
+                if not nemesis.freed_bytes:
+                    tally.violation("no garbage was collected while a member was absent")
         if required and not tally.violations:
             for problem in tally.shortfalls(required, minutes):
                 tally.violation(problem)
@@ -244,8 +259,13 @@ class Run:
         self.cluster.attempt("cluster", "status")
         self.tally.say("the space has returned, and the status is green")
 
+    def check_absence(self):
+        """It comes last, so that such a run still makes all other checks."""
+        if self.options.absent and not self.figures["freed_while_absent_kib"]:
+            raise Violation("no garbage was collected while the member was absent")
+
     def play(self):
-        checks = (self.check_conditions, self.check_queues, self.compare_sites, self.check_backup, self.free_space)
+        checks = (self.check_conditions, self.check_queues, self.compare_sites, self.check_backup, self.free_space, self.check_absence)
         try:
             for phase in (self.set_up, self.play_faults, *checks):
                 if not self.tally.violations:
@@ -273,7 +293,9 @@ def parse_options():
     parser.add_argument("--from", type=path, dest="old", help="the program of the last release; without it there is no upgrade")
     parser.add_argument("--minutes", type=float, default=FULL_MINUTES, help="no round of faults begins after this time")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
-    parser.add_argument("--sites", type=slow_links.links, metavar="MBIT:MS,...", help="run in three zones, with a link for each")
+    shape = parser.add_mutually_exclusive_group()
+    shape.add_argument("--absent", action="store_true", help="one disk is dead throughout the faults, and garbage must go without it")
+    shape.add_argument("--sites", type=slow_links.links, metavar="MBIT:MS,...", help="run in three zones, with a link for each")
     conditions.add_options(parser)
     return parser.parse_args()
 

@@ -26,6 +26,8 @@ PATIENCE_S = 240
 POLL_S = 1
 # This share of the requests may go to an impaired machine, as behind a load balancer with slow health checks.
 CARELESS_SHARE = 0.2
+# What the status says while a member is absent on purpose. All of it must be gone once that has returned.
+ABSENCE_FINDINGS = ("node_down", "disk_failed", "copies_missing", "fragments_missing", "writes_waiting", "garbage_backlog", "space_held")
 
 
 def patiently(what, attempt, timeout_s=PATIENCE_S):
@@ -78,6 +80,8 @@ class Deployment:
 
     def __init__(self, tally, servers):
         self.tally, self.servers = tally, servers
+        # The name of the member that `--absent` keeps away.
+        self.absent = None
         self.store = Store(tally, lambda: self.shuffled(is_careless=random.random() < CARELESS_SHARE))
 
     def shuffled(self, is_careless=False):
@@ -145,7 +149,8 @@ class Deployment:
             status = server.status()
             found = [finding for finding in status["findings"] if finding["level"] != "good" and finding["kind"] not in tolerated]
             soundness = [member["up"] and (member["facts"] or {}).get("soundness") for member in status["members"]]
-            if soundness != ["sound"] * self.disk_count():
+            wanted = [member["name"] != self.absent and "sound" for member in status["members"]]
+            if soundness != wanted or len(wanted) != self.disk_count():
                 found.append(f"the members are {soundness}")
             if not found:
                 layout = server.get("/v1/layout/status")
@@ -160,4 +165,6 @@ class Deployment:
         """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""
         if not self.store.is_upgraded:
             tolerated = (*tolerated, "versions_differ")
+        if self.absent:
+            tolerated = (*tolerated, *ABSENCE_FINDINGS)
         wait_for("a green status", lambda: self.obstacles(tolerated))

@@ -60,8 +60,10 @@ pub fn run(arguments: &[String]) -> Outcome {
             gauntlet.args([name, value]);
         }
     }
-    if has_flag(arguments, "--without-root") {
-        gauntlet.arg("--without-root");
+    for flag in ["--without-root", "--absent"] {
+        if has_flag(arguments, flag) {
+            gauntlet.arg(flag);
+        }
     }
     faults::run_script(&mut gauntlet)
 }

@@ -69,6 +69,7 @@ const SOAK_ONLY: &[(&str, &[&str])] = &[
             "determinism::a_seed_does_the_same_whether_it_is_traced_or_not",
             "determinism::the_same_seed_gives_the_same_trace",
             // These need many chunks, disks or keys.
+            "absence::month::four_of_six_disks_live_through_a_month",
             "erasure::rebuild_speed::hard_disk_figure_of_a_removed_disk",
             "erasure::rebuild_speed::hard_disk_figure_of_a_swapped_disk",
             "traffic::a_collection_takes_as_many_round_trips_among_four_times_the_disks",

@@ -191,6 +191,12 @@ const SOAK: Sequence = Sequence {
             run: || faults::skip_without_hosts("the gauntlet", gauntlet::run(&[])),
         },
         Step {
+            name: "absent",
+            proves: "the gauntlet holds while garbage is collected without a dead disk, and after its return",
+            is_beside: false,
+            run: || faults::skip_without_hosts("the gauntlet with --absent", gauntlet::run(&["--absent".to_owned()])),
+        },
+        Step {
             name: "recipes",
             proves: "the manual's recipes for disasters, rewinds and syncs destroy only what they may, in any order",
             is_beside: false,

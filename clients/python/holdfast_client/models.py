@@ -923,6 +923,7 @@ class FreeingSpace(TypedDict):
     status: Success
     wait_s: int
     warning: str
+    held_bytes: int
 
 
 class GroupChange(TypedDict):
@@ -2433,6 +2434,7 @@ class View(TypedDict):
     diagnosis: NotRequired[Diagnosis | None]
     drives: NotRequired[dict[str, Drive]]
     tips: NotRequired[list[str]]
+    frees_without_all: bool
     protection: NotRequired[Protection | None]
     stats: dict[str, Figures]
 
@@ -2557,6 +2559,7 @@ class Cluster(TypedDict):
     diagnosis: NotRequired[Diagnosis | None]
     drives: NotRequired[dict[str, Drive]]
     tips: NotRequired[list[str]]
+    frees_without_all: bool
     protection: NotRequired[Protection | None]
 
 

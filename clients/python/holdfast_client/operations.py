@@ -651,9 +651,9 @@ class Operations(Transport):
     def free_space(self) -> models.FreeingSpace:
         """Free the space of deleted objects now
 
-        Skips the hour for which deleted and overwritten objects stay for their readers, so running downloads of them may break. Every
-        member must still confirm that it does not need the data. Covers what was deleted so far of the keys that this node stores:
-        ask every node. Needs an operator.
+        Skips the hour for which deleted and overwritten objects stay for their readers, so running downloads of them may break. While
+        a member is down, the data that it may still need stay. Covers what was deleted so far of the keys that this node stores: ask
+        every node. Needs an operator.
         """
         return self._json(Request("POST", "/v1/free-space"))
 

@@ -10,8 +10,10 @@ use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFaul
 use holdfast_node::cluster::DeleteBucketFault;
 use holdfast_objects::access::authentication::SignerError;
 use holdfast_objects::admin::identity::AdminError;
+use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{OperationError, RequestError};
 use holdfast_s3::error::{ErrorCode, ErrorReason, REASON_HEADER, S3Error};
+use holdfast_status::health::space_on_its_way;
 use holdfast_status::layout_change::ChangeRefusal;
 use http::StatusCode;
 
@@ -36,6 +38,15 @@ pub(crate) struct Problem {
 pub(crate) struct ProblemCode(pub(crate) &'static str);
 
 pub(crate) type ApiResult<T = Response> = Result<T, Problem>;
+
+/// The code of a write that full disks have refused.
+pub(crate) const DISK_FULL: &str = "disk_full";
+
+/// Adds to the message of such a refusal how much space is on its way (rule X2). `None`: no space is.
+pub(crate) fn with_space_on_its_way(message: &str, backend: &Backend) -> Option<String> {
+    let promise = space_on_its_way(backend.server.garbage())?;
+    Some(format!("{message}. {}", promise.trim_end_matches('.')))
+}
 
 const TRY_AGAIN: &str = "try again with the same request id, so that the write is applied once";
 const SEND_AGAIN: &str = "send it again; nothing was stored";
@@ -196,7 +207,7 @@ impl Problem {
             ),
             WriteFault::DiskFull => Self::new(
                 StatusCode::INSUFFICIENT_STORAGE,
-                "disk_full",
+                DISK_FULL,
                 "a node has no space left for this key",
                 "delete objects or add capacity",
             ),
@@ -495,8 +506,13 @@ impl From<WriteError> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (status, code, reason) = (self.status, ProblemCode(self.error), self.reason);
+        // Only the service knows how much space is on its way, so it gets this problem to complete the message.
+        let disk_full = (self.error == DISK_FULL).then(|| self.clone());
         let mut response = (status, SortedJson(self.into_json())).into_response();
         response.extensions_mut().insert(code);
+        if let Some(problem) = disk_full {
+            response.extensions_mut().insert(problem);
+        }
         if let Some(reason) = reason {
             let name = http::HeaderValue::from_static(reason.name());
             response.headers_mut().insert(REASON_HEADER, name);

@@ -36,6 +36,8 @@ pub struct NodeConfig {
     /// How long garbage stays on disk for reads that are under way, in milliseconds. No promise
     /// depends on it.
     pub dead_wait_ms: u64,
+    /// That time shrinks to this as the disks fill up (rule X2).
+    pub dead_wait_min_ms: u64,
     /// Parts and tombstones that one collection takes through the gate, at least 1;
     /// [`COLLECTION_PARTS_MAX`] except in tests.
     pub collection_parts_max: usize,
@@ -85,6 +87,13 @@ const SWEEP_WAITS: u64 = 24;
 /// ahead, two for a receiver whose clock is behind, and one to spare.
 const GATE_LIVES: u64 = 5;
 
+/// A front end commits the body of a put only within this time, in milliseconds: 10 s until it commits once more, 30 s for the
+/// deadline of that write, 10 s for the difference of two clocks, and 10 s until a home finishes a proposal (rule X1).
+const COMMIT_SPAN_MS: u64 = 60_000;
+
+/// Tests with short message lives also get a short commit span, of this many lives.
+const COMMIT_SPAN_LIVES_MAX: u64 = 8;
+
 /// Far longer than a vote takes on a slow disk.
 const VOTE_LIFE_MS: u64 = 10_000;
 
@@ -98,6 +107,11 @@ impl NodeConfig {
     /// How long garbage waits at the gate, in milliseconds.
     pub(crate) const fn gate_ms(&self) -> u64 {
         self.message_life_ms * GATE_LIVES
+    }
+
+    /// The longest time between two siblings that name the body of one put, in milliseconds.
+    pub(crate) fn commit_span_ms(&self) -> u64 {
+        COMMIT_SPAN_MS.min(self.message_life_ms.saturating_mul(COMMIT_SPAN_LIVES_MAX))
     }
 
     /// Time between two sweeps, in milliseconds.

@@ -9,7 +9,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use holdfast_models::absence::{Absence, AbsenceScope, Source};
+use holdfast_models::absence::{Absence, AbsenceScope, TwinSource};
 use holdfast_models::gc_barrier::{BarrierPromises, BarrierRules, BarrierScope, GcBarrier};
 use holdfast_models::joint::{Joint, JointScope};
 use holdfast_models::lives::{Lives, LivesRules, LivesScope};
@@ -77,7 +77,7 @@ fn is_kept<M: Model>(name: &str, model: &M) -> bool {
 }
 
 fn absence_scopes() -> Vec<(&'static str, AbsenceScope)> {
-    let [retry, completion, round] = [Source::Retry, Source::Completion, Source::Round].map(AbsenceScope::of);
+    let [retry, completion] = [TwinSource::Retry, TwinSource::Completion].map(AbsenceScope::of);
     let plain = |scope| AbsenceScope {
         proposals: false,
         ..scope
@@ -91,8 +91,6 @@ fn absence_scopes() -> Vec<(&'static str, AbsenceScope)> {
     let covered = AbsenceScope { budget: 2, ..zone }.without_hints();
     vec![
         ("absence, completion and hints", completion),
-        ("absence, round and hints", round),
-        ("absence, round and lost disk", round.without_hints().losing_a_disk()),
         ("absence, retry, hints and lost disk", plain(retry).losing_a_disk()),
         (
             "absence, completion, hints and lost disk",
@@ -101,6 +99,10 @@ fn absence_scopes() -> Vec<(&'static str, AbsenceScope)> {
         ("absence, zone and hints", zone),
         ("absence, zone and lost disk", zone.without_hints().losing_a_disk()),
         ("absence, two within the budget and lost disk", covered.losing_a_disk()),
+        (
+            "absence, two within the budget, hints and lost disk",
+            AbsenceScope { budget: 2, ..zone }.losing_a_disk(),
+        ),
         ("absence, completion and any two", any_two(completion)),
     ]
 }

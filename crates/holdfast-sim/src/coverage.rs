@@ -104,6 +104,8 @@ listed_enum! {
         BarriersHeld,
         /// Garbage was removed after every member had confirmed.
         BarriersOpened,
+        /// Garbage was removed while a member was absent.
+        FreedWithoutAll,
         /// A home removed a tombstone.
         TombstonesForgotten,
         /// A home removed the row of a closed upload.
@@ -275,6 +277,8 @@ listed_enum! {
         ZonesReplaced,
         /// The loss of a half was put off, because a vote on the layout was under way (rule T5).
         HalvesSparedByVote,
+        /// A loss was put off, because it would take the last copy of a record whose hint was lost (rule T1).
+        LossesSparedByLostHint,
         /// Requests that had to succeed without the destroyed disks.
         RequestsAfterLoss,
         ReadsOfHalves,
@@ -344,6 +348,7 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Feature(Feature::DisksLostInTurn) => &[Situation::DisksLostInTurn],
         Factor::Feature(Feature::FiveCopies) => &[Situation::FoundedWithFive, Situation::DefaultsRaised],
         Factor::Feature(Feature::BudgetSpent) => &[Situation::BudgetsSpent],
+        Factor::Feature(Feature::LongAbsence) => &[Situation::FreedWithoutAll],
         Factor::Feature(Feature::Rollback) => &[Situation::DisksRolledBack],
         Factor::Fault(FaultKind::Loss) => &[Situation::MessagesLost],
         Factor::Fault(FaultKind::LateDelivery) => &[Situation::MessagesLate],

@@ -51,6 +51,9 @@ pub enum Exemption {
     /// `DeadSeenDown`: a delayed datagram of the dead member has just reached a member that has restarted since the death.
     /// That one no longer knows the sender's last generation, so it cannot tell this from a return.
     DeadHeardAfterRestart,
+    /// `DeadSeenDown`: the observer has missed the dead member's last start, and learns of it because a cut has just ended.
+    /// It must suspect that generation anew (rule F1).
+    DeadHeardOfAfterCut,
     /// `FailedDiskReplaced`: the last that a member has heard of the failed one is the goodbye of an earlier run (rule K2).
     EarlierGoodbyeHeard,
     /// `GarbageRemoved`: a wrong clock has dated a tombstone in the future, so it is not old enough (rule G3).

@@ -45,6 +45,8 @@ listed_enum! {
         BudgetSpent,
         /// Several disks of a repaired cluster return to snapshots at once (rule T7).
         Rollback,
+        /// One or two members are away for so long that garbage is collected without them (rule X1).
+        LongAbsence,
     }
 }
 
@@ -227,7 +229,7 @@ impl Factor {
             Self::Feature(Feature::FiveCopies) | Self::Fault(Fault::WrongCodec | Fault::WrongParity) => {
                 none.with(Feature::Erasure)
             }
-            Self::Feature(Feature::Rollback) => none.with(Feature::Collection),
+            Self::Feature(Feature::Rollback | Feature::LongAbsence) => none.with(Feature::Collection),
             _ => none,
         }
     }

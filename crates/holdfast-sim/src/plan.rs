@@ -178,7 +178,11 @@ fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
             factor,
             Factor::Fault(_)
                 | Factor::Feature(
-                    Feature::DeadMember | Feature::DisksLostInTurn | Feature::BudgetSpent | Feature::Rollback
+                    Feature::DeadMember
+                        | Feature::DisksLostInTurn
+                        | Feature::BudgetSpent
+                        | Feature::Rollback
+                        | Feature::LongAbsence
                 )
         )
     };
@@ -206,6 +210,8 @@ fn draw_members(seed: u64, factors: FactorSet) -> usize {
     let (has_codes, changes) = (factors.has(Feature::Erasure), factors.has(Feature::Members));
     let weights: &[u64] = if has_codes || factors.has(Feature::Hosts) {
         &[0, 0, 15, 35, 22, 18, 6, 4]
+    } else if factors.has(Feature::LongAbsence) {
+        &[0, 0, 25, 15, 45, 15]
     } else if changes {
         &[25, 6, 39, 12, 18]
     } else {
@@ -270,7 +276,7 @@ impl SeedPlan {
             partition_bits: rng.between(0, 4) as u8,
             faults,
             fault_count: rng.between(6, 24),
-            window_us: rng.between(60, 75) * 1_000_000,
+            window_us: (rng.between(60, 75) + 175 * u64::from(factors.has(Feature::LongAbsence))) * 1_000_000,
             clients: kinds.len()
                 * if has_few_clients {
                     rng.between(3, 4)

@@ -51,6 +51,8 @@ pub enum Stream {
     Codes = 19,
     /// Whose budget is read, what is destroyed or rolled back, and how that is healed.
     Losses = 20,
+    /// Who is absent for long, and how.
+    Absence = 21,
 }
 
 impl Rng {

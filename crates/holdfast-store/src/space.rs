@@ -14,14 +14,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use holdfast_core::types::storage::{RESERVE_BYTES_MIN, default_reserve_bytes};
 use tracing::{info, warn};
 
 use crate::ballast::Ballast;
 
 /// Below this, deletions are refused as well, because the journal must never meet a full disk.
 const DELETION_BYTES_MIN: u64 = 1 << 20;
-/// Not on small disks.
-const RESERVE_BYTES_MIN: u64 = 512 << 20;
 /// How long a result of `statvfs` is used.
 const BELIEVED_MS: u64 = 1000;
 
@@ -218,12 +217,6 @@ pub(crate) fn open_ballast(directory: &Path) -> Ballast {
         ballast.adjust(disk.free(), default_reserve_bytes(disk.total));
     }
     ballast
-}
-
-/// 512 MiB or 1 % of the disk, whichever is more. On disks below 5 GiB a tenth, or nothing would
-/// fit on them.
-fn default_reserve_bytes(total: u64) -> u64 {
-    RESERVE_BYTES_MIN.max(total / 100).min(total / 10)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 pub const FORMAT_LEVEL: u16 = DAMAGE_LEVEL;
 
 /// The level from which a member reads the gossiped flag of known damage (rule R5), the testimony of a former
-/// home (rule Q6), and a layout with recalled members (rule L5).
+/// home (rule Q6), a layout with recalled members (rule L5), and the messages of rules X1, X3 and Z1.
 pub const DAMAGE_LEVEL: u16 = 8;
 
 /// The level of release 0.4.0, which has messages and settings that older members would drop or ignore.

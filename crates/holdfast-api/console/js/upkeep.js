@@ -56,7 +56,8 @@ export function upkeepSheet(name, signal) {
     detail: "It would return by itself later. Running downloads of deleted or overwritten objects may break.",
     act: async () => {
       const begun = await send("POST", "/v1/free-space");
-      say(`${name} frees ${bytes(begun.bytes)} in about ${span(begun.wait_s)}.`);
+      const held = begun.held_bytes ? ` Another ${bytes(begun.held_bytes)} wait for a member that is or was down.` : "";
+      say(`${name} frees up to ${bytes(begun.bytes - (begun.held_bytes ?? 0))} in about ${span(begun.wait_s)}.${held}`);
     },
   });
   poll();

@@ -139,7 +139,9 @@ impl GrpcApp {
             Err(problem) => return status::unverified(problem).into_http(),
         };
         match self.routes.clone().call(request).await {
-            Ok(response) => response,
+            Ok(response) => {
+                status::promise_space(response.headers(), &self.backend).map_or(response, Status::into_http)
+            }
             Err(never) => match never {},
         }
     }

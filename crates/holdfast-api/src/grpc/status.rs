@@ -5,13 +5,14 @@
 //! plain text rather than `google.rpc` details, so every language can read them without another
 //! library.
 
+use holdfast_objects::backend::Backend;
 use holdfast_s3::error::ErrorReason;
 use http::{HeaderMap, StatusCode};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
 use crate::http::status_in_trailers;
-use crate::problem::Problem;
+use crate::problem::{DISK_FULL, Problem, with_space_on_its_way};
 
 impl From<Problem> for Status {
     fn from(problem: Problem) -> Self {
@@ -34,6 +35,18 @@ pub(super) fn unverified(problem: Problem) -> Status {
         }
         _ => Status::from(problem),
     }
+}
+
+/// The status that replaces the one in these headers, if full disks have refused a write and space is on its way.
+pub(super) fn promise_space(headers: &http::HeaderMap, backend: &Backend) -> Option<Status> {
+    headers.get("holdfast-error").filter(|error| *error == DISK_FULL)?;
+    let refusal = Status::from_header_map(headers)?;
+    let message = with_space_on_its_way(refusal.message(), backend)?;
+    Some(Status::with_metadata(
+        refusal.code(),
+        message,
+        refusal.metadata().clone(),
+    ))
 }
 
 fn with_code(problem: Problem, code: Code) -> Status {

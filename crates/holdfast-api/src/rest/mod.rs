@@ -47,7 +47,7 @@ use crate::console::{self, RestAuthenticator, provider_sign_in, sign_in};
 use crate::http::{
     AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, Siblings, TlsReloader,
 };
-use crate::problem::{ApiResult, Problem};
+use crate::problem::{ApiResult, Problem, with_space_on_its_way};
 use verified::VerifiedBody;
 
 pub use cluster::metrics::OwnMetrics;
@@ -179,6 +179,12 @@ impl RestApp {
             },
             Err(problem) => problem.into_response(),
         };
+        if let Some(problem) = response.extensions_mut().remove::<Problem>()
+            && let Some(message) = with_space_on_its_way(&problem.message, &self.backend)
+        {
+            response.headers_mut().remove(http::header::CONTENT_LENGTH);
+            *response.body_mut() = Problem { message, ..problem }.into_response().into_body();
+        }
         if let Some((_, how)) = preview {
             console::make_harmless(response.headers_mut(), how);
         }

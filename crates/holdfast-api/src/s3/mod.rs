@@ -32,6 +32,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use holdfast_objects::access::{Authenticator, Caller, RequestSource};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::error::DISK_FULL_MESSAGE;
 use holdfast_objects::names::request_id;
 use holdfast_objects::server::NotReady;
 use holdfast_s3::body::BodyKind;
@@ -47,6 +48,7 @@ use holdfast_s3::request::host_name::UnlistedHost;
 use holdfast_s3::request::{S3Endpoint, S3Head};
 use holdfast_s3::response::{self, Account};
 use holdfast_s3::website::{WebsiteHosts, error_page};
+use holdfast_status::health::space_on_its_way;
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Response, Uri};
 use http_body::Body as _;
@@ -186,7 +188,13 @@ impl S3App {
     }
 
     /// Names this node's disk in an error that it has probably caused, which otherwise speaks only of replicas or load.
+    /// If disks are full, it says how much space is on its way (rule X2).
     fn blame_disk(&self, mut error: S3Error) -> S3Error {
+        if error.message.starts_with(DISK_FULL_MESSAGE)
+            && let Some(promise) = space_on_its_way(self.backend.server.garbage())
+        {
+            error.message = format!("{} {promise}", error.message);
+        }
         if matches!(
             error.code,
             ErrorCode::InternalError | ErrorCode::ServiceUnavailable | ErrorCode::SlowDown

@@ -314,13 +314,14 @@ pub struct AcceptedClock {
 /// The node has begun to free space
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = FreeingBegun))]
 pub struct FreeingSpace {
     pub status: Success,
     pub node: NodeJson,
     /// Bytes of deleted and overwritten objects that the node knows of, counted for one copy. At most
     /// the size of its store
     pub bytes: u64,
-    /// About how many seconds pass until the space begins to come back, if all nodes are up
+    /// About how many seconds pass until the space begins to come back, if no node stops or starts
     pub wait_s: u64,
     /// What clients may notice
     pub warning: Cow<'static, str>,

@@ -23,12 +23,14 @@ pub(crate) mod repair_progress;
 pub(crate) mod schedule;
 pub(crate) mod scrub;
 pub(crate) mod scrub_memory;
+mod seen_siblings;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::anti_entropy::catch_up::{CatchUp, CatchUpRetries};
+use crate::anti_entropy::seen_siblings::SeenSiblings;
 use crate::gc::GcStep;
 use crate::layout::Layout;
 use crate::replica::fingerprints::FingerprintIndex;
@@ -69,6 +71,7 @@ pub(crate) struct AntiEntropy {
     comparing: BTreeSet<NodeId>,
     catch_up: CatchUp,
     catch_up_retries: CatchUpRetries,
+    seen_siblings: SeenSiblings,
     /// The disk was full at the last check.
     was_full: bool,
     /// Comparisons with a member since its chunks were compared, too. No entry: the member has been

@@ -233,6 +233,10 @@ impl ReadRepairOp {
         }
         step.anti_entropy.repair.key_repair_ended(&self.place, ended);
         step.anti_entropy.catch_up.key_repair_ended(&self.place, has_failed);
+        step.anti_entropy
+            .seen_siblings
+            .key_repair_ended(&self.place, has_failed);
+        step.note_seen_siblings();
         step.note_equal_records();
         Progress::Done
     }

@@ -78,9 +78,13 @@ impl AntiEntropyStep<'_> {
 
     /// Begins a comparison with the next member in turn, if one is due (rule A1).
     pub(crate) fn compare_if_due(&mut self) {
+        let after_last_body = self.members_after_last_body();
         if !self.disk().trust().is_confirmed() {
             return;
         }
+        after_last_body
+            .into_iter()
+            .for_each(|node| CompareOp::spawn(self, node));
         self.disk_mut().plan_filling();
         if self.anti_entropy.deliveries.sample_if_due(self.below.replica()) {
             self.repeat_unreported_comparisons();

@@ -140,6 +140,8 @@ pub(crate) struct ShardFeed {
     pub(crate) below: Option<VersionRank>,
     /// Nothing follows the rows in `ready`.
     pub(crate) exhausted: bool,
+    /// The last fetch has ended at a tombstone (rule X3).
+    pub(crate) is_among_tombstones: bool,
     ready: VecDeque<(String, EncodedRecord)>,
     /// The last key that a fetch has covered with all its versions.
     reached: Option<String>,
@@ -151,6 +153,7 @@ impl ShardFeed {
             from,
             below: None,
             exhausted: false,
+            is_among_tombstones: false,
             ready: VecDeque::new(),
             reached: None,
         }
@@ -159,6 +162,11 @@ impl ShardFeed {
     /// Whether the shard must be walked before the page can be continued.
     pub(crate) fn is_dry(&self) -> bool {
         self.ready.is_empty() && !self.exhausted
+    }
+
+    /// Whether tombstones have ended the last fetch before the shard had the rows that the page may need of it.
+    pub(crate) fn is_held_up(&self, missing_count: usize) -> bool {
+        self.is_among_tombstones && !self.exhausted && self.ready.len() < missing_count
     }
 
     /// A key up to which the shard has no live rows but those in `ready`.

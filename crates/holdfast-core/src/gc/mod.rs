@@ -3,9 +3,13 @@
 //!
 //! The replica notes garbage as it writes (`replica/garbage`), and [`sweep`] finds what no
 //! note covers. A `pass` through the notes is cut into collections, and [`collect`] deletes the garbage
-//! of each, once every member agrees.
+//! of each, once every member agrees. Replaced bodies need not wait for the members that are [`absent`], which later make
+//! the removals that are [`owed`]. `grace` shortens the wait on full disks.
 
+pub(crate) mod absent;
 pub(crate) mod collect;
+mod grace;
+pub(crate) mod owed;
 mod pass;
 mod recheck;
 mod requests;
@@ -16,7 +20,10 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::bodies::placement::possible_holders;
 use crate::config::NodeConfig;
+use crate::gc::grace::Grace;
+use crate::gc::owed::{OwedRemovals, OwedRemovalsOp};
 use crate::gc::pass::Pass;
 use crate::gc::unswept::Unswept;
 use crate::replica::garbage::index::GarbageIndex;
@@ -40,9 +47,21 @@ const PASSES_PER_WAIT: u64 = 6;
 /// needs five.
 const OVERDUE_GATES: u64 = 10;
 
+/// The room on the disks is checked at most this often, in milliseconds.
+const ROOM_CHECK_MS: u64 = 1_000;
+
+/// A pass that a full disk brings forward waits for this part of a gate, so that it takes all deletions of one command. The
+/// others would otherwise wait for two gates.
+const GATHERINGS_PER_GATE: u64 = 30;
+
+/// How long a replaced body stays for its readers, in milliseconds.
+fn body_wait_ms(config: &NodeConfig, grace: Grace) -> u64 {
+    grace.shorten(config.dead_wait_ms).max(config.dead_wait_min_ms)
+}
+
 /// Time from the beginning of one pass to that of the next, in milliseconds.
-fn pass_every_ms(config: &NodeConfig) -> u64 {
-    (config.dead_wait_ms / PASSES_PER_WAIT).max(config.message_life_ms)
+fn pass_every_ms(config: &NodeConfig, grace: Grace) -> u64 {
+    (body_wait_ms(config, grace) / PASSES_PER_WAIT).max(config.message_life_ms)
 }
 
 pub(crate) struct GcLayer;
@@ -76,6 +95,14 @@ pub(crate) struct GarbageCollection {
     free_asked_us: Option<u64>,
     /// An operator has asked since the last pass began, so that pass may have left some garbage.
     must_pass_again: bool,
+    grace: Grace,
+    /// When `grace` is computed again, in monotonic microseconds.
+    room_check_us: u64,
+    /// The time of the last input, in monotonic microseconds.
+    mono_us: u64,
+    /// The bytes that the last complete pass has left for absent members or hints.
+    held_bytes: u64,
+    owed: OwedRemovals,
 }
 
 impl GarbageCollection {
@@ -102,12 +129,37 @@ impl GarbageCollection {
 
     /// How much garbage there is, and what blocks its collection.
     pub(crate) fn stats(&self, config: &NodeConfig, garbage: &GarbageIndex) -> GarbageStats {
-        let late_ms = pass_every_ms(config).saturating_add(OVERDUE_GATES * config.gate_ms());
+        let late_ms = pass_every_ms(config, Grace::WHOLE).saturating_add(OVERDUE_GATES * config.gate_ms());
         let overdue_after_ms = config.dead_wait_ms.saturating_add(late_ms);
         GarbageStats {
-            held: self.blocked_by.filter(|_| !garbage.is_empty()),
+            held: self.blocked_by.filter(|_| garbage.notes() > 0),
+            held_bytes: self.held_bytes.min(garbage.bytes()),
+            freed_in_ms: self.freed_in_ms(config, garbage),
             ..garbage.stats(self.wall_ms.saturating_sub(overdue_after_ms))
         }
+    }
+
+    /// When a gate opens for the next bodies, if no member blocks it.
+    fn freed_in_ms(&self, config: &NodeConfig, garbage: &GarbageIndex) -> Option<u64> {
+        (garbage.bytes() > self.held_bytes).then_some(())?;
+        let until_ms = |at_us: u64| at_us.saturating_sub(self.mono_us) / 1_000;
+        if let Some(opens_us) = self.pass.first_gate_us.filter(|_| self.pass.is_running()) {
+            return Some(until_ms(opens_us));
+        }
+        let wait_ms = if self.must_pass_again {
+            0
+        } else {
+            body_wait_ms(config, self.grace)
+        };
+        // Held bodies are older than the wait, and say nothing about the others.
+        let from_ms = if self.held_bytes > 0 {
+            self.wall_ms.saturating_sub(wait_ms)
+        } else {
+            0
+        };
+        let noted_ms = garbage.oldest_body_ms(from_ms).unwrap_or(0).min(self.wall_ms);
+        let due_ms = noted_ms.saturating_add(wait_ms).saturating_sub(self.wall_ms);
+        Some(due_ms.max(until_ms(self.next_pass_us)) + config.gate_ms())
     }
 
     /// Makes the bodies due that are garbage by now. Returns how many gates it takes until they are gone:
@@ -150,16 +202,67 @@ impl<'a> GcStep<'a> {
     }
 
     /// Stops reporting a member as the blocker of garbage collection once it has reconnected.
-    pub(crate) fn member_returned(&mut self, member: NodeId) {
+    pub(crate) fn member_connected(&mut self, member: NodeId) {
         for blocked_by in [&mut self.gc.blocked_by, &mut self.gc.pass.blocked_by] {
             blocked_by.take_if(|blocked| *blocked == (member, GcBlocker::Away));
         }
+        self.member_heard(member);
+    }
+
+    /// A member that was absent gets the removals that it has missed, and the garbage that has waited for it gets a pass.
+    pub(crate) fn member_heard(&mut self, member: NodeId) {
+        if let Some(left_ms) = self.garbage_mut().member_heard(member) {
+            // A collection does without a member only if that is absent at both ends of the gate.
+            if self.now().wall_ms.abs_diff(left_ms) >= self.config().gate_ms() / 2 {
+                self.gc.owed.member_returned(member, self.now().mono_us);
+            }
+            self.gc.pass.must_retry = true;
+            self.gc.next_pass_us = self.gc.next_pass_us.min(self.retry_us());
+        }
+    }
+
+    fn retry_us(&self) -> u64 {
+        self.now().after_ms(RETRY_MS.min(self.config().gate_ms()))
+    }
+
+    /// Brings the next pass forward if the disks run out of room. This needs no timer, because a write or a deletion is an input.
+    fn check_room(&mut self) {
+        let (now, config) = (self.now(), self.config());
+        if self.garbage().index().bytes() == 0 {
+            self.gc.grace = Grace::WHOLE;
+            return;
+        }
+        if now.mono_us < self.gc.room_check_us {
+            return;
+        }
+        let (grace, before) = (Grace::now(self), self.gc.grace);
+        (self.gc.grace, self.gc.room_check_us) = (grace, now.after_ms(ROOM_CHECK_MS));
+        if grace != Grace::WHOLE && !self.gc.must_pass_again {
+            let due_us = self
+                .gc
+                .pass
+                .began_us
+                .saturating_add(pass_every_ms(config, grace).saturating_mul(1_000));
+            let gathered_us = due_us.max(now.after_ms(config.gate_ms() / GATHERINGS_PER_GATE));
+            let planned_us = if before == Grace::WHOLE {
+                u64::MAX
+            } else {
+                self.gc.next_pass_us
+            };
+            self.gc.next_pass_us = planned_us.min(gathered_us);
+        }
+    }
+
+    /// The members that the present pass asks.
+    fn present_members(&self) -> impl Iterator<Item = NodeId> {
+        possible_holders(self.layout()).filter(|member| !self.gc.pass.is_absent(*member))
     }
 
     /// Returns the key at which a collection begins now, if one is due.
     fn begin_collection(&mut self) -> Option<Vec<u8>> {
         let now = self.now();
-        self.gc.wall_ms = now.wall_ms;
+        (self.gc.wall_ms, self.gc.mono_us) = (now.wall_ms, now.mono_us);
+        self.check_room();
         let due_us = self.gc.next_collection_us(self.garbage().index())?;
         if due_us > now.mono_us {
             return None;
@@ -167,6 +270,7 @@ impl<'a> GcStep<'a> {
         if !self.gc.pass.is_running() {
             self.gc.pass = Pass::new(now.mono_us);
             self.gc.must_pass_again = false;
+            OwedRemovalsOp::spawn_with_pass(self);
         }
         self.gc.pass.collections += 1;
         self.gc.pass.next_from.take()
@@ -174,19 +278,19 @@ impl<'a> GcStep<'a> {
 
     /// Plans the next pass if this was the last collection of the present one.
     fn end_collection(&mut self) {
-        let (now, config) = (self.now(), self.config());
+        let (now, config, retry_us) = (self.now(), self.config(), self.retry_us());
         let gc = &mut *self.gc;
         gc.pass.collections -= 1;
         if gc.pass.is_running() {
             return;
         }
-        gc.blocked_by = gc.pass.blocked_by;
+        (gc.blocked_by, gc.held_bytes) = (gc.pass.blocked_by, gc.pass.held_bytes);
         gc.next_pass_us = if gc.must_pass_again {
             now.mono_us
         } else if gc.pass.must_retry {
-            now.after_ms(RETRY_MS.min(config.gate_ms()))
+            retry_us
         } else {
-            let every_us = pass_every_ms(config).saturating_mul(1_000);
+            let every_us = pass_every_ms(config, gc.grace).saturating_mul(1_000);
             gc.pass.began_us.saturating_add(every_us).max(now.mono_us)
         };
     }
@@ -194,11 +298,16 @@ impl<'a> GcStep<'a> {
     /// A member keeps some garbage from being collected. All collections of a pass may find that, so the
     /// event is told only for the first.
     fn report_blocked(&mut self, by: NodeId, why: GcBlocker) {
+        self.report_held(by, why);
+        self.gc.pass.must_retry = true;
+    }
+
+    /// The same for garbage that a retry in a moment would not collect.
+    fn report_held(&mut self, by: NodeId, why: GcBlocker) {
         if self.gc.pass.blocked_by.replace((by, why)).is_none() {
             self.tell(ClusterEvent::GateHeld { by, why });
         }
         self.gc.blocked_by = Some((by, why));
-        self.gc.pass.must_retry = true;
     }
 }
 

@@ -6,6 +6,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::gc::absent::Absent;
 use crate::types::garbage::GcBlocker;
 use crate::types::ids::{NodeId, Partition};
 
@@ -28,8 +29,12 @@ pub(super) struct Pass {
     /// Those of them that have left the gate.
     pub(super) removing: usize,
     /// Those of this node's partitions that had hints when the pass met its first due note, each with a holder. The
-    /// pass skips them, so that it does not ask about a whole backlog that could not pass the gate anyway.
+    /// pass takes only replaced bodies from them, so that it does not ask about a whole backlog that could not pass the gate anyway.
     pub(super) hinted: Option<BTreeMap<Partition, NodeId>>,
+    /// The members that were down at that time. `None`: rule X1 does not apply, so all must answer.
+    pub(super) absent: Option<Absent>,
+    /// The bytes of the due bodies that it has left for them or for hints.
+    pub(super) held_bytes: u64,
     /// The member that has last kept garbage of this pass from being collected.
     pub(super) blocked_by: Option<(NodeId, GcBlocker)>,
     /// Some garbage was left that may be collected in a moment.
@@ -47,10 +52,23 @@ impl Pass {
             collections: 0,
             removing: 0,
             hinted: None,
+            absent: None,
+            held_bytes: 0,
             blocked_by: None,
             must_retry: false,
             first_gate_us: None,
         }
+    }
+
+    pub(super) fn is_absent(&self, member: NodeId) -> bool {
+        self.absent.as_ref().is_some_and(|absent| absent.contains(member))
+    }
+
+    /// The member because of which only replaced bodies of a partition can be collected, and the reason.
+    pub(super) fn holder_of(&self, partition: Partition) -> Option<(NodeId, GcBlocker)> {
+        let absent = self.absent.as_ref().and_then(Absent::first);
+        let with_hints = || Some((*self.hinted.as_ref()?.get(&partition)?, GcBlocker::Hints));
+        absent.map(|member| (member, GcBlocker::Away)).or_else(with_hints)
     }
 
     pub(super) const fn wants_collection(&self) -> bool {

@@ -6,12 +6,13 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use crate::bodies::remove::CHUNKS_AT_ONCE;
 use crate::gc::GcStep;
 use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::disk_class::CLIENT_WEIGHT;
-use crate::types::garbage::{GcBlocker, GcRequest};
+use crate::types::garbage::{ChunkRange, GcBlocker, GcRequest};
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::wire::message::{Message, OpId};
@@ -90,6 +91,26 @@ impl GcRequests {
         for (node, names) in by_node.into_iter().filter(|(_, names)| !names.is_empty()) {
             self.queue(node, ask(names));
         }
+    }
+
+    /// Queues the removal of the next chunks for these members.
+    pub(super) fn queue_removal(
+        &mut self,
+        unremoved: &mut VecDeque<ChunkRange>,
+        holders: impl Iterator<Item = NodeId>,
+    ) {
+        let (mut ranges, mut room) = (Vec::new(), CHUNKS_AT_ONCE as u32);
+        while room > 0
+            && let Some(range) = unremoved.pop_front()
+        {
+            let to = range.to.min(range.from.saturating_add(room));
+            room -= to - range.from;
+            ranges.push(ChunkRange { to, ..range });
+            if to < range.to {
+                unremoved.push_front(ChunkRange { from: to, ..range });
+            }
+        }
+        holders.for_each(|node| self.queue(node, GcRequest::Remove(ranges.clone())));
     }
 
     /// Sends the next wave if the present one is answered. `None`: all requests are answered.

@@ -137,6 +137,7 @@ impl Cluster {
             kernel: [0; 16],
             message_life_ms: MESSAGE_LIFE_MS,
             dead_wait_ms: DEAD_WAIT_MS,
+            dead_wait_min_ms: 0,
             collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
             block_bytes: BLOCK_BYTES,

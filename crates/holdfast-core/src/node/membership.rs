@@ -118,7 +118,7 @@ impl Turn<'_> {
         io.membership.gossip.peer_up(io.clock, node, io.effects);
         io.membership.chord_peer_changed(io.now, io.effects, node, false);
         AnnounceOp::spawn(self.step.replica_mut(), node);
-        self.step.anti_entropy_mut().gc_mut().member_returned(node);
+        self.step.anti_entropy_mut().gc_mut().member_connected(node);
         if self.step.is_up(node) {
             self.member_returned(node);
         }
@@ -126,6 +126,9 @@ impl Turn<'_> {
     }
 
     pub(super) fn peer_down(&mut self, node: NodeId) {
+        if self.step.membership().is_connected(node) {
+            self.step.garbage_mut().member_heard(node);
+        }
         self.step.io_mut().membership.disconnected(node);
         self.notify_peer_down(node);
     }
@@ -141,6 +144,7 @@ impl Turn<'_> {
         let io = self.step.io_mut();
         io.membership.received_from(io.now, from);
         io.pass_to_gossip(from, bytes);
+        self.step.anti_entropy_mut().gc_mut().member_heard(from);
         self.step.disk_mut().note_bounds();
         self.send_layout_if_behind(from);
         self.apply_gossip_verdicts();
@@ -163,7 +167,10 @@ impl Turn<'_> {
             let io = self.step.io_mut();
             let is_down = verdict == PeerVerdict::Down;
             io.membership.chord_peer_changed(io.now, io.effects, node, is_down);
-            if !io.membership.is_connected(node) {
+            if is_down {
+                self.step.garbage_mut().member_left(node);
+            }
+            if !self.step.membership().is_connected(node) {
                 continue;
             }
             if is_down {

@@ -27,7 +27,7 @@ use crate::types::planted::Planted;
 use crate::types::response_times::DiskWork;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
 use crate::wire::load::{Load, LoadToken};
-use crate::wire::message::{Envelope, Message, Refusal};
+use crate::wire::message::{Envelope, Message, ReadResult, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::ClientRequest;
@@ -79,6 +79,13 @@ impl Turn<'_> {
 
     fn handle_message(&mut self, from: NodeId, envelope: Envelope) {
         if self.is_expired(&envelope) {
+            if let Message::ReadReply {
+                op,
+                result: Ok(ReadResult::Copy(_) | ReadResult::Versions(_)),
+            } = envelope.message
+            {
+                self.wake(op, OperationEvent::ReplyExpired(from));
+            }
             return;
         }
         let Some(envelope) = self.check_stamp(from, envelope) else {

@@ -17,6 +17,7 @@ use crate::coordinators::CoordinatorLayer;
 use crate::coordinators::upload::UploadOp;
 use crate::gc::GcLayer;
 use crate::gc::collect::CollectOp;
+use crate::gc::owed::OwedRemovalsOp;
 use crate::gc::sweep::SweepOp;
 use crate::layout_change::{HalfSurveyOp, LayoutLayer, LayoutStep};
 use crate::replica::ReplicaLayer;
@@ -329,6 +330,7 @@ impl Turn<'_> {
     /// left.
     pub(super) fn begin_due_work(&mut self) {
         CollectOp::spawn_if_wanted(self.step.anti_entropy_mut().gc_mut());
+        OwedRemovalsOp::spawn_if_due(self.step.anti_entropy_mut().gc_mut());
         SweepOp::spawn_if_due(self.step.anti_entropy_mut().gc_mut());
         StraysOp::spawn_if_due(self.step.replica_mut());
         ScrubOp::spawn_if_due(self.step.anti_entropy_mut());

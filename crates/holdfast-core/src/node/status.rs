@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use crate::chord::ChordTable;
+use crate::gc::absent::can_free_without_all;
 use crate::layout::Half;
 use crate::node::RoundStats;
 use crate::registry::Registry;
@@ -75,7 +76,12 @@ impl Node {
     /// When the next comparison with a member begins.
     #[must_use]
     pub fn next_compare_us(&self) -> Option<u64> {
-        self.anti_entropy.next_compare_us()
+        let after_last_body_us = self.replica.garbage().next_comparison_us();
+        self.anti_entropy
+            .next_compare_us()
+            .into_iter()
+            .chain(after_last_body_us)
+            .min()
     }
 
     /// When the next operation is to be woken. `None`: the node is idle, apart from gossip.
@@ -195,6 +201,7 @@ impl Node {
     pub fn garbage(&self) -> GarbageStats {
         GarbageStats {
             refused: self.replica.checks.refused,
+            frees_without_all: can_free_without_all(&self.config.layout, &self.membership),
             ..self.gc.stats(&self.config, self.replica.garbage())
         }
     }

@@ -79,6 +79,15 @@ impl Context {
         self.entries.retain(|(entry, _)| !entries.contains(entry));
     }
 
+    /// Whether this context covers all that the other one covers up to a tick. Later writes make no difference, so the answer
+    /// does not change while a key is being overwritten (rule X1).
+    pub(crate) fn includes_until(&self, other: &Self, until: Tick) -> bool {
+        let mut earlier = other
+            .entries()
+            .filter(|(_, life, _)| *life <= until || life.0 >= ATTEMPTS);
+        earlier.all(|(actor, life, tick)| self.tick_of(actor, life).unwrap_or_default() >= tick.min(until))
+    }
+
     /// The highest tick of any entry, or zero.
     #[must_use]
     pub fn tick_max(&self) -> Tick {

@@ -3,14 +3,15 @@
 //!
 //! A body is garbage when no home's sibling or open upload names its parts, no sibling with it can
 //! be committed any more, and no hint or message that may name it is left. Only then are its chunks
-//! removed. No time alone decides it: a member that cannot be asked keeps all garbage.
+//! removed. A member that cannot be asked keeps all garbage but the replaced bodies that it cannot name (rule X1).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::types::content::Manifest;
-use crate::types::fingerprint::Digest;
-use crate::types::ids::{ActorId, Life, NodeId, PartId, Partition, UploadId};
+use crate::types::content::{Manifest, ManifestPart};
+use crate::types::context::Context;
+use crate::types::fingerprint::{Digest, Fingerprint};
+use crate::types::ids::{ActorId, Dot, Life, NodeId, PartId, Partition, UploadId};
 use crate::types::invariant::RefusedDeletions;
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
@@ -18,6 +19,10 @@ use crate::types::place::Place;
 /// The number that the parts of a completed upload have in their note. Most of them live on in the object,
 /// so their bytes count as garbage only in the note that the object leaves.
 pub(crate) const PART_OF_OBJECT: u16 = 0;
+
+/// The keys of [`crate::types::storage::Space::Dead`] from this one on list the bodies that absent members must still remove
+/// (rule X1). No partition has such a number.
+pub(crate) const OWED_PREFIX: [u8; 2] = [0xff, 0];
 
 /// A row of [`crate::types::storage::Space::Dead`]: a body that a sibling or a closed upload left behind
 /// on this home.
@@ -62,6 +67,30 @@ pub struct Tombstone {
     pub homes: u8,
 }
 
+/// The body of a sibling that a home has dropped (rule X1).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplacedBody {
+    pub place: Place,
+    pub dot: Dot,
+    pub parts: Vec<PartId>,
+    /// The context of the collector's record.
+    pub context: Context,
+    /// The fingerprint of the collector's records of the key's versions.
+    pub versions: Fingerprint,
+    /// The body was written after all absent members had left. Otherwise it is older than the last comparison with each.
+    pub is_new: bool,
+}
+
+/// A member that a collection does without (rule X1).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AbsentMember {
+    pub node: NodeId,
+    /// The collector has all records that this member had at that time, in Unix milliseconds.
+    pub compared_ms: u64,
+    /// When the member left, as the collector has seen it.
+    pub left_ms: u64,
+}
+
 /// What a node that collects garbage asks a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GcRequest {
@@ -75,6 +104,13 @@ pub enum GcRequest {
     /// The same question from a read, which also wants your testimony (rule Q6). A get names its record.
     /// It needs format level 7.
     Testimony(Vec<Partition>, Option<Box<Place>>),
+    /// Do you object to the removal of these bodies, although these members are absent and hints exist?
+    /// [`GcReply::Otherwise`] lists the objections. It needs format level 8.
+    Replaced(Vec<AbsentMember>, Vec<ReplacedBody>),
+    /// Would a comparison show all siblings that you hold? It needs format level 8.
+    Comparable,
+    /// I am completing an upload that was created at this time, in Unix milliseconds, perhaps once more. It needs format level 8.
+    Completing(u64),
     /// Do you hold exactly these tombstones?
     Tombstones(Vec<Tombstone>),
     Remove(Vec<ChunkRange>),
@@ -92,8 +128,10 @@ pub enum GcReply {
     Named(Vec<PartId>),
     Hints(HintsHeld),
     Testimony(HintsHeld, Testimony),
-    /// The tombstones that are different here, by index.
+    /// The tombstones that are different here, or the bodies that must stay, by index.
     Otherwise(Vec<u32>),
+    /// The member's clock in Unix milliseconds, if it holds no hint, no former home's row and no stale proposal.
+    Comparable(Option<u64>),
     Done,
 }
 
@@ -126,6 +164,14 @@ pub struct GarbageStats {
     pub freed_bytes: u64,
     /// The member that keeps garbage from being collected, and why.
     pub held: Option<(NodeId, GcBlocker)>,
+    /// Whether replaced bodies are collected although members are absent or hold hints (rule X1).
+    pub frees_without_all: bool,
+    /// The bytes of the due bodies that the last pass had to leave for those members or hints.
+    pub held_bytes: u64,
+    /// Bodies whose chunks are gone, except on members that were absent.
+    pub owed_bodies: u64,
+    /// In about how many milliseconds the next bodies are removed. `None`: no body waits, or all are held.
+    pub freed_in_ms: Option<u64>,
     pub refused: RefusedDeletions,
 }
 
@@ -145,6 +191,17 @@ pub enum GcBlocker {
     Filling,
     /// The member's disk failed.
     Failed,
+}
+
+impl ChunkRange {
+    /// All chunks of a part.
+    pub(crate) fn of(part: &ManifestPart) -> Self {
+        Self {
+            part: part.id,
+            from: 0,
+            to: part.size.div_ceil(u64::from(part.chunk_bytes.max(1))).max(1) as u32,
+        }
+    }
 }
 
 impl GarbageBody {

@@ -139,6 +139,24 @@ pub enum Planted {
     DeadUnasked,
     /// G1: garbage is collected at once, though a hint may name it.
     GateLeftOut,
+    /// X1: a new body is collected although the absent members may be taking writes among themselves.
+    AbsentQuorumIgnored,
+    /// X1: a body is collected although a home that can be reached has not heard of its replacement.
+    ReplacementUnconfirmed,
+    /// X1: a body is collected although too few homes can be reached to outvote the absent ones.
+    TooFewHomesReached,
+    /// X1: a body is collected although a hint names it.
+    HintedPartsUnasked,
+    /// X1: a body is collected although it was committed while the absent member was leaving.
+    DepartureIgnored,
+    /// X1: a repeated completion leaves the earlier comparisons with its coordinator valid.
+    RepeatedCompletionTrusted,
+    /// X1: a body counts as new although the absent member knew parts of its upload.
+    EarlyPartsIgnored,
+    /// X1: a member that returns is not told which chunks were removed meanwhile.
+    OwedRemovalsForgotten,
+    /// X2: garbage waits for its readers even if the disks are full.
+    FullDiskWaits,
     /// G3: tombstones are removed after some time, whatever the other homes hold.
     TombstonesTimed,
     /// G2: a message is accepted however old it is.
@@ -364,6 +382,8 @@ pub enum Planted {
     MarkersLookEmpty,
     /// Q4: the deletion of a bucket takes a short page without entries for the end of the listing.
     ShortPageLooksEmpty,
+    /// X3: a listing shows an outdated home's row, although another home has skipped the tombstone of that key.
+    SkippedTombstonesMaskNothing,
     /// V3: a get returns the newest version that any node reports, without checking for its removal on other nodes.
     NewestNameBelieved,
     /// M1: a copy takes its tick from the clock.

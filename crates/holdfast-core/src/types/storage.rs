@@ -78,6 +78,16 @@ impl Space {
     ];
 }
 
+/// The space that a store leaves free by default: 512 MiB or 1 % of the disk, whichever is more. On disks below 5 GiB it is
+/// a tenth, or nothing would fit on them.
+#[must_use]
+pub fn default_reserve_bytes(total_bytes: u64) -> u64 {
+    RESERVE_BYTES_MIN.max(total_bytes / 100).min(total_bytes / 10)
+}
+
+/// The least reserve of a disk that is not small.
+pub const RESERVE_BYTES_MIN: u64 = 512 << 20;
+
 /// Changes that become visible together, and durable together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {

@@ -439,6 +439,8 @@ pub struct ShardWalk {
     /// The most rows to scan per shard, deleted ones included.
     pub rows_max: u32,
     pub kind: WalkKind,
+    /// A walk that returns no rows may have skipped tombstones (rule X3). Only for [`WalkKind::Records`].
+    pub skips_runs: bool,
 }
 
 /// Which records a walk returns.

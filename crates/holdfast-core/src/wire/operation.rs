@@ -45,6 +45,8 @@ pub(crate) enum OperationEvent {
     Start,
     /// A member replied.
     Reply(NodeId, Message),
+    /// A member replied with records, but they were dropped as expired (rule G2).
+    ReplyExpired(NodeId),
     /// The time that it named is reached.
     Timer,
     /// A node to which it handed a write asks for a lease before it begins (rule D7).
@@ -118,6 +120,12 @@ pub(crate) trait Operation<L: Layer>: Send {
     /// again under a new id (rule L4). `None`: it goes on waiting as before.
     fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
         let _ = step;
+        None
+    }
+
+    /// See [`OperationEvent::ReplyExpired`]. `None`: the operation goes on as after the loss of that reply.
+    fn reply_expired(&mut self, step: &mut L::Step<'_>, from: NodeId) -> Option<Progress> {
+        let _ = (step, from);
         None
     }
 
@@ -201,6 +209,7 @@ pub(crate) trait Operation<L: Layer>: Send {
     fn handle(&mut self, step: &mut L::Step<'_>, event: OperationEvent) -> Option<Progress> {
         Some(match event {
             OperationEvent::LayoutChanged => return self.layout_changed(step),
+            OperationEvent::ReplyExpired(from) => return self.reply_expired(step, from),
             OperationEvent::OwnLoaded(result) => self.own_loaded(step, result),
             OperationEvent::Start => self.start(step),
             OperationEvent::Reply(from, message) => self.reply(step, from, message),

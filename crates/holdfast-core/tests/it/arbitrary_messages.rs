@@ -178,14 +178,15 @@ fn walk_end() -> BoxedStrategy<WalkEnd> {
 }
 
 fn list_message() -> BoxedStrategy<Message> {
-    let walk = (any::<u64>(), text(), text(), any::<u32>(), any::<u32>()).prop_map(
-        |(bucket, prefix, delimiter, live_max, rows_max)| ShardWalk {
+    let walk = (any::<u64>(), text(), text(), any::<u32>(), any::<u32>(), any::<bool>()).prop_map(
+        |(bucket, prefix, delimiter, live_max, rows_max, skips_runs)| ShardWalk {
             bucket: BucketId(bucket),
             prefix,
             delimiter,
             live_max,
             rows_max,
             kind: WalkKind::Records,
+            skips_runs,
         },
     );
     let known = option::of((walk_end(), digest()));

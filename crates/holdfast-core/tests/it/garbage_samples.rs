@@ -1,12 +1,14 @@
 //! An example of every message of garbage collection.
 
-use holdfast_core::types::fingerprint::Digest;
-use holdfast_core::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
+use holdfast_core::types::fingerprint::{Digest, Fingerprint};
+use holdfast_core::types::garbage::{
+    AbsentMember, ChunkRange, GcReply, GcRequest, HintsHeld, ReplacedBody, Tombstone, TombstoneKind,
+};
 use holdfast_core::types::ids::{ActorId, NodeId, PartId, Partition, Tick, UploadId};
 use holdfast_core::types::member::testimony::Testimony;
 use holdfast_core::wire::message::{Message, OpId};
 
-use crate::samples::place;
+use crate::samples::{context, dot, place};
 
 const OP: OpId = OpId(0x0102_0304_0506_0708);
 
@@ -40,6 +42,19 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         result: Ok(collected),
     };
     let part = PartId(0x0f0e_0d0c_0b0a_0908_0706_0504_0302_0100);
+    let absent = AbsentMember {
+        node: NodeId(3),
+        compared_ms: 1_700_000_000_123,
+        left_ms: 1_700_000_060_000,
+    };
+    let replaced = ReplacedBody {
+        place: place(),
+        dot: dot(1),
+        parts: vec![part],
+        context: context(),
+        versions: Fingerprint { sum: 0x0a0b, count: 2 },
+        is_new: true,
+    };
     vec![
         ("collect-committed", ask(GcRequest::Committed(vec![(place(), part)]))),
         ("collect-named", ask(GcRequest::Named(vec![(place(), part)]))),
@@ -103,6 +118,16 @@ pub fn messages() -> Vec<(&'static str, Message)> {
                 },
             )),
         ),
+        (
+            "collect-replaced",
+            ask(GcRequest::Replaced(vec![absent], vec![replaced])),
+        ),
+        ("collect-comparable", ask(GcRequest::Comparable)),
+        (
+            "collect-reply-comparable",
+            reply(GcReply::Comparable(Some(1_700_000_000_123))),
+        ),
+        ("collect-completing", ask(GcRequest::Completing(1_700_000_000_123))),
         ("collect-reply-done", reply(GcReply::Done)),
     ]
 }

@@ -536,13 +536,14 @@ fn chunk_messages() -> Vec<(&'static str, Message)> {
 }
 
 fn range_messages() -> Vec<(&'static str, Message)> {
-    let walk = ShardWalk {
+    let walk = |skips_runs| ShardWalk {
         bucket: settings().id,
         prefix: "a/".to_string(),
         delimiter: "/".to_string(),
         live_max: 1001,
         rows_max: 10_000,
         kind: WalkKind::Records,
+        skips_runs,
     };
     let cursor = |from: &str, known| ShardCursor {
         shard: 7,
@@ -558,6 +559,11 @@ fn range_messages() -> Vec<(&'static str, Message)> {
         cursor("", known(WalkEnd::Exhausted)),
         cursor("a/", None),
     ];
+    let list = |skips_runs| Message::List {
+        op: OP,
+        walk: walk(skips_runs),
+        shards: shards.clone(),
+    };
     let rows = ShardRows::Rows {
         rows: vec![
             ("a/b".to_string(), EncodedRecord::of(&plain_record())),
@@ -585,7 +591,8 @@ fn range_messages() -> Vec<(&'static str, Message)> {
         to: vec![2, 2],
     };
     vec![
-        ("list", Message::List { op: OP, walk, shards }),
+        ("list", list(false)),
+        ("list-skipping", list(true)),
         (
             "list-reply",
             Message::ListReply {

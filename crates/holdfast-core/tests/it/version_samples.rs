@@ -199,6 +199,7 @@ fn listings() -> Vec<(&'static str, Message)> {
             live_max: 1,
             rows_max: 2,
             kind,
+            skips_runs: false,
         },
         shards: vec![ShardCursor {
             shard: 1,

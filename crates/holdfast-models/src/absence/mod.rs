@@ -1,14 +1,19 @@
 //! One replaced body, which a home frees while members are absent (rule X1).
 //!
-//! Two siblings name the body: the one that the collector has dropped, and a *twin* from a retry, a second pass,
-//! another completion or a round. The twin may lie only on an absent member, and must not return without its body.
+//! Two siblings name the body: the one that the collector has dropped, and a *twin* from a retry, a second pass
+//! or another completion. The twin may lie only on an absent member, and must not return without its body.
 //! There are three homes and a stand-in, and R is 2. Members leave and return at any step, and any number of writes
 //! replace either sibling anywhere. The model frees as early as the rule allows, and deletes on all members at once.
 //!
+//! A round that locks or finds a version writes no twin here, because that twin could never be shown. A version counts
+//! as replaced only by a removal, and in a lock bucket only by a round's. That beats any later lock or found flag, and
+//! its ballot supersedes earlier proposals (rule V2, [`crate::locks`]).
+//!
 //! **Weak**: messages and comparisons are single steps, and so is the collector's stretch, which must outlast the
 //! writes that are under way ([`crate::gc_barrier`] has both of its ends). An upload's row travels with the record,
-//! and all completions name the same parts. The homes never change, so there are no former rows. Reads that reach
-//! fewer than R homes are promised nothing.
+//! and all completions write one record, whose context stands for the fingerprint of a key's versions. The homes never change, so there are no former rows. Reads that reach
+//! fewer than R homes are promised nothing. Everybody knows at once who holds hints, and a recent proposal spoils a
+//! comparison as a stale one does.
 
 mod rules;
 mod state;
@@ -29,45 +34,48 @@ pub const FREED_AFTER_LOSS: &str = "a body was freed during an absence, after a 
 
 /// Where the twin comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Source {
+pub enum TwinSource {
     /// A plain put is retried, or makes a second pass, within its commit span (rules D4, D7).
     Retry,
     /// An upload is completed once more, at any time.
     Completion,
-    /// A round locks or finds a version, at any time. No plain removal or higher attempt beats that (rule V2).
-    Round,
 }
 
 /// What may happen in a run.
 #[derive(Clone, Copy, Debug)]
 pub struct AbsenceScope {
-    pub source: Source,
+    pub source: TwinSource,
     /// The members that may leave, as bits. The homes are 0 to 2, the collector first, and the stand-in is 3.
     pub leavers: u8,
     pub absent_max: u32,
-    /// How many absent members the budget covers. More than these take writes alone.
+    /// How many absent members the budget covers. They are fewer than W, so they begin no write (rule Q1). A budget of
+    /// 2 beside a `w` of 2 stands for a larger cluster, because three homes with a W of 3 free nothing without one.
     pub budget: u32,
     pub w: u32,
+    /// The members that may coordinate a write of the body.
+    pub writers: u8,
     /// The members that may coordinate a replacing write.
     pub replacers: u8,
     pub hints: bool,
     pub proposals: bool,
-    pub lost_disk: bool,
+    /// The members of which one may lose its disk.
+    pub losers: u8,
 }
 
 impl AbsenceScope {
     /// One home comes and goes, and nothing else fails.
-    pub const fn of(source: Source) -> Self {
+    pub const fn of(source: TwinSource) -> Self {
         Self {
             source,
             leavers: 0b100,
             absent_max: 1,
             budget: 1,
             w: 2,
+            writers: EVERYBODY,
             replacers: EVERYBODY,
             hints: true,
             proposals: true,
-            lost_disk: false,
+            losers: 0,
         }
     }
 
@@ -86,7 +94,7 @@ impl AbsenceScope {
 
     pub const fn losing_a_disk(self) -> Self {
         Self {
-            lost_disk: true,
+            losers: EVERYBODY,
             ..self
         }
     }
@@ -115,7 +123,6 @@ pub enum AbsenceStep {
     SpanOfWritePasses,
     LoseDisk(usize),
     Refill { from: u8 },
-    GateOpens,
     Free,
 }
 
@@ -123,9 +130,9 @@ impl Absence {
     /// The steps that bring a sibling into a record, or take one out.
     fn write(&self, state: &mut AbsenceState, step: AbsenceStep, at: usize) -> Option<()> {
         (state.refilling & bit(at) == 0 && (at < HOMES || self.scope.hints)).then_some(())?;
-        let is_writer = state.pending.writers & bit(at) != 0;
+        let is_writer = state.pending.writers & self.scope.writers & bit(at) != 0;
         let has_quorum = at < HOMES && state.homes_beside(at).count_ones() >= 2;
-        let may_begin = if self.scope.source == Source::Retry {
+        let may_begin = if self.scope.source == TwinSource::Retry {
             is_writer
         } else {
             has_quorum
@@ -134,9 +141,7 @@ impl Absence {
         let member = &mut state.members[at];
         match step {
             AbsenceStep::WriteNoted(_) if is_first && may_begin => member.record.context |= NOTED,
-            AbsenceStep::WriteTwin(_) if is_twin_due && self.scope.source != Source::Round => {
-                member.record.context |= TWIN;
-            }
+            AbsenceStep::WriteTwin(_) if is_twin_due => member.record.context |= TWIN,
             AbsenceStep::AcceptTwin(_) if is_twin_due && at < HOMES && self.scope.proposals => {
                 member.has_proposal = true;
             }
@@ -183,7 +188,8 @@ impl Absence {
     fn after(&self, state: &AbsenceState, step: AbsenceStep) -> Option<AbsenceState> {
         use AbsenceStep as Step;
         let (scope, mut next) = (self.scope, *state);
-        let may_read = scope.source != Source::Retry && state.pending.writers == 0 && state.written & TWIN == 0;
+        let may_read =
+            scope.source == TwinSource::Completion && state.pending.writers == 0 && state.written & TWIN == 0;
         match step {
             Step::Leave(member) if scope.leavers & bit(member) != 0 && state.away.count_ones() < scope.absent_max => {
                 next.away |= bit(member);
@@ -211,7 +217,7 @@ impl Absence {
             }
             Step::SpanOfWritePasses => next.pending = Pending::default(),
             // The others learn of a disk that was lost during an absence when its member returns.
-            Step::LoseDisk(member) if scope.lost_disk && !state.is_disk_lost && state.away & bit(member) == 0 => {
+            Step::LoseDisk(member) if scope.losers & state.reachable() & bit(member) != 0 && !state.is_disk_lost => {
                 self.lose_disk(&mut next, member);
             }
             Step::Refill { from } if from.count_ones() + scope.w == 4 => {
@@ -220,13 +226,12 @@ impl Absence {
                 next.copy(from, state.refilling);
                 next.refilling = 0;
             }
-            Step::GateOpens if state.away == 0 && state.owed == 0 => next.has_orphans = false,
             Step::Free if self.may_free(state) => next.is_freed = true,
             _ => return None,
         }
         if next.is_freed {
             // From now on, only what hides no sibling is tried: absence and evidence would just multiply the states.
-            (next.away, next.is_aged, next.has_orphans) = (0, true, false);
+            (next.away, next.is_aged) = (0, true);
             for member in &mut next.members {
                 (member.compared, member.seen_up) = (0, 0);
             }
@@ -247,7 +252,7 @@ impl Model for Absence {
                 away,
                 ..AbsenceState::default()
             };
-            if self.scope.source == Source::Retry {
+            if self.scope.source == TwinSource::Retry {
                 (state.pending.writers, state.pending.is_early) = (state.reachable(), true);
             }
             self.look_around(&mut state);
@@ -259,14 +264,9 @@ impl Model for Absence {
     fn steps(&self, state: &AbsenceState, next: &mut Vec<(AbsenceStep, AbsenceState)>) {
         use AbsenceStep as Step;
         let mut take = |step| next.extend(self.after(state, step).map(|after| (step, after)));
-        [
-            Step::SpanOfSiblingPasses,
-            Step::SpanOfWritePasses,
-            Step::GateOpens,
-            Step::Free,
-        ]
-        .into_iter()
-        .for_each(&mut take);
+        [Step::SpanOfSiblingPasses, Step::SpanOfWritePasses, Step::Free]
+            .into_iter()
+            .for_each(&mut take);
         (1..ALL_HOMES).for_each(|from| take(Step::Refill { from }));
         for at in 0..MEMBERS {
             let moves = [Step::Leave, Step::Return, Step::LoseDisk];

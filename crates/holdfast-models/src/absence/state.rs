@@ -42,7 +42,7 @@ impl BodyRecord {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Member {
+pub struct MemberMemory {
     /// The stand-in's record is a hint.
     pub record: BodyRecord,
     /// It has accepted a proposal with the twin, which no comparison carries (rule C1).
@@ -66,7 +66,7 @@ pub struct Pending {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct AbsenceState {
-    pub members: [Member; MEMBERS],
+    pub members: [MemberMemory; MEMBERS],
     /// The absent members. They reach each other, which is the worse case.
     pub away: u8,
     pub refilling: u8,
@@ -77,8 +77,6 @@ pub struct AbsenceState {
     pub is_aged: bool,
     pub pending: Pending,
     pub is_disk_lost: bool,
-    /// A hint from before that loss may be left, and hold the only copy of the twin.
-    pub has_orphans: bool,
     pub is_freed: bool,
 }
 

@@ -70,8 +70,10 @@ pub enum StopReason {
 /// When the bodies of overwritten and deleted objects may be removed (rules D10, G2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GcSettings {
-    /// How long they stay at least, in milliseconds, for reads in progress.
+    /// How long they stay, in milliseconds, for reads in progress.
     pub dead_wait_ms: u64,
+    /// How long they stay on full disks (rule X2).
+    pub dead_wait_min_ms: u64,
     /// How long a message may live, in milliseconds. Must be the same on every node.
     pub message_life_ms: u64,
     /// How long after its first byte an upload may still become an object, in milliseconds.
@@ -82,6 +84,7 @@ impl Default for GcSettings {
     fn default() -> Self {
         Self {
             dead_wait_ms: DEAD_WAIT_MS,
+            dead_wait_min_ms: 0,
             message_life_ms: MESSAGE_LIFE_MS,
             commit_within_ms: 24 * 3600 * 1000,
         }

@@ -448,6 +448,7 @@ fn core_config(
         kernel: shutdown::kernel_id(engine),
         message_life_ms: config.gc.message_life_ms,
         dead_wait_ms: config.gc.dead_wait_ms,
+        dead_wait_min_ms: config.gc.dead_wait_min_ms,
         collection_parts_max: COLLECTION_PARTS_MAX,
         lives_kept: LIVES_KEPT,
         block_bytes: BLOCK_BYTES,

@@ -5,7 +5,7 @@ mod request;
 mod s3;
 
 pub use request::{RequestError, RequestResult};
-pub use s3::CONTENDED_MESSAGE;
+pub use s3::{CONTENDED_MESSAGE, DISK_FULL_MESSAGE};
 
 use holdfast_core::wire::request::{ReadFault, WriteError};
 use holdfast_s3::error::{ErrorReason, S3Error};

@@ -17,6 +17,10 @@ use super::OperationError;
 /// The message of a write that other writes of its key have kept from succeeding.
 pub const CONTENDED_MESSAGE: &str = "Other writes of this key came first until the deadline. Please try again";
 
+/// The beginning of the message of a write that full disks have refused.
+pub const DISK_FULL_MESSAGE: &str =
+    "Too few nodes have space left for this key. `holdfast cluster status` names the full ones";
+
 impl From<OperationError> for S3Error {
     fn from(error: OperationError) -> Self {
         use OperationError as E;
@@ -96,10 +100,7 @@ fn write_failed(error: &WriteError) -> S3Error {
         WriteFault::TooManySiblings => (OperationAborted, "The key has too many concurrent versions"),
         WriteFault::RequestIdReused => (OperationAborted, "The invocation id was used for a different write"),
         WriteFault::ClockRefused => (ServiceUnavailable, "The clocks of the nodes differ too much"),
-        WriteFault::DiskFull => (
-            SlowDown,
-            "Too few nodes have space left for this key. `holdfast cluster status` names the full ones",
-        ),
+        WriteFault::DiskFull => (SlowDown, DISK_FULL_MESSAGE),
         WriteFault::Damaged => (
             InternalError,
             "The stored copy of this key is damaged, and no other could be read",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::import::ImportState;
@@ -17,6 +18,7 @@ use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::Tags;
+use tokio::time::{Duration, Instant};
 
 use super::ObjectRef;
 use crate::attributes::Attribute;
@@ -31,13 +33,30 @@ pub(crate) const CONTENDED: OperationError = OperationError::Write(WriteError {
     fault: WriteFault::Contended,
 });
 
+/// Chunks that a first attempt may have named are committed once more only this soon, because garbage collection relies on
+/// all siblings of a body being written within a minute (rule X1). Afterwards the client retries with a new body.
+const RECOMMIT_WITHIN: Duration = Duration::from_secs(10);
+
 impl ObjectRef<'_> {
     pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+        let has_chunks = matches!(
+            &value,
+            PutValue::Object {
+                body: StoredBody::Chunked { .. },
+                ..
+            }
+        );
+        let began = has_chunks.then(Instant::now);
         match self.write_once(value.clone(), options.clone()).await {
             Err(OperationError::Write(refusal)) if refusal.fault == WriteFault::SettingsChanged => {
                 // The box keeps the second attempt from enlarging the future of every write.
                 Box::pin(async {
                     let bucket = &self.changed_bucket(&refusal).await?;
+                    if refusal.state == StateChange::Unknown
+                        && began.is_some_and(|began| began.elapsed() > RECOMMIT_WITHIN)
+                    {
+                        return Err(OperationError::Write(refusal));
+                    }
                     let written = ObjectRef { bucket, ..self }.write_once(value, options).await;
                     written.map_err(|error| after_refusal(&refusal, error))
                 })

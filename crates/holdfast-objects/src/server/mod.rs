@@ -34,6 +34,7 @@ use holdfast_core::node::{HandoverStage, MoveStats, RoundStats};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::event::ClusterEvent;
+use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, Position};
 use holdfast_core::types::repair::RepairReport;
 use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
@@ -68,6 +69,11 @@ pub trait Server: Send + Sync + 'static {
     fn node(&self) -> Option<&dyn NodeControl>;
     /// The members, as this server sees them.
     fn view(&self) -> ClusterView;
+
+    /// The garbage on this node. A node answers without building the whole view.
+    fn garbage(&self) -> GarbageStats {
+        self.view().forgetting
+    }
     /// The members whose release is too old for versioning (rule V12). A gateway knows only those that it is connected
     /// to.
     fn members_without_versions(&self) -> Vec<String> {

@@ -13,6 +13,7 @@ use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::node::{HandoverStage, MoveStats, Owed, RoundStats};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::erasure::PieceStats;
+use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, Position};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::member::state::MemberState;
@@ -105,6 +106,10 @@ impl Server for NodeServer {
             load: node.load(),
             not_caught_up: node.not_caught_up(),
         }
+    }
+
+    fn garbage(&self) -> GarbageStats {
+        self.running.garbage()
     }
 
     fn members_without_versions(&self) -> Vec<String> {

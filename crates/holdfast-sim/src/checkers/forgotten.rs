@@ -1,6 +1,6 @@
 //! *Garbage collection removes nothing that is referenced, and everything else* (rules D10, G1).
-//! When chunks are removed, no sibling, hint or open upload on any disk names them, and at the end
-//! no garbage is left. The checker sees all disks at once, which no collector can.
+//! When chunks are removed, no sibling, hint or open upload on any disk names them, unless that disk is absent and the homes
+//! outvote it (rule X1). At the end no garbage is left. The checker sees all disks at once, which no collector can.
 
 use std::collections::BTreeSet;
 
@@ -20,15 +20,65 @@ use crate::observation::RowChange;
 use crate::trace_text::name;
 use crate::truth::{KeyIx, NodeIx, Truth};
 
+/// What names a part.
+pub enum Reference<'a> {
+    Sibling(&'a Place, &'a Record, &'a Sibling),
+    Hint(&'a Place, &'a Record, &'a Sibling),
+    /// The key of the upload's row.
+    OpenUpload(&'a [u8]),
+}
+
+impl Reference<'_> {
+    #[must_use]
+    pub fn place(&self) -> Option<Place> {
+        match self {
+            Self::Sibling(place, ..) | Self::Hint(place, ..) => Some((*place).clone()),
+            Self::OpenUpload(key) => Place::parse(key).map(|(place, _)| place),
+        }
+    }
+
+    /// Whether the reference disappears in a merge with what this disk holds.
+    #[must_use]
+    pub fn is_ended_by(&self, disk: &MemoryStore) -> bool {
+        let row = |space, key: &[u8]| {
+            disk.rows(space)
+                .find(|(own, _)| *own == key)
+                .map(|(_, row)| row.clone())
+        };
+        match *self {
+            Self::Sibling(place, record, sibling) | Self::Hint(place, record, sibling) => {
+                let own = row(Space::Rows, &place.row_key()).and_then(|row| decode_row(row).ok());
+                own.is_some_and(|(_, mut merged)| {
+                    merged.merge(record);
+                    merged.find(sibling.dot).is_none()
+                })
+            }
+            Self::OpenUpload(key) => {
+                let own = row(Space::Uploads, key).and_then(|row| decode_upload(row).ok());
+                own.is_some_and(|row| row.info.state != UploadState::Open)
+            }
+        }
+    }
+}
+
 /// Checks a removal against the disks of these members.
 #[must_use]
-pub fn check(disks: &[(usize, &MemoryStore)], removed: &[(Partition, ChunkId)]) -> Option<String> {
+pub fn check(
+    disks: &[(usize, &MemoryStore)],
+    removed: &[(Partition, ChunkId)],
+    is_outvoted: impl Fn(usize, &Reference<'_>) -> bool,
+) -> Option<String> {
     let removed: BTreeSet<PartId> = removed.iter().map(|(_, id)| id.part).collect();
     let mut found = None;
     let suspects = disks.iter().filter(|(_, disk)| mentions(disk, &removed));
     for (member, disk) in suspects {
         each_named(disk, &mut |part, by| {
-            if removed.contains(&part) {
+            if removed.contains(&part) && !is_outvoted(*member, by) {
+                let by = match by {
+                    Reference::Sibling(..) => "a sibling",
+                    Reference::Hint(..) => "a hint",
+                    Reference::OpenUpload(_) => "an open upload",
+                };
                 found = Some(format!("{part:?} is removed, but {by} on n{member} names it"));
             }
         });
@@ -203,7 +253,7 @@ fn mentions(disk: &MemoryStore, parts: &BTreeSet<PartId>) -> bool {
 
 /// Calls `name` with every part that a sibling, a hint or an open upload on a disk names, and with
 /// what names it.
-fn each_named(disk: &MemoryStore, name: &mut dyn FnMut(PartId, &str)) {
+fn each_named(disk: &MemoryStore, name: &mut dyn FnMut(PartId, &Reference<'_>)) {
     let copies = disk
         .rows(Space::Rows)
         .filter_map(|(key, row)| Some((Space::Bodies, key, decode_row(row).ok()?.1)));
@@ -212,9 +262,15 @@ fn each_named(disk: &MemoryStore, name: &mut dyn FnMut(PartId, &str)) {
         .filter_map(|(key, row)| Some((Space::HintBodies, key, decode_hint(row).ok()?.record)));
     for (space, key, record) in copies.chain(hints) {
         let Some((place, _)) = Place::parse(key) else { continue };
-        let by = if space == Space::Bodies { "a sibling" } else { "a hint" };
-        for part in parts_of(disk, space, &place, &record) {
-            name(part, by);
+        let reference = if space == Space::Bodies {
+            Reference::Sibling
+        } else {
+            Reference::Hint
+        };
+        for sibling in record.siblings() {
+            for part in parts_of(disk, space, &place, sibling) {
+                name(part, &reference(&place, &record, sibling));
+            }
         }
     }
     for (key, row) in disk.rows(Space::Parts) {
@@ -223,7 +279,7 @@ fn each_named(disk: &MemoryStore, name: &mut dyn FnMut(PartId, &str)) {
             .and_then(|row| decode_upload(row).ok())
             .is_some_and(|row| row.info.state == UploadState::Open);
         if let (Ok(row), true) = (decode_part(row), is_open) {
-            name(row.part.part, "an open upload");
+            name(row.part.part, &Reference::OpenUpload(upload_key_of(key)));
         }
     }
 }
@@ -233,10 +289,9 @@ fn upload_key_of(part: &[u8]) -> &[u8] {
     &part[..part.len().saturating_sub(2)]
 }
 
-fn parts_of(disk: &MemoryStore, bodies: Space, place: &Place, record: &Record) -> Vec<PartId> {
-    let manifests = record
-        .siblings()
-        .iter()
+fn parts_of(disk: &MemoryStore, bodies: Space, place: &Place, sibling: &Sibling) -> Vec<PartId> {
+    let manifests = [sibling]
+        .into_iter()
         .filter(|sibling| matches!(sibling.content.body, BodyForm::Manifest { .. }))
         .filter_map(|sibling| disk.get(bodies, &place.body_key(sibling.dot)).ok().flatten())
         .filter_map(|row| decode_manifest(row).ok());

@@ -113,6 +113,8 @@ pub struct ChunksTruth {
     pub late_parts: BTreeSet<PartId>,
     /// The parts of which an old copy has brought back a piece that its disk had removed, also in a run without codes.
     pub revived_parts: BTreeSet<PartId>,
+    /// The chunks that a node has begun to remove, also in a run without codes.
+    pub removed: BTreeSet<ChunkId>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
 }

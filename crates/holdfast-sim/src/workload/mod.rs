@@ -249,6 +249,8 @@ impl Workload {
         operation.attempts += 1;
         operation.asked_us = world.now_us;
         let patience_us = u64::from(operation.ask.deadline_ms) * 1_000 + self.rng.between(100_000, 1_500_000);
+        let is_impatient = operation.commits_on_both_sides(world) && operation.attempts < operation.attempts_max;
+        let patience_us = if is_impatient { 20_000 } else { patience_us };
         let request = ClientRequest {
             request: operation.ask.request,
             deadline_ms: operation.ask.deadline_ms,

@@ -1,9 +1,12 @@
 //! A request with its retries.
 
 use bytes::Bytes;
+use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::RequestId;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, StateChange, UploadStep, WriteFault};
+use holdfast_core::wire::request::{
+    Answer, ClientRequest, PutValue, ReadFault, Request, StateChange, UploadStep, WriteFault,
+};
 
 use super::{TaskContext, WriteOf, fresh_request};
 use crate::rng::Rng;
@@ -87,10 +90,29 @@ impl Operation {
         }
     }
 
+    /// Whether this put gives up early and retries across the cut of a long absence, so that both sides name its chunks (rule X1).
+    pub(super) fn commits_on_both_sides(&self, world: &World) -> bool {
+        let Request::Put(put) = &self.ask.what else {
+            return false;
+        };
+        world.has_two_sides()
+            && matches!(
+                put.value,
+                PutValue::Object {
+                    body: StoredBody::Chunked { .. },
+                    ..
+                }
+            )
+    }
+
     /// The member for the next attempt: often the one that started last, because it knows least,
     /// and rarely the same one again.
     pub(super) fn choose_member(&mut self, rng: &mut Rng, world: &World) -> usize {
-        let entrances = world.entrances();
+        let opposite =
+            (self.attempts > 0 && self.commits_on_both_sides(world)).then(|| world.entrances_opposite(self.member));
+        let entrances = opposite
+            .filter(|members| !members.is_empty())
+            .unwrap_or_else(|| world.entrances());
         let newest = entrances
             .iter()
             .copied()

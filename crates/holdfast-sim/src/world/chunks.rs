@@ -2,7 +2,7 @@
 
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::Input;
-use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
 use holdfast_core::types::storage::ChunkToken;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -10,7 +10,7 @@ use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
 use super::lifecycle::LIVES_KEPT_FEW;
-use super::{Process, World};
+use super::{Process, SimulatedMachine, World};
 use crate::checkers::{Promise, forgotten};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
@@ -57,9 +57,50 @@ impl World {
             .enumerate()
             .filter(|(_, of)| !of.is_old_copy && self.layout.role(of.id).is_some());
         let disks: Vec<(usize, &MemoryStore)> = members.map(|(member, of)| (member, &of.disk.store)).collect();
-        let found = forgotten::check(&disks, &chunks);
+        let removed_before = |(_, id): &(Partition, ChunkId)| monitor.chunks.removed.contains(id);
+        let (again, first): (Vec<_>, Vec<_>) = chunks.iter().copied().partition(removed_before);
+        // A member that has returned is asked for the removal before it has caught up.
+        let found = forgotten::check(&disks, &again, |_, reference| self.is_outvoted(reference)).or_else(|| {
+            forgotten::check(&disks, &first, |member, reference| {
+                self.was_just_absent(member) && self.is_outvoted(reference)
+            })
+        });
         monitor.report(self.now_us, Promise::LiveChunksKept, found);
+        monitor.chunks.removed.extend(first.iter().map(|(_, id)| *id));
         self.removed_last = chunks;
+    }
+
+    /// Whether a collector may have done without this member until a moment ago: a majority has not reached it for long.
+    fn was_just_absent(&self, member: usize) -> bool {
+        let voters = Vec::from_iter(self.layout.voters().filter_map(|voter| self.number_of(voter)));
+        let lacks_it = |other: &&usize| **other != member && !self.has_long_reached(**other, member, self.now_us);
+        2 * voters.iter().filter(lacks_it).count() > voters.len()
+    }
+
+    /// Whether every read quorum and every majority of the homes ends a reference (rule X1). A home that has lost its disk may
+    /// have agreed before, and answers no read until it is refilled from the others.
+    fn is_outvoted(&self, reference: &forgotten::Reference<'_>) -> bool {
+        let Some(place) = reference.place() else { return false };
+        let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
+        let Some(row) = nodes.find_map(|node| node.registry().settings_of(place.bucket)) else {
+            return false;
+        };
+        let machine = |home: &NodeId| Some(&self.members[self.number_of(*home)?]);
+        let ends = |of: &SimulatedMachine| reference.is_ended_by(&of.disk.store);
+        let old = Vec::from_iter(self.layout.old_homes(place.partition, row.copies()));
+        // A new home answers for its set only once it has copied the old ones (rule L5).
+        let keeps = |home: &&NodeId| {
+            old.contains(home) && machine(home).is_some_and(|of| !of.is_disk_lost && !of.is_old_copy && !ends(of))
+        };
+        let sets = [&old[..], self.layout.new_homes(place.partition, row.copies())];
+        old.iter().filter_map(machine).any(ends)
+            && sets
+                .into_iter()
+                .zip(self.layout.effective_settings(row))
+                .all(|(homes, settings)| {
+                    let keeping = homes.iter().filter(keeps).count();
+                    keeping < settings.r.into() && 2 * keeping < homes.len()
+                })
     }
 
     /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old

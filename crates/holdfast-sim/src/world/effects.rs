@@ -375,6 +375,7 @@ impl World {
         {
             return self.deliver_at(at_us, from, to, to_incarnation, envelope);
         }
+        self.aim_absence(monitor, from, &envelope.message);
         let takes = self.takes(to, to_incarnation);
         let is_cut = self.network.is_cut(from, to);
         if takes && is_cut && self.plan.holds {

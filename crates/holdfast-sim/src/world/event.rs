@@ -69,6 +69,13 @@ pub(super) enum Event {
     },
     /// A fault strikes this machine, or any.
     BeginFault(Option<usize>),
+    /// Members leave for long, or those that have left lose power.
+    Leave,
+    /// A member that holds hints for an absent one misses some writes.
+    CutStandIn,
+    ReconnectStandIn {
+        member: usize,
+    },
     /// An operator asks for a change of the members.
     Operate,
     ChangeCode,
@@ -120,6 +127,9 @@ pub(super) fn addressee(event: &Event) -> Option<usize> {
         | Event::Rush(_)
         | Event::Start { .. }
         | Event::BeginFault(_)
+        | Event::Leave
+        | Event::CutStandIn
+        | Event::ReconnectStandIn { .. }
         | Event::Operate
         | Event::ChangeCode
         | Event::Recover

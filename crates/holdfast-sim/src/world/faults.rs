@@ -31,6 +31,7 @@ impl World {
             self.queue.push(at_us, Event::BeginFault(None));
         }
         self.faults_from_us = Some(self.now_us);
+        self.plan_absence();
         // `OldCopy` needs an outdated backup of the disk, so the backup is taken early. If `DeadMember` kills the same
         // machine, that is postponed to leave time for the restore.
         let has_backup = self.plan.has(FaultKind::OldCopy);
@@ -285,7 +286,7 @@ impl World {
         self.plan_detection(member, peer, 10_000, 5_000_000);
     }
 
-    fn cut(&mut self, links: &[(usize, usize)], on: bool) {
+    pub(super) fn cut(&mut self, links: &[(usize, usize)], on: bool) {
         for (from, to) in links {
             self.network.cut(self.now_us, *from, *to, on);
             self.contacts[*from][*to].cut_us = self.now_us;

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use holdfast_core::gossip::{PERIOD_US, SUSPICION_US};
 use holdfast_core::node::Input;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::NodeId;
@@ -135,7 +136,12 @@ impl World {
             ClusterEvent::RegisterDamaged { .. } => monitor.coverage.note(Situation::RegistersDamaged),
             ClusterEvent::Rejoined => monitor.coverage.note(Situation::Rejoins),
             ClusterEvent::GateHeld { .. } => monitor.coverage.note(Situation::BarriersHeld),
-            ClusterEvent::Forgotten { .. } => monitor.coverage.note(Situation::BarriersOpened),
+            ClusterEvent::Forgotten { .. } => {
+                monitor.coverage.note(Situation::BarriersOpened);
+                monitor
+                    .coverage
+                    .add(Situation::FreedWithoutAll, self.has_long_absence().into());
+            }
             // The other events are checked where they happen.
             _ => {}
         }
@@ -219,7 +225,18 @@ impl World {
                 && contacts[dead].heard_us >= member.down_since_us
                 && self.now_us < contacts[dead].heard_us + membership::DEAD_WITHIN_US
         });
-        is_misled.then_some(Exemption::DeadHeardAfterRestart)
+        let has_restarted_unseen = self.contacts[observer][dead].heard_us < self.members[dead].up_since_us;
+        let has_just_healed = |other: usize| {
+            let healed_us = self.contacts[other][observer].cut_us;
+            !self.network.is_cut(other, observer)
+                && died_us <= healed_us
+                && self.now_us < healed_us + SUSPICION_US + 2 * PERIOD_US
+        };
+        let has_late_news = pair.state == Some(MemberState::Suspect)
+            && has_restarted_unseen
+            && (0..self.members.len()).any(has_just_healed);
+        (is_misled.then_some(Exemption::DeadHeardAfterRestart))
+            .or(has_late_news.then_some(Exemption::DeadHeardOfAfterCut))
     }
 
     pub(super) fn inspect(&mut self, monitor: &mut Monitor) {

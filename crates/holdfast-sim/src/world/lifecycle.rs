@@ -24,7 +24,7 @@ pub(super) const LIVES_KEPT_FEW: usize = 4;
 
 /// Time between two comparisons with the next member, in milliseconds. Long, because comparisons
 /// would hide missing handoffs.
-const COMPARE_EVERY_SHORT_MS: u64 = 60_000;
+pub(super) const COMPARE_EVERY_SHORT_MS: u64 = 60_000;
 
 /// Time between two scrubs of a disk, in milliseconds.
 const SCRUB_EVERY_SHORT_MS: u64 = 120_000;
@@ -60,6 +60,8 @@ impl World {
             } else {
                 DEAD_WAIT_MS
             },
+            // A full disk must not begin a collection in a run whose gates would outlast it.
+            dead_wait_min_ms: if self.plan.forgets() { 0 } else { DEAD_WAIT_MS },
             collection_parts_max: COLLECTION_PARTS_FEW,
             lives_kept: LIVES_KEPT_FEW,
             block_bytes: self.plan.block_bytes(),

@@ -15,6 +15,7 @@ use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::{Answer, PutValue, Request, StateChange, WriteFault};
 use holdfast_store::MemoryStore;
 
+use super::lifecycle::COMPARE_EVERY_SHORT_MS;
 use super::{InFlight, Process, World};
 use crate::checkers::budget::MachineSet;
 use crate::checkers::{Promise, layouts};
@@ -117,6 +118,10 @@ impl World {
         if !forged.all(|chunk| self.survives_without(disks, chunk)) {
             return false;
         }
+        if self.takes_rest_of_lost_hint(disks) {
+            monitor.coverage.note(Situation::LossesSparedByLostHint);
+            return false;
+        }
         let voters = Vec::from_iter(self.layout.voters().filter_map(|voter| self.number_of(voter)));
         let lost_count = voters.iter().filter(|voter| disks.has(**voter)).count();
         let leaves_half = budget.disks > budget.writable_disks && 2 * lost_count == voters.len();
@@ -162,6 +167,25 @@ impl World {
             .chain(self.undecided_in)
             .any(|stamp| stamp == self.layout.stamp())
             || self.awaits_replacement()
+    }
+
+    /// Whether only these disks hold a record whose hint was lost with its stand-in. The budget does not cover that record
+    /// until its homes have compared (rule T1), for which they have one lap after the faults.
+    fn takes_rest_of_lost_hint(&mut self, disks: MachineSet) -> bool {
+        let mut rows = std::mem::take(&mut self.lost_hints);
+        let holders = |row: &[u8], space: Space| {
+            let holds = |member: &usize| self.members[*member].disk.store.rows(space).any(|(own, _)| own == row);
+            MachineSet::from_iter(self.unremoved().iter().filter(holds))
+        };
+        let lap_us = self.members.len() as u64 * COMPARE_EVERY_SHORT_MS * 1_000;
+        let is_overdue = self.healed_us.is_some_and(|healed_us| healed_us + lap_us < self.now_us);
+        rows.retain(|row| !is_overdue && holders(row, Space::Rows).iter().count() < 2);
+        let mut rests = rows
+            .iter()
+            .map(|row| holders(row, Space::Rows).union(holders(row, Space::Hints)));
+        let takes_rest = rests.any(|rest| rest != MachineSet::default() && disks.includes(rest));
+        self.lost_hints = rows;
+        takes_rest
     }
 
     fn destroy(&mut self, monitor: &mut Monitor, disks: MachineSet, restarts_others: bool) {

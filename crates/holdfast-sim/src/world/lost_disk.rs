@@ -6,6 +6,7 @@
 use holdfast_core::types::ids::{ActorId, NodeId, Tick};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::types::old_copy::KeptData;
+use holdfast_core::types::storage::Space;
 use holdfast_store::MemoryStore;
 
 use super::{Event, Process, World};
@@ -97,6 +98,8 @@ impl World {
         let pieces = store.pieces().map(|piece| piece.id());
         let revived = pieces.filter(|id| of.disk.stored((id.partition, id.chunk)).is_none());
         monitor.chunks.revived_parts.extend(revived.map(|id| id.chunk.part));
+        self.lost_hints
+            .extend(of.disk.store.rows(Space::Hints).map(|(row, _)| row.to_vec()));
         of.disk.replace_store(store);
         of.is_disk_lost = true;
         // The runtime keeps the newest layout apart from the store, but may lose that, too.

@@ -5,6 +5,7 @@
 //! [`Monitor`]. Messages are passed as values; in some seeds they are encoded and decoded on the
 //! way.
 
+mod absence;
 mod budget;
 mod chunks;
 mod clock;
@@ -161,6 +162,7 @@ pub struct World {
     /// The completions of disk operations that hang.
     hanging: Vec<Event>,
     outage: outage::Outage,
+    absence: absence::Absence,
     gateway: Option<gateway::SimulatedGateway>,
     in_flight: BTreeMap<ClientToken, InFlight>,
     /// When each client last wanted to be woken.
@@ -178,6 +180,8 @@ pub struct World {
     aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
     /// When a table of the victim was last damaged.
     table_damaged_us: Option<u64>,
+    /// The rows for which a disk held a hint when it was lost, until two disks hold them as homes.
+    lost_hints: Vec<Vec<u8>>,
     /// Two disks that have died together, until the operator has replaced them.
     dead_disks: Option<[NodeId; 2]>,
     last_budget: Option<Budget>,
@@ -227,6 +231,7 @@ impl World {
             reads: reads::ReadEvidence::default(),
             hanging: Vec::new(),
             outage: outage::Outage::default(),
+            absence: absence::Absence::default(),
             gateway: None,
             in_flight: BTreeMap::new(),
             wakes_us: vec![0; plan.clients],
@@ -239,6 +244,7 @@ impl World {
             old_copy: None,
             aimed_damage: None,
             table_damaged_us: None,
+            lost_hints: Vec::new(),
             dead_disks: None,
             last_budget: None,
             loss: None,
@@ -331,9 +337,9 @@ impl World {
 
     /// Plans a [`ClientEvent::Wake`].
     pub fn wake(&mut self, client: ClientIx, after_us: u64) {
-        self.wakes_us[client.0] = self.now_us + after_us;
-        self.queue
-            .push(self.now_us + after_us, Event::Client(ClientEvent::Wake(client)));
+        let at_us = self.after_pause_us(self.now_us + after_us);
+        self.wakes_us[client.0] = at_us;
+        self.queue.push(at_us, Event::Client(ClientEvent::Wake(client)));
     }
 
     /// Sends a client's request to a member. `write` names the write, and the number of synced
@@ -438,7 +444,11 @@ impl World {
             Event::Coded(job) => self.coding_done(monitor, &job),
             Event::Arrive { member, token, request } => self.arrive(monitor, member, token, *request),
             Event::Detect { from, to } => self.detect(monitor, from, to),
+            Event::Start { member } if self.stays_off(member) => {}
             Event::Start { member } => self.start(monitor, member),
+            Event::Leave => self.leave(monitor, None),
+            Event::CutStandIn => self.cut_stand_in(monitor),
+            Event::ReconnectStandIn { member } => self.cut_from_others(&[member], false),
             Event::BeginFault(member) => self.begin_fault(monitor, member),
             Event::Operate => self.operate(monitor),
             Event::ChangeCode => self.change_code(monitor),

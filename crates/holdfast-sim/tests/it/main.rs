@@ -1,12 +1,14 @@
 //! Tests of the simulator: a seed always gives the same run, every checker has something to check,
 //! every planted fault is noticed, and bugs stay fixed, each guarded by a scripted story.
 
+mod absence;
 mod anti_entropy;
 mod autopilot;
 mod busy_disks;
 mod chord;
 mod coverage;
 mod damaged_store;
+mod deleted_runs;
 mod determinism;
 mod dynamo;
 mod erasure;

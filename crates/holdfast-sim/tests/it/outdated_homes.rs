@@ -9,11 +9,13 @@ use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Message, WritePurpose};
-use holdfast_core::wire::request::{Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies};
+use holdfast_core::wire::request::{
+    Answer, Get, List, Listed, PageEntry, Put, PutValue, ReadFault, Request, WantedBodies,
+};
 use holdfast_sim::rng::{Rng, Stream};
 
 use crate::members::{BUCKET, edits, with_bucket_and_spares};
-use crate::one_key::{must_put, place, settled_roles, sloppy_value};
+use crate::one_key::{four_nodes, must_put, place, settled_roles, sloppy_value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, settings};
 use crate::writes::uploads::{complete, create};
@@ -544,4 +546,22 @@ fn a_get_fails_at_once_when_all_stand_ins_refuse() {
     }
     cluster.begin(1, a, get(sloppy_value("", 2).settings));
     assert!(matches!(cluster.answers()[..], [Answer::ReadFailed(_)]));
+}
+
+/// With half of the clocks wrong, no node can correct its own. The other half drops the write as expired (rule G2).
+#[test]
+fn a_get_fails_if_the_hint_of_a_stand_in_arrives_expired() {
+    let (mut cluster, [a, b, _, d]) = four_nodes(None);
+    [a, d].into_iter().for_each(|at| cluster.set_clock(at, -600_000));
+    cluster.pass_ms(60_000);
+    cluster.begin(1, a, Request::Put(sloppy_value("behind", 2)));
+    cluster.pass_ms(10_000);
+    assert!(matches!(cluster.answer(), Answer::Put(_)));
+    cluster.begin(2, b, get(settings(2)));
+    cluster.pass_ms(500);
+    let answer = cluster.answer();
+    assert!(
+        matches!(answer, Answer::ReadFailed(ReadFault::TimedOut { .. })),
+        "{answer:?}"
+    );
 }

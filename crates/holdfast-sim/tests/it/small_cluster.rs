@@ -556,6 +556,7 @@ impl SmallCluster {
             planted: self.fault,
             message_life_ms: MESSAGE_LIFE_MS,
             dead_wait_ms: DEAD_WAIT_MS,
+            dead_wait_min_ms: 0,
             collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
             block_bytes: BLOCK_BYTES,
@@ -823,6 +824,22 @@ impl SmallCluster {
     pub(crate) fn pass_ms(&mut self, time_ms: u64) {
         let until_us = self.now.after_ms(time_ms);
         while self.step_until(until_us, Node::next_timer_us) {}
+    }
+
+    /// Lets days pass quickly. Gossip gets a turn only when other work wakes a node, so its verdicts stay as they are.
+    pub(crate) fn pass_without_gossip_ms(&mut self, time_ms: u64) {
+        let next_us = |node: &Node| {
+            let rare = [
+                node.next_collection_us(),
+                node.next_sweep_us(),
+                node.next_compare_us(),
+                node.next_strays_us(),
+            ];
+            rare.into_iter().chain([node.next_operation_us()]).flatten().min()
+        };
+        let (mono_us, wall_ms) = (self.now.after_ms(time_ms), self.now.wall_ms + time_ms);
+        while self.step_until(mono_us, next_us) {}
+        (self.now.mono_us, self.now.wall_ms) = (mono_us, wall_ms);
     }
 
     /// Lets time pass, and returns what the nodes did meanwhile.

@@ -395,7 +395,7 @@ impl FindingKind {
             Self::Converting => "objects are being converted to another code",
             Self::Strays => "extra copies take space until their fragments are in place",
             Self::DiskUnused => "a disk holds no objects",
-            Self::SpaceHeld => "deleted data cannot be freed yet",
+            Self::SpaceHeld => "some deleted data [wait for a member](away.md)",
             Self::AllNodesNeeded => "a bucket's requests need every node",
             Self::FewerNodesThanCopies => "a bucket wants more copies than there are nodes or disks",
         }
@@ -466,7 +466,7 @@ impl FindingKind {
                 "finish the upgrade, one machine at a time; `holdfast cluster members` has the versions"
             }
             Self::Repairing => "nothing, unless damage is found again: then check the disk",
-            Self::SpaceHeld => "keep everything running, with right clocks",
+            Self::SpaceHeld => "keep everything running, with right clocks; run `holdfast recover` for what is lost",
             Self::AllNodesNeeded => "use buckets whose r and w are smaller than the number of nodes",
             Self::EventQueueFull | Self::EventsWaiting => {
                 "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \

@@ -12,7 +12,7 @@ use super::finding::RECOVER;
 use super::report::RegisterReport;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::layout_change::member_names;
-use crate::wording::{bytes_text, counted, dead_bytes_text, duration_text, join_names, progress_text, why_name};
+use crate::wording::{counted, dead_bytes_text, duration_text, join_names, progress_text};
 
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
 /// after it is up.
@@ -331,17 +331,6 @@ impl ClusterHealth<'_> {
             let left_s = (percent >= 3).then(|| elapsed_s * (100 - percent) / percent);
             FindingKind::Repairing.says(format!("Repair is running: {}.", progress_text(percent, left_s)))
         })
-    }
-
-    fn space_held(&self) -> Option<HealthFinding> {
-        let (holder, why) = self.view.forgetting.held?;
-        let holder = self.view.members.iter().find(|member| member.id == holder)?;
-        Some(FindingKind::SpaceHeld.says(format!(
-            "Up to {} of deleted and overwritten data cannot be freed yet, because of {} ({}).",
-            bytes_text(self.view.forgetting.bytes),
-            holder.name,
-            why_name(why)
-        )))
     }
 }
 

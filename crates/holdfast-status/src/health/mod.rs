@@ -71,6 +71,7 @@ pub use backups::raise_unrecorded_backup;
 pub(crate) use diagnosis::HealthDiagnosis;
 pub(crate) use finding::HealthFinding;
 pub use finding::{FindingKind, HealthLevel};
+pub use garbage::space_on_its_way;
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;

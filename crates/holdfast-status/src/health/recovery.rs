@@ -223,7 +223,7 @@ impl Outage<'_> {
             remove: ids(&self.dead),
             replace: pairs.iter().map(replacement).collect(),
             give_up: gives_up && health.must_give_up(self.dead.iter().copied()),
-            // Deleted objects free no space while a member is down, so full disks must not prevent this removal.
+            // Some deleted objects keep their space while a member is down, so full disks must not prevent this removal.
             ignore_space: is_short && pairs.is_empty() && self.is_of_single_disks(),
             ..ChangeRequest::default()
         };

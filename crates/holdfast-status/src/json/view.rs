@@ -47,6 +47,8 @@ pub struct ClusterStatus {
     guidance: ClusterGuidance,
     /// What the cluster can lose now. Null at a gateway
     protection: Option<Protection>,
+    /// Whether deleted objects free their space although members are down. That needs a majority, and release 0.5.0 on all
+    frees_without_all: bool,
 }
 
 pub fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
@@ -62,6 +64,7 @@ pub fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSumm
         state: cluster_json(backend, view, health),
         guidance,
         protection: health.protection.clone(),
+        frees_without_all: view.forgetting.frees_without_all,
     }
 }
 

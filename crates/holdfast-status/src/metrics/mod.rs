@@ -234,7 +234,7 @@ fn write_members(page: &mut MetricsPage, view: &ClusterView, health: &HealthSumm
     );
     each(
         "holdfast_gate_held",
-        "1 if deleted data cannot be freed because of the member.",
+        "1 if some deleted data or tombstones wait for the member.",
         &|member| Some(view.forgetting.held.is_some_and(|(by, _)| by == member.id).into()),
     );
 }
@@ -314,6 +314,16 @@ fn write_upkeep(page: &mut MetricsPage, view: &ClusterView, repair: &RepairRepor
     let (garbage, checked, scrub) = (view.forgetting, view.checked, view.checked.scrub);
     page.single("holdfast_dead_bodies", "Deleted bodies not yet freed.", garbage.bodies);
     page.single("holdfast_dead_bytes", "Deleted bytes not yet freed.", garbage.bytes);
+    page.single(
+        "holdfast_dead_bytes_held",
+        "Deleted bytes that wait for an absent member or for hints, while the rest is freed.",
+        garbage.held_bytes,
+    );
+    page.single(
+        "holdfast_dead_bodies_owed",
+        "Freed bodies whose chunks a member that was absent must still remove.",
+        garbage.owed_bodies,
+    );
     page.single(
         "holdfast_dead_bodies_overdue",
         "Deleted bodies that would be freed by now if garbage collection kept up.",

@@ -150,6 +150,7 @@ fn forgetting(settings: &NodeSettings) -> GcSettings {
     let ms = |seconds: u64| seconds.saturating_mul(1_000);
     GcSettings {
         dead_wait_ms: settings.dead_wait_s.map_or(defaults.dead_wait_ms, ms).max(1_000),
+        dead_wait_min_ms: settings.dead_wait_s.map_or(defaults.dead_wait_min_ms, ms),
         message_life_ms: settings.message_life_ms.unwrap_or(defaults.message_life_ms).max(1),
         commit_within_ms: settings.commit_within_s.map_or(defaults.commit_within_ms, ms),
     }

@@ -358,7 +358,7 @@ pub struct NodeSettings {
     #[arg(long, env = "HOLDFAST_DISK_LOST", value_name = "WHAT", help_heading = "Disk")]
     pub disk_lost: Option<LostDiskAction>,
     /// Seconds for which the data of an overwritten or deleted object stays on disk, for clients
-    /// that are still reading it [default: 3600]
+    /// that are still reading it [default: 3600, and less as the disks fill up]
     #[arg(long, env = "HOLDFAST_DEAD_WAIT_S", value_name = "SECONDS", help_heading = "Disk")]
     #[arg(value_parser = duration::setting_s)]
     #[serde(default, deserialize_with = "duration::deserialize_setting_s")]

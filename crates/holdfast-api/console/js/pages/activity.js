@@ -43,7 +43,7 @@ const TOLD = {
     ? h("a", { href: paths.conflict(e.bucket, e.key) }, `${e.bucket}/${e.key}`)
     : object(e), ` has ${e.count} concurrent versions`]],
   siblings_resolved: (e) => ["conflicts", "good", [object(e), " has one version again"]],
-  gate_held: (e) => ["space", "watch", ["cannot free deleted data because of ", node(e.by), ` (${e.why})`]],
+  gate_held: (e) => ["space", "watch", ["keeps some deleted data or tombstones because of ", node(e.by), ` (${e.why})`]],
   forgotten: (e) => ["space", "good", [`freed ${bytes(e.bytes)} of ${counted(e.bodies, "deleted body", "deleted bodies")}`]],
   missed: (e) => ["", "away", [`${counted(e.count, "event")} dropped: there were too many`]],
 };

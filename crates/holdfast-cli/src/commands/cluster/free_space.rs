@@ -20,20 +20,27 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
             "set --rest-endpoint to the REST port of a node",
         ));
     }
-    if let Some(down) = cluster.down.first() {
-        let what = format!("no space can be freed while {} is down", down.name);
+    let down = Vec::from_iter(cluster.down.iter().map(|node| node.name.as_str()));
+    // Release 0.4.0 lacks this field, and frees nothing while a member is down.
+    if !down.is_empty() && cluster.json()["frees_without_all"] != true {
+        let what = format!(
+            "no space can be freed while {}: that needs a majority of the members, and release 0.5.0 on all",
+            are_down(&down)
+        );
         let advice = "start what is down, or run `holdfast recover` if it is lost; then run the command again";
         return Err(Failure::new(what, advice).exit(Exit::Unavailable));
     }
     let endpoints = MemberEndpoints::find(args, &cluster).await?;
     let mut out = Printer::for_changes(json);
     let (mut waits_s, mut failed) = (Vec::new(), None);
-    for member in &cluster.members {
+    let is_reachable = |member: &&MemberJson| cluster.down.iter().all(|node| node.id != member.id);
+    for member in cluster.members.iter().filter(is_reachable) {
         match ask(&endpoints, member).await {
             Ok(answer) => {
                 waits_s.push(answer.wait_s);
-                let bytes = show_bytes(answer.bytes);
-                out.line(format!("{} frees {bytes}.", member.name), || answer.into_json())?;
+                let held_bytes = answer.json()["held_bytes"].as_u64().unwrap_or(0);
+                let line = frees(&member.name, answer.bytes, held_bytes, down.is_empty());
+                out.line(line, || answer.into_json())?;
             }
             Err(failure) => failed = failed.or(Some(failure)),
         }
@@ -46,13 +53,43 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
         };
         let sentence = format!(
             "That takes about {wait} if everything stays up, and longer for millions of objects. Running downloads of \
-             deleted or overwritten objects may break."
+             deleted or overwritten objects may break.{}",
+            what_stays(&down)
         );
         out.line(sentence, || json!({ "summary": { "wait_s": wait_s } }))?;
         failed = failed.map(|failure| failure.changes(Changes::Partial("those listed have begun".to_owned())));
     }
     out.finish()?;
     failed.map_or(Ok(()), Err)
+}
+
+fn are_down(names: &[&str]) -> String {
+    let verb = if names.len() == 1 { "is" } else { "are" };
+    format!("{} {verb} down", names.join(", "))
+}
+
+/// Beside an absent member the figure is an upper bound, because the node has not judged the newest garbage yet.
+fn frees(name: &str, bytes: u64, held_bytes: u64, is_all_up: bool) -> String {
+    let (freed, held) = (show_bytes(bytes.saturating_sub(held_bytes)), show_bytes(held_bytes));
+    match (held_bytes, is_all_up) {
+        (0, true) => format!("{name} frees {freed}."),
+        (0, false) => format!("{name} frees up to {freed}."),
+        (_, true) => format!("{name} frees {freed}, and {held} more once all members have caught up."),
+        (_, false) => format!("{name} frees up to {freed}, and keeps at least {held}."),
+    }
+}
+
+/// The sentences to append about the members that are down. Empty if all are up.
+fn what_stays(down: &[&str]) -> String {
+    if down.is_empty() {
+        return String::new();
+    }
+    format!(
+        " While {}, data that may still be needed there stay, mostly those written around the time of the failure. \
+         `holdfast cluster status --details` says how much. To free them, start what is down, or run \
+         `holdfast recover` if it is lost.",
+        are_down(down)
+    )
 }
 
 async fn ask(endpoints: &MemberEndpoints<'_>, member: &MemberJson) -> Result<RestAnswer<FreeingSpace>, Failure> {
@@ -72,4 +109,18 @@ async fn ask(endpoints: &MemberEndpoints<'_>, member: &MemberJson) -> Result<Res
         return Err(not_reached().changes(Changes::Unknown));
     }
     Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{frees, show_bytes, what_stays};
+
+    #[test]
+    fn held_bytes_are_not_promised() {
+        let [all, freed, held] = [500, 300, 200].map(show_bytes);
+        assert_eq!(frees("a", 500, 0, true), format!("a frees {all}."));
+        let some = format!("a frees up to {freed}, and keeps at least {held}.");
+        assert_eq!(frees("a", 500, 200, false), some);
+        assert!(what_stays(&[]).is_empty() && what_stays(&["b", "c"]).starts_with(" While b, c are down, data"));
+    }
 }

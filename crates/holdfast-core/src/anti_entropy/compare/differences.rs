@@ -247,7 +247,10 @@ impl CompareOp {
                     }
                     step.repair_tracked(&place);
                     if step.is_being_repaired(&place) {
+                        step.anti_entropy.seen_siblings.key_repair_begun(self.peer, &place);
                         step.anti_entropy.catch_up.key_repair_begun(self.peer, place);
+                    } else {
+                        step.anti_entropy.seen_siblings.fail(self.peer);
                     }
                 }
                 Task::PushMultipart(space, key) => {

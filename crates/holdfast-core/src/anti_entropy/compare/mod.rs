@@ -31,6 +31,7 @@ use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
+use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
 use crate::types::storage::{ReadError, Space};
@@ -84,6 +85,8 @@ pub(crate) struct CompareOp {
     pending: Vec<(KeyRange, Option<Fingerprint>)>,
     /// The range of the last question, and this node's fingerprint of it.
     asked: (KeyRange, Fingerprint),
+    /// The member was asked whether its records show all its siblings (rule X1).
+    awaits_comparable: bool,
     /// The last question has not been answered.
     awaits_reply: bool,
     tasks: VecDeque<Task>,
@@ -134,6 +137,7 @@ impl CompareOp {
             partition: 0,
             pending: alloc::vec![(KeyRange::default(), None)],
             asked: Default::default(),
+            awaits_comparable: false,
             awaits_reply: false,
             tasks: VecDeque::new(),
             pushing: None,
@@ -250,6 +254,10 @@ impl CompareOp {
                 step.note_equal_records();
             }
             self.stage += 1;
+            if self.what() == Some(ComparisonSubject::Chunks) && !self.is_partial && self.missing.is_some() {
+                step.anti_entropy.seen_siblings.rows_compared(self.peer);
+                step.note_seen_siblings();
+            }
             if self.what().is_some_and(|what| what != ComparisonSubject::Chunks) {
                 self.pending.push((KeyRange::default(), None));
             }
@@ -399,6 +407,7 @@ impl CompareOp {
 
     fn finish(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         step.anti_entropy.comparing.remove(&self.peer);
+        step.anti_entropy.seen_siblings.fail(self.peer);
         let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
         if are_rows_compared {
             step.anti_entropy.lasting.rows_compared(self.peer, self.begun_us);
@@ -476,11 +485,24 @@ impl Operation<AntiEntropyLayer> for CompareOp {
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        self.next(step)
+        self.awaits_comparable = step.wants_to_see_siblings(self.peer);
+        if !self.awaits_comparable {
+            return self.next(step);
+        }
+        let (op, ask) = (self.id, GcRequest::Comparable);
+        step.send(self.peer, Message::GcRequest { op, ask }, About::default());
+        Progress::Until(step.now().after_ms(2 * RESEND_MS))
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
         match message {
+            Message::GcReply { result, .. } if core::mem::take(&mut self.awaits_comparable) => {
+                if let Ok(GcReply::Comparable(Some(wall_ms))) = result {
+                    let as_of_ms = wall_ms.min(step.now().wall_ms);
+                    step.anti_entropy.seen_siblings.begin(self.peer, as_of_ms);
+                }
+                Progress::Until(step.now().mono_us)
+            }
             _ if self.naming.is_some() => self.advance_naming(step, OperationEvent::Reply(from, message)),
             Message::CompareReply { result, .. } if from == self.peer && self.awaits_reply => {
                 self.take_answer(step, result)
@@ -508,6 +530,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        self.awaits_comparable = false;
         if self.naming.is_some() {
             return self.advance_naming(step, OperationEvent::Timer);
         }

@@ -511,6 +511,10 @@ impl Operation<CoordinatorLayer> for GetOp {
         self.judge(step)
     }
 
+    fn reply_expired(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId) -> Option<Progress> {
+        self.fail_for_expired_hint(step, from)
+    }
+
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
         if result.is_ok() {
             step.measure(DiskWork::RecordRead, step.me(), self.begun_us);

@@ -5,8 +5,11 @@ use crate::coordinators::get::{GetOp, OwnRead, hedge_us};
 use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
+use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
+use crate::wire::operation::Progress;
+use crate::wire::request::{Answer, ReadFault};
 
 impl GetOp {
     /// Whether a get that has its quorum still waits for members that may have a newer write. It waits as for a slow
@@ -27,6 +30,22 @@ impl GetOp {
         // This node's own disk has had its time before the others were asked.
         let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
         (holders().next().is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
+    }
+
+    /// Fails the get if a stand-in has shown its hint in an expired reply. Its clock is far behind, and it may have taken
+    /// writes that the homes have dropped for the same reason. So it must not count as silent.
+    pub(super) fn fail_for_expired_hint(&self, step: &mut CoordinatorStep<'_>, from: NodeId) -> Option<Progress> {
+        self.holders.asked().contains(&from).then(|| {
+            let (needed, answered) = (self.tally.needed() as u8, self.tally.count(Vote::Yes) as u8);
+            self.origin.answer(
+                step,
+                Answer::ReadFailed(ReadFault::TimedOut {
+                    needed: needed.max(answered + 1),
+                    answered,
+                }),
+            );
+            Progress::Done
+        })
     }
 
     /// How many members that may have a newer write will not answer.

@@ -5,8 +5,10 @@
 //! follow each other until the page is full or its time is over. Each of the two stages of a fetch has an operation id
 //! of its own, so a late reply to an earlier stage finds no operation. In a bucket with versions,
 //! further stages ask about the keys on which the copies differ (`versions.rs`).
+//! `skips.rs` passes runs of deleted keys.
 
 mod copies;
+mod skips;
 mod versions;
 pub(crate) mod whole;
 
@@ -109,6 +111,10 @@ pub(crate) struct ListOp {
     /// Set for a whole listing. It can do without any one node, so all count as asked only for hints.
     whole: Option<Box<WholeListing>>,
     repairs: usize,
+    /// Whether copies may skip runs of deleted keys in the present fetch (rule X3).
+    skips_runs: bool,
+    /// The next fetch must not skip, because a skipped tombstone may mask a row.
+    needs_tombstones: bool,
     /// How many nodes have been too slow. The next one gets more time, because all of them may be
     /// slow.
     slow: u32,
@@ -155,6 +161,8 @@ impl ListOp {
             silent_holders: Vec::new(),
             whole: None,
             repairs: 0,
+            skips_runs: false,
+            needs_tombstones: false,
             slow: 0,
             asked_us: step.now().mono_us,
             short_page_us: step.now().after_ms(u64::from(deadline_ms / SHORT_PAGES_PER_DEADLINE)),
@@ -188,8 +196,7 @@ impl ListOp {
             self.origin.answer(step, answer);
             return Progress::Done;
         }
-        let dry: Vec<usize> = (0..self.feeds.len()).filter(|at| self.feeds[*at].is_dry()).collect();
-        self.begin_fetch(step, dry)
+        self.begin_fetch(step, self.shards_to_fetch())
     }
 
     /// Ends the page early, because a long run of deleted keys would otherwise fail every retry at its deadline.
@@ -209,6 +216,7 @@ impl ListOp {
         self.id = step.new_op();
         self.asked.clear();
         self.fetch.clear();
+        self.check_skips(step);
         for shard in shards {
             let copies = match self.whole {
                 Some(_) => self.all_copies_of(step, shard).map(|copies| (copies, 0)),
@@ -307,7 +315,9 @@ impl ListOp {
         let walk = self.walk();
         for fetch in core::mem::take(&mut self.fetch) {
             let shard = fetch.shard;
-            let merged = fetch.merged(&walk, &self.feeds[shard]);
+            let Some(merged) = self.merge(step, &walk, fetch) else {
+                continue;
+            };
             for (key, version) in &merged.differing {
                 if self.repairs < REPAIRS_MAX {
                     let (partition, bucket) = (self.partitions[shard], self.list.settings.id);
@@ -359,6 +369,7 @@ impl ListOp {
             live_max,
             rows_max: ROWS_PER_SHARD_MAX,
             kind: self.kind(),
+            skips_runs: self.skips_runs,
         }
     }
 

@@ -14,6 +14,7 @@ use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::RequestId;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::operation::Progress;
@@ -98,6 +99,13 @@ impl UploadOp {
             may_have_begun: self.was_completed,
             granted_up_to: self.origin.granted_up_to(),
         }
+    }
+
+    /// An upload that is not young may have been completed a commit span ago, even if R homes show it as open. Its body would
+    /// then get another sibling, so R homes are told first. A collector that does without this node reaches one of them (rule X1).
+    pub(super) fn must_announce(&self, step: &CoordinatorStep<'_>, info: &UploadInfo) -> bool {
+        let is_young = info.created_ms.abs_diff(step.now().wall_ms) < step.config().commit_span_ms() / 3;
+        self.announced_ms.is_none() && !is_young && !step.is_planted(Planted::RepeatedCompletionTrusted)
     }
 
     /// The upload was completed before. If its object is still there, that write is continued.

@@ -23,11 +23,13 @@ use crate::replica::step::{About, Step};
 use crate::types::bucket::BucketSettings;
 use crate::types::condition::WriteCondition;
 use crate::types::content::Manifest;
+use crate::types::garbage::GcRequest;
 use crate::types::ids::{NodeId, UploadId};
 use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::Space;
+use crate::wire::DAMAGE_LEVEL;
 use crate::wire::fault::{refused_write, timed_out_read, timed_out_write, unavailable_write, unchanged, unknown};
 use crate::wire::format::rows::{PartRow, decode_part, decode_upload, encode_part};
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
@@ -94,6 +96,8 @@ pub(crate) struct UploadOp {
     /// The upload was completed before. The copies of its key are being made equal, to see what
     /// became of the object.
     was_completed: bool,
+    /// When the upload was created, once the homes are told of its completion (rule X1).
+    announced_ms: Option<u64>,
 }
 
 impl UploadOp {
@@ -157,6 +161,7 @@ impl UploadOp {
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
             answered: false,
             was_completed: false,
+            announced_ms: None,
         })
     }
 
@@ -187,6 +192,7 @@ impl UploadOp {
             deadline_us: step.now().after_ms(EXPIRE_MS),
             answered: false,
             was_completed: false,
+            announced_ms: None,
         }
     }
 
@@ -197,7 +203,15 @@ impl UploadOp {
         }
     }
 
-    fn question(&self) -> Message {
+    fn question(&self, step: &CoordinatorStep<'_>, home: NodeId) -> Message {
+        // An earlier release frees nothing without this node, and can only repeat its read.
+        if let Some(created_ms) = self
+            .announced_ms
+            .filter(|_| !step.membership().is_known_to_lack(home, DAMAGE_LEVEL))
+        {
+            let ask = GcRequest::Completing(created_ms);
+            return Message::GcRequest { op: self.id, ask };
+        }
         if self.writing.is_empty() {
             let ranges = self.ranges();
             return Message::ReadMultipart {
@@ -237,7 +251,7 @@ impl UploadOp {
         for home in self.tally.homes().collect::<Vec<_>>() {
             if step.is_up(home) {
                 self.tally.set(home, Vote::Asked);
-                step.send(home, self.question(), self.about());
+                step.send(home, self.question(step, home), self.about());
             } else {
                 self.tally.set(home, Vote::Down);
             }
@@ -352,6 +366,10 @@ impl UploadOp {
                 let parts = self.parts().into_iter().map(|row| row.part).collect();
                 self.origin.answer(step, Answer::Upload(info, parts));
                 Progress::Done
+            }
+            (Goal::Complete { .. }, Some(info)) if self.must_announce(step, &info) => {
+                self.announced_ms = Some(info.created_ms);
+                self.ask_anew(step)
             }
             (Goal::Complete { .. }, Some(info)) if info.state == UploadState::Open => self.complete(step, info),
             (Goal::Complete { .. }, Some(info)) if info.state == UploadState::Completed => self.check_completion(step),
@@ -472,8 +490,13 @@ impl Operation<CoordinatorLayer> for UploadOp {
         }
         match message {
             Message::ReadMultipartReply { result: Ok(ranges), .. } => self.add_read(from, ranges),
-            Message::WriteMultipartReply { result: Ok(()), .. } => self.tally.set(from, Vote::Yes),
+            Message::WriteMultipartReply { result: Ok(()), .. } | Message::GcReply { result: Ok(_), .. } => {
+                self.tally.set(from, Vote::Yes)
+            }
             Message::ReadMultipartReply {
+                result: Err(refusal), ..
+            }
+            | Message::GcReply {
                 result: Err(refusal), ..
             }
             | Message::WriteMultipartReply {
@@ -499,7 +522,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
             self.origin.request_lease(step, self.id, lease_tick_max(step));
         }
         for home in self.tally.asked() {
-            step.send(home, self.question(), self.about());
+            step.send(home, self.question(step, home), self.about());
         }
         self.judge(step)
     }

@@ -4,19 +4,20 @@
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use crate::bodies::placement::possible_holders;
-use crate::bodies::remove::CHUNKS_AT_ONCE;
 use crate::gc::GcStep;
+use crate::gc::absent::{Absent, ReplacedSibling};
 use crate::gc::collect::gate::Gate;
 use crate::gc::requests::GcRequests;
 use crate::replica::parts::Parts;
+use crate::replica::serve::replaced::{fingerprints_of_versions, load_for_versions};
 use crate::replica::serve::tombstones::{is_ahead_of_time, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::ManifestPart;
-use crate::types::garbage::{ChunkRange, GcReply, GcRequest, Tombstone, TombstoneKind};
-use crate::types::ids::{NodeId, PartId};
+use crate::types::garbage::{ChunkRange, GcReply, GcRequest, ReplacedBody, Tombstone, TombstoneKind};
+use crate::types::ids::{NodeId, PartId, Partition};
 use crate::types::place::{Place, first_u64};
 use crate::types::planted::Planted;
+use crate::types::storage::{Batch, Space};
 use crate::wire::load::Load;
 
 /// A note of garbage, with those of its parts that can go.
@@ -32,6 +33,8 @@ pub(super) struct Candidate {
     pub(super) n: u8,
     /// Nodes to ask about it.
     pub(super) homes: Vec<NodeId>,
+    /// The replaced sibling, if its body is collected beside absent members or hints (rule X1).
+    pub(super) replaced: Option<ReplacedSibling>,
 }
 
 impl Candidate {
@@ -51,7 +54,7 @@ impl Candidate {
     /// that were asked. They are keyed, so that no client can choose object keys whose hashes collide.
     fn hasher(&self, step: &GcStep<'_>) -> blake3::Hasher {
         let mut hasher = blake3::Hasher::new_keyed(&step.config().fingerprint_key.0);
-        hasher.update(&[self.n]);
+        hasher.update(&[self.n, self.replaced.is_some().into()]);
         hasher.update(&(self.homes.len() as u32).to_be_bytes());
         for home in &self.homes {
             hasher.update(&home.0.to_be_bytes());
@@ -95,6 +98,8 @@ pub(super) struct GarbageBatch {
     /// The homes that have agreed to the removal of each part, and of each tombstone by its digest.
     agreed_parts: BTreeSet<(NodeId, PartId)>,
     agreed_tombstones: BTreeSet<(NodeId, [u8; 16])>,
+    /// The members that have agreed to the removal of each part of a replaced body.
+    agreed_replaced: BTreeSet<(NodeId, PartId)>,
 }
 
 impl GarbageBatch {
@@ -107,12 +112,19 @@ impl GarbageBatch {
         self.size
     }
 
-    /// What [`Self::read_tombstones`] reads.
-    pub(super) fn load(&self) -> Load {
-        self.candidates
-            .iter()
-            .map(|one| load_for_tombstone(&one.key, &one.place))
-            .collect()
+    /// What [`Self::read_tombstones`] and [`Self::ask_homes`] read.
+    pub(super) fn load(&self, step: &GcStep<'_>) -> Load {
+        let of_note = |one: &Candidate| match one.replaced {
+            Some(_) => Load::row(Space::Rows, &one.place.row_key()),
+            None => load_for_tombstone(&one.key, &one.place),
+        };
+        let versions = load_for_versions(step.replica(), self.replaced_places());
+        self.candidates.iter().map(of_note).fold(versions, Load::and)
+    }
+
+    fn replaced_places(&self) -> impl Iterator<Item = &Place> {
+        let replaced = self.candidates.iter().filter(|one| one.replaced.is_some());
+        replaced.map(|one| &one.place)
     }
 
     /// Reads the record or the upload of each note that has no parts.
@@ -131,7 +143,8 @@ impl GarbageBatch {
             let note = candidate.hasher(step);
             let parts = candidate.parts.iter().map(|part| part_hash(&note, part));
             let tombstone = candidate.tombstone.iter().map(|one| tombstone_hash(&note, one));
-            gate.confirm(&candidate.key, candidate.place.partition, parts.chain(tombstone));
+            let partition = candidate.replaced.is_none().then_some(candidate.place.partition);
+            gate.confirm(&candidate.key, partition, parts.chain(tombstone));
         }
     }
 
@@ -162,6 +175,24 @@ impl GarbageBatch {
             }
             _ => {}
         }
+    }
+
+    /// Records which replaced bodies a member lets go.
+    pub(super) fn note_objections(&mut self, member: NodeId, asked: &[ReplacedBody], objections: &[u32]) {
+        let agreed = (0..).zip(asked).filter(|(at, _)| !objections.contains(at));
+        let parts = agreed.flat_map(|(_, body)| &body.parts);
+        self.agreed_replaced.extend(parts.map(|part| (member, *part)));
+    }
+
+    /// Drops the replaced bodies that some member has not let go, and returns the partition and the bytes of each.
+    pub(super) fn drop_objected(&mut self, step: &GcStep<'_>) -> Vec<(Partition, u64)> {
+        let agreed = &self.agreed_replaced;
+        let is_agreed = |part: &ManifestPart| step.present_members().all(|member| agreed.contains(&(member, part.id)));
+        let objected =
+            (self.candidates).extract_if(.., |one| one.replaced.is_some() && !one.parts.iter().all(is_agreed));
+        objected
+            .map(|one| (one.place.partition, one.parts.iter().map(|part| part.size).sum()))
+            .collect()
     }
 
     /// The key of a note whose garbage lacks the consent of a home. The batch was reduced by objections, so this finds a
@@ -249,16 +280,39 @@ impl GarbageBatch {
         });
         requests.queue_names(names, GcRequest::Named);
         requests.queue_names(self.tombstones(step), GcRequest::Tombstones);
+        let versions = fingerprints_of_versions(step.replica(), self.replaced_places());
+        let replaced = self.candidates.iter().filter_map(|candidate| {
+            Some(ReplacedBody {
+                place: candidate.place.clone(),
+                dot: candidate.replaced?.dot,
+                is_new: candidate.replaced?.is_new,
+                parts: candidate.parts.iter().map(|part| part.id).collect(),
+                context: step
+                    .rows()
+                    .read_copy(&candidate.place)
+                    .ok()?
+                    .unwrap_or_default()
+                    .record
+                    .context()
+                    .clone(),
+                versions: *versions.get(&candidate.place.of_key())?,
+            })
+        });
+        let names = replaced.flat_map(|body| step.present_members().map(move |member| (member, body.clone())));
+        let absent = step.gc.pass.absent.as_ref().map(Absent::members).unwrap_or_default();
+        requests.queue_names(names, |bodies| GcRequest::Replaced(absent.clone(), bodies));
     }
 
-    /// Lists the chunks of all parts for [`Self::ask_to_remove`].
-    pub(super) fn begin_removal(&mut self) {
-        let chunks = |part: &ManifestPart| ChunkRange {
-            part: part.id,
-            from: 0,
-            to: part.size.div_ceil(u64::from(part.chunk_bytes.max(1))).max(1) as u32,
-        };
-        self.unremoved = self.parts().map(chunks).collect();
+    /// Lists the chunks of all parts for [`Self::ask_to_remove`], and notes them for the members that are absent.
+    pub(super) fn begin_removal(&mut self, step: &mut GcStep<'_>) {
+        self.unremoved = self.parts().map(ChunkRange::of).collect();
+        if step.gc.pass.absent.as_ref().and_then(Absent::first).is_some() {
+            let mut batch = Batch::default();
+            for candidate in &self.candidates {
+                step.garbage_mut().note_owed(candidate.parts.clone(), &mut batch);
+            }
+            step.disk_mut().write_changes(batch);
+        }
     }
 
     pub(super) fn has_unremoved(&self) -> bool {
@@ -267,20 +321,7 @@ impl GarbageBatch {
 
     /// Asks all members that may hold them to remove the next chunks.
     pub(super) fn ask_to_remove(&mut self, step: &GcStep<'_>, requests: &mut GcRequests) {
-        let (mut ranges, mut room) = (Vec::new(), CHUNKS_AT_ONCE as u32);
-        while room > 0
-            && let Some(range) = self.unremoved.pop_front()
-        {
-            let to = range.to.min(range.from.saturating_add(room));
-            room -= to - range.from;
-            ranges.push(ChunkRange { to, ..range });
-            if to < range.to {
-                self.unremoved.push_front(ChunkRange { from: to, ..range });
-            }
-        }
-        for node in possible_holders(step.layout()) {
-            requests.queue(node, GcRequest::Remove(ranges.clone()));
-        }
+        requests.queue_removal(&mut self.unremoved, step.present_members());
     }
 
     /// Asks the other homes to erase the tombstones. This node erases its own last: if another home fails

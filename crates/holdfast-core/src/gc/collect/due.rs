@@ -2,8 +2,9 @@
 
 use alloc::vec::Vec;
 
-use crate::gc::GcStep;
+use crate::gc::grace::Grace;
 use crate::gc::requests::homes_to_ask;
+use crate::gc::{GcStep, body_wait_ms};
 use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -38,8 +39,10 @@ pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageB
 /// The times, in Unix milliseconds, up to which one collection takes notes.
 #[derive(Clone, Copy)]
 pub(super) struct DueTimes {
-    /// Readers have had their time with what was noted until then.
-    waited_ms: u64,
+    /// When the collection began.
+    now_ms: u64,
+    /// The part of their waits that bodies get. Tombstones get the whole, because they take hardly any space.
+    grace: Grace,
     /// When an operator asked to free space.
     asked_ms: Option<u64>,
 }
@@ -49,7 +52,8 @@ impl DueTimes {
         let now = step.now();
         let ago_ms = |asked_us: u64| now.mono_us.saturating_sub(asked_us) / 1_000;
         Self {
-            waited_ms: now.wall_ms.saturating_sub(step.config().dead_wait_ms),
+            now_ms: now.wall_ms,
+            grace: step.gc.grace,
             asked_ms: step
                 .gc
                 .free_asked_us
@@ -58,19 +62,23 @@ impl DueTimes {
     }
 
     /// No later note is due.
-    pub(super) fn latest_ms(self) -> u64 {
-        self.waited_ms.max(self.asked_ms.unwrap_or(0))
+    pub(super) fn latest_ms(self, step: &GcStep<'_>) -> u64 {
+        let waited_ms = self.now_ms.saturating_sub(body_wait_ms(step.config(), self.grace));
+        waited_ms.max(self.asked_ms.unwrap_or(0))
     }
 
     /// Whether it is this node's turn to collect a note whose key has these homes.
     pub(super) fn is_due(self, step: &GcStep<'_>, body: &GarbageBody, homes: &[NodeId]) -> bool {
-        // The operator may not have asked an earlier home, so this one does not wait for it. Tombstones
-        // keep their time, because they take hardly any space.
-        if Some(body.since_ms) <= self.asked_ms && !body.manifest.parts.is_empty() {
+        let is_tombstone = body.manifest.parts.is_empty();
+        // The operator may not have asked an earlier home, so this one does not wait for it.
+        if Some(body.since_ms) <= self.asked_ms && !is_tombstone {
             return true;
         }
-        let behind = homes.iter().position(|home| *home == step.me()).unwrap_or(0);
+        let mut present = homes.iter().filter(|home| !step.membership().gossip.is_down(**home));
+        let behind = present.position(|home| *home == step.me()).unwrap_or(0);
+        let grace = if is_tombstone { Grace::WHOLE } else { self.grace };
         let later_ms = 2 * step.config().gate_ms() * behind.min(EARLIER_HOMES_MAX) as u64;
-        body.since_ms.saturating_add(later_ms) <= self.waited_ms
+        let wait_ms = body_wait_ms(step.config(), grace).saturating_add(grace.shorten(later_ms));
+        body.since_ms <= self.now_ms.saturating_sub(wait_ms)
     }
 }

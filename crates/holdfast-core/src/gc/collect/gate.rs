@@ -21,6 +21,8 @@ pub(super) struct Gate {
     last_key: Vec<u8>,
     /// The partitions of those notes, without the ones for which a member has reported hints.
     partitions: BTreeSet<Partition>,
+    /// Some notes are of replaced bodies, which do not wait for the hints of their partitions (rule X1).
+    has_replaced: bool,
     /// What each member answered before the wait.
     hints_before: BTreeMap<NodeId, HintsHeld>,
     /// When the last of those answers came, in monotonic microseconds.
@@ -30,14 +32,16 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// Adds the parts or the tombstone of a note. Notes must come in the order of their keys.
-    pub(super) fn confirm(&mut self, key: &[u8], partition: Partition, hashes: impl Iterator<Item = u64>) {
+    /// Adds the parts or the tombstone of a note. Notes must come in the order of their keys. `partition` is `None` if hints do not
+    /// hold the note up.
+    pub(super) fn confirm(&mut self, key: &[u8], partition: Option<Partition>, hashes: impl Iterator<Item = u64>) {
         if self.confirmed.is_empty() {
             self.first_key = key.to_vec();
         }
         self.notes += 1;
         self.last_key = key.to_vec();
-        self.partitions.insert(partition);
+        self.partitions.extend(partition);
+        self.has_replaced |= partition.is_none();
         self.confirmed.extend(hashes);
     }
 
@@ -67,6 +71,11 @@ impl Gate {
         &self.partitions
     }
 
+    /// Whether hints hold up all its garbage.
+    pub(super) fn is_shut(&self) -> bool {
+        self.partitions.is_empty() && !self.has_replaced
+    }
+
     /// Records the time of a member's answer, for [`Self::has_held`]. Call this before the answer is judged.
     pub(super) fn time_answer(&mut self, step: &GcStep<'_>, node: NodeId) {
         if !self.hints_before.contains_key(&node) {
@@ -76,12 +85,10 @@ impl Gate {
         }
     }
 
-    /// Whether every member has answered twice, with the whole wait in between.
+    /// Whether every member that is not absent has answered twice, with the whole wait in between.
     pub(super) fn has_held(&self, step: &GcStep<'_>) -> bool {
-        step.layout()
-            .members()
-            .iter()
-            .all(|member| self.answered_after_wait.contains(&member.id))
+        step.present_members()
+            .all(|member| self.answered_after_wait.contains(&member))
     }
 
     /// Takes a member's answer before the wait. Returns whether it holds up some garbage.

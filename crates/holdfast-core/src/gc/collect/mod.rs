@@ -16,10 +16,13 @@
 //! 4. Have every member delete the chunks of the batch, and wait until that is on its disk. Then the
 //!    homes delete their notes.
 //!
+//! While members are absent or hold hints, only replaced bodies are taken. Steps 1 and 3 then ask every member that can be
+//! reached about each of them, and step 2 ignores hints (rule X1).
+//!
 //! **Invariants.** Every step can be repeated, and is after a crash. A step reads rows only when a timer
 //! or the start has woken it, and its [`Stage`] says which.
 //!
-//! **Weak.** One member that does not answer, or whose clock is off by more than a message life,
+//! **Weak.** One member that is up but does not answer, or whose clock is off by more than a message life,
 //! stops all garbage collection. [`crate::node::Node::garbage`] names it.
 
 mod batch;
@@ -30,6 +33,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::gc::absent::Absent;
 use crate::gc::collect::batch::{Candidate, GarbageBatch};
 use crate::gc::collect::due::{DueTimes, homes_of_garbage};
 use crate::gc::collect::gate::{Gate, check_clock};
@@ -37,12 +41,12 @@ use crate::gc::requests::{Blocked, GcRequests};
 use crate::gc::{GcLayer, GcStep};
 use crate::replica::garbage::index::load_for_notes;
 use crate::replica::parts::Parts;
-use crate::replica::scan_skipping_corruption::{END, next_partition};
+use crate::replica::scan_skipping_corruption::next_partition;
 use crate::replica::serve::garbage::{forget_garbage, load_for_forgetting};
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::event::ClusterEvent;
-use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld};
+use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld, OWED_PREFIX};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::invariant::{DeletionCheck, invariant};
 use crate::types::planted::Planted;
@@ -96,6 +100,17 @@ enum Stage {
     Forget,
 }
 
+/// Garbage stays for an absent member or for hints. Hints are soon delivered, but an absence may last for weeks, and the
+/// member's return plans a pass.
+fn report_held(step: &mut GcStep<'_>, partition: Partition, bytes: u64) {
+    let Some((by, why)) = step.gc.pass.holder_of(partition) else {
+        return;
+    };
+    step.report_held(by, why);
+    step.gc.pass.held_bytes = step.gc.pass.held_bytes.saturating_add(bytes);
+    step.gc.pass.must_retry |= why == GcBlocker::Hints;
+}
+
 pub(crate) struct CollectOp {
     stage: Stage,
     requests: GcRequests,
@@ -125,7 +140,7 @@ impl CollectOp {
             requests: GcRequests::new(step, RESENDS_MAX),
             due: DueTimes::now(step),
             cursor: Some(from),
-            end: END.to_vec(),
+            end: OWED_PREFIX.to_vec(),
             batch: GarbageBatch::default(),
             gate: Gate::default(),
             has_left_gate: false,
@@ -143,7 +158,7 @@ impl CollectOp {
                 .cursor
                 .as_ref()
                 .map_or(Load::NONE, |from| load_for_notes(from, &self.end)),
-            Stage::ReadTombstones => self.batch.load(),
+            Stage::ReadTombstones => self.batch.load(step),
             Stage::Dismiss(keys) => load_for_forgetting(keys),
             _ => Load::NONE,
         };
@@ -190,27 +205,41 @@ impl CollectOp {
     fn scan(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let from = self.cursor.take().unwrap_or_else(|| self.end.clone());
         let notes;
-        (notes, self.cursor) = step.garbage_mut().noted_until(&from, &self.end, self.due.latest_ms());
+        let until_ms = self.due.latest_ms(step);
+        (notes, self.cursor) = step.garbage_mut().noted_until(&from, &self.end, until_ms);
         let size_max = BATCH_SIZE.min(self.room(step));
         for (key, place, body) in notes {
             if self.batch.size() >= size_max {
                 self.cursor = Some(key);
                 break;
             }
-            let (n, homes) = homes_of_garbage(step, &place, &body);
+            let (n, mut homes) = homes_of_garbage(step, &place, &body);
             if !self.due.is_due(step, &body, &homes) {
                 continue;
             }
             if step.gc.pass.hinted.is_none() {
-                step.gc.pass.hinted = Some(BTreeMap::new());
+                (step.gc.pass.hinted, step.gc.pass.absent) = (Some(BTreeMap::new()), Absent::now(step));
                 self.cursor = Some(key);
                 return self.ask_for_hints(step, Stage::Probe);
             }
-            if self.skips(step, place.partition) {
-                let next = self.cursor.take().zip(next_partition(&key));
-                self.cursor = next.map(|(next_page, next_partition)| next_page.max(next_partition));
+            let is_held = step.gc.pass.holder_of(place.partition).is_some();
+            let absent = step.gc.pass.absent.as_ref();
+            let replaced = absent
+                .filter(|_| is_held)
+                .and_then(|absent| absent.replaced_sibling(step, &key, &place));
+            let is_shut = self.has_left_gate && !self.gate.partitions().contains(&place.partition);
+            if replaced.is_none() && (is_held || is_shut) {
+                // Without rule X1, no note of this partition can be collected.
+                if absent.is_none() {
+                    let next = self.cursor.take().zip(next_partition(&key));
+                    self.cursor = next.map(|(next_page, next_partition)| next_page.max(next_partition));
+                }
+                if !self.has_left_gate {
+                    report_held(step, place.partition, body.bytes());
+                }
                 continue;
             }
+            homes.retain(|home| !step.gc.pass.is_absent(*home));
             self.batch.add(Candidate {
                 key,
                 place,
@@ -219,6 +248,7 @@ impl CollectOp {
                 tombstone: None,
                 n,
                 homes,
+                replaced,
             });
         }
         if self.batch.size() >= size_max || self.cursor.is_none() && self.batch.size() > 0 {
@@ -238,19 +268,6 @@ impl CollectOp {
         }
         let parts_max = step.config().collection_parts_max;
         parts_max.saturating_sub(self.gate.confirmed_count())
-    }
-
-    /// Whether hints hold up the garbage of a partition.
-    fn skips(&self, step: &mut GcStep<'_>, partition: Partition) -> bool {
-        if self.has_left_gate {
-            return !self.gate.partitions().contains(&partition);
-        }
-        let hinted = step.gc.pass.hinted.as_ref();
-        let Some(holder) = hinted.and_then(|hinted| hinted.get(&partition)).copied() else {
-            return false;
-        };
-        step.report_blocked(holder, GcBlocker::Hints);
-        true
     }
 
     /// Goes on to the next page of notes, or else to the gate or to the end.
@@ -273,6 +290,9 @@ impl CollectOp {
 
     /// No home needs what is left of the batch. Before the gate that is only remembered.
     fn use_batch(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        for (partition, bytes) in self.batch.drop_objected(step) {
+            report_held(step, partition, bytes);
+        }
         if self.has_left_gate {
             let unagreed = self.batch.first_unagreed();
             let is_safe = unagreed.is_none() && self.gate.has_held(step);
@@ -281,7 +301,7 @@ impl CollectOp {
             }) {
                 return Ok(Progress::Done);
             }
-            self.batch.begin_removal();
+            self.batch.begin_removal(step);
             return self.remove_more(step);
         }
         core::mem::take(&mut self.batch).confirm(step, &mut self.gate);
@@ -308,8 +328,8 @@ impl CollectOp {
             self.gate.partitions().iter().copied().collect()
         };
         if !step.is_planted(Planted::GateLeftOut) {
-            for member in step.layout().members() {
-                self.requests.queue(member.id, GcRequest::Hints(partitions.clone()));
+            for member in step.present_members() {
+                self.requests.queue(member, GcRequest::Hints(partitions.clone()));
             }
         }
         self.ask(step, stage)
@@ -332,7 +352,7 @@ impl CollectOp {
                 keys => Ok(self.read_next(step, Stage::Dismiss(keys))),
             },
             Stage::HintsBefore => Ok(self.enter_gate(step)),
-            Stage::HintsAfter if self.gate.partitions().is_empty() => Ok(Progress::Done),
+            Stage::HintsAfter if self.gate.is_shut() => Ok(Progress::Done),
             Stage::HintsAfter => {
                 step.gc.blocked_by = step.gc.pass.blocked_by;
                 self.read_on(step)
@@ -361,7 +381,7 @@ impl CollectOp {
         let (from, to) = self.gate.close();
         step.gc.pass.next_from = self.cursor.replace(from);
         self.end = to;
-        if self.gate.partitions().is_empty() {
+        if self.gate.is_shut() {
             return Progress::Done;
         }
         let own_us = step.now().after_ms(step.config().gate_ms());
@@ -391,6 +411,9 @@ impl CollectOp {
         match (ask, result) {
             (_, Err(Refusal::Abstains)) => return Err(GcBlocker::Filling),
             (GcRequest::Named(_), Ok(GcReply::Named(parts))) => self.batch.drop_referenced(parts),
+            (GcRequest::Replaced(_, asked), Ok(GcReply::Otherwise(at))) => {
+                self.batch.note_objections(node, &asked, &at)
+            }
             (GcRequest::Hints(_), Ok(GcReply::Hints(held))) => self.note_hints(step, node, held)?,
             (GcRequest::Tombstones(_), Ok(_)) if step.is_planted(Planted::TombstonesTimed) => {}
             (GcRequest::Tombstones(asked), Ok(GcReply::Otherwise(at))) => self.batch.drop_differing(&asked, &at),

@@ -77,6 +77,8 @@ struct Unfinished {
     /// `(accepted, committed)`. `None`: unknown, so that only the end of this entry counts.
     ballots: Option<(Ballot, Ballot)>,
     due_us: u64,
+    /// The key's rounds have been unfinished only in this run, and have not been overdue yet.
+    is_recent: bool,
 }
 
 /// A round that a strict read waits for (rule C5).
@@ -206,9 +208,13 @@ impl Acceptor<'_> {
 
     fn note_unfinished(&mut self, place: &Place, ballots: Option<(Ballot, Ballot)>) {
         let due_us = self.now().after_ms(FINISH_AFTER_MS);
-        self.state
-            .unfinished
-            .insert(place.clone(), Unfinished { ballots, due_us });
+        let is_recent = self.state.unfinished.get(place).is_none_or(|round| round.is_recent);
+        let round = Unfinished {
+            ballots,
+            due_us,
+            is_recent,
+        };
+        self.state.unfinished.insert(place.clone(), round);
     }
 
     /// Notes that the record on disk holds all that this acceptor state has committed.
@@ -283,6 +289,12 @@ impl Acceptor<'_> {
             place,
             ballot: ballots.map(|(accepted, _)| accepted),
         })
+    }
+
+    /// Whether a proposal has stayed unfinished here for longer than a round takes.
+    pub(crate) fn has_stale_proposal(&self) -> bool {
+        let now_us = self.now().mono_us;
+        (self.state.unfinished.values()).any(|round| !round.is_recent || round.due_us <= now_us)
     }
 
     /// The unfinished rounds of all keys with a prefix. There are about as many as writes in flight.
@@ -383,7 +395,7 @@ impl Acceptor<'_> {
         let overdue = self.state.unfinished.iter_mut().filter(|(_, round)| is_overdue(round));
         let mut places = Vec::new();
         for (place, round) in overdue.take(FINISHED_AT_ONCE) {
-            round.due_us = now.after_ms(FINISH_AFTER_MS);
+            (round.due_us, round.is_recent) = (now.after_ms(FINISH_AFTER_MS), false);
             places.push(place.clone());
         }
         places

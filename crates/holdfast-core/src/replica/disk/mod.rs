@@ -3,13 +3,14 @@
 //! `identity.rs` names the data, and `trust.rs` judges them with the help of `announce.rs` and
 //! `peer_history.rs`. `clock.rs` and `lives.rs` issue ticks, and `restart.rs` recovers from a clock that
 //! was far ahead. `sync_queue.rs` holds what waits for a sync. `refill.rs` ends a refill that is stuck.
-//! `guarantor.rs` judges a lost disk that can still be read.
+//! `guarantor.rs` judges a lost disk that can still be read. `deleted_runs.rs` remembers ranges of tombstones.
 //!
-//! **Invariant**: every batch of replicated rows is written here, so fingerprints and the tick bound follow
-//! all changes (rules A2, D1).
+//! **Invariant**: every batch of replicated rows is written here, so fingerprints, the tick bound and the runs
+//! of deleted keys follow all changes (rules A2, D1, X3).
 
 pub(crate) mod announce;
 pub(crate) mod clock;
+pub(crate) mod deleted_runs;
 pub(crate) mod guarantor;
 pub(crate) mod identity;
 mod lives;
@@ -26,6 +27,7 @@ use bytes::Bytes;
 use crate::config::NodeConfig;
 use crate::replica::buckets::Buckets;
 use crate::replica::disk::clock::{BoundNotDurable, Clock, was_ahead};
+use crate::replica::disk::deleted_runs::DeletedRuns;
 use crate::replica::disk::identity::{DataState, Identity, read_tick_bound, write_tick_bound};
 use crate::replica::disk::peer_history::PeerHistory;
 use crate::replica::disk::refill::{RefillState, RefillStatus};
@@ -53,6 +55,7 @@ pub(crate) struct DiskState {
     /// Since when this node has known that it must start again, in monotonic microseconds.
     stuck_ahead_since_us: Option<u64>,
     syncs: SyncQueue,
+    deleted_runs: DeletedRuns,
     /// Requests refused in this run because too much was in flight.
     refused: u64,
 }
@@ -102,6 +105,7 @@ impl DiskState {
             clock: Clock::start(bound),
             stuck_ahead_since_us: None,
             syncs: SyncQueue::default(),
+            deleted_runs: DeletedRuns::default(),
             refused: 0,
         })
     }
@@ -159,6 +163,14 @@ impl Disk<'_> {
 
     pub(crate) const fn clock(&self) -> &Clock {
         &self.state.clock
+    }
+
+    pub(super) const fn deleted_runs(&self) -> &DeletedRuns {
+        &self.state.deleted_runs
+    }
+
+    pub(super) const fn deleted_runs_mut(&mut self) -> &mut DeletedRuns {
+        &mut self.state.deleted_runs
     }
 
     /// Makes new lives begin above this tick, also after a restart, so that a record with ticks up to it can be forgotten.
@@ -276,6 +288,7 @@ impl Disk<'_> {
     /// yet whether its clock is right, and must not report a higher bound (rule S1).
     pub(crate) fn write(&mut self, mut batch: Batch, seen: Tick) -> WriteSeq {
         self.fingerprints.note_in_fingerprints(&batch);
+        self.state.deleted_runs.note(&batch);
         let bound = if seen == Tick(0) || !self.state.trust.is_confirmed() {
             None
         } else {

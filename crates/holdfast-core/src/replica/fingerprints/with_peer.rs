@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::replica::fingerprints::{Fingerprints, end_of_scan, load_whole};
 use crate::replica::step::Step;
-use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
+use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::{BUCKET_PREFIX_BYTES, after_key, after_prefix, bucket_of_row};
 use crate::types::storage::{Space, Visit};
@@ -23,13 +23,23 @@ impl Fingerprints<'_> {
         self.state.segments(space).is_some_and(|segments| segments.knows(range))
     }
 
-    /// What [`Self::shared_row_pieces`] reads: the parts of segments at the two ends of the range.
+    /// What [`Self::shared_row_pieces`] and [`Self::of_range`] read: the parts of segments at the two ends of the range.
     pub(crate) fn load_for_pieces(&self, space: Space, range: &KeyRange) -> Load {
         let Some(segments) = self.state.segments(space).filter(|segments| segments.knows(range)) else {
             return Load::NONE;
         };
         let partial = segments.pieces(range).filter(|piece| piece.whole.is_none());
         partial.map(|piece| load_whole(space, &piece.range)).collect()
+    }
+
+    /// The fingerprint of all rows in a range. It is unknown if the range is damaged, or has not been read since the start.
+    pub(crate) fn of_range(&self, space: Space, range: &KeyRange) -> Fingerprint {
+        let segments = self.state.segments(space);
+        let Some(segments) = segments.filter(|segments| segments.knows(range) && !segments.is_damaged(range)) else {
+            return Fingerprint::UNKNOWN;
+        };
+        let read = |part: &KeyRange| self.sum_rows(space, part).unwrap_or(Fingerprint::UNKNOWN);
+        together((segments.pieces(range)).map(|piece| piece.whole.unwrap_or_else(|| read(&piece.range))))
     }
 
     /// The fingerprint of what this node and `peer` should both hold in a range, if no row must be read for it.

@@ -3,8 +3,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::replica::garbage::absences::RecentBodies;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
-use crate::types::garbage::{GarbageBody, GarbageStats};
+use crate::types::garbage::{GarbageBody, GarbageStats, OWED_PREFIX};
 use crate::types::storage::{Space, Storage};
 use crate::wire::format::garbage::decode_garbage;
 use crate::wire::load::Load;
@@ -64,6 +65,9 @@ pub(crate) struct GarbageIndex {
     uncounted_from: Option<Vec<u8>>,
     freed_bodies: u64,
     freed_bytes: u64,
+    /// Notes of bodies that absent members must still remove. They are in none of the other counts.
+    owed_bodies: u64,
+    pub(super) recent: RecentBodies,
 }
 
 impl GarbageIndex {
@@ -102,8 +106,33 @@ impl GarbageIndex {
         self.bodies
     }
 
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether absent members may still have to remove bodies.
+    pub(crate) const fn may_owe(&self) -> bool {
+        self.owed_bodies > 0 || !self.is_counted()
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
-        self.bodies == 0 && self.is_counted()
+        self.bodies == 0 && !self.may_owe()
+    }
+
+    /// When the comparisons after the last body are due, in monotonic microseconds.
+    pub(crate) const fn next_comparison_us(&self) -> Option<u64> {
+        self.recent.compare_us
+    }
+
+    /// When the oldest note with bytes since `from_ms` was written, in Unix milliseconds, rounded up.
+    pub(crate) fn oldest_body_ms(&self, from_ms: u64) -> Option<u64> {
+        let mut intervals = self.by_interval.range(from_ms / INTERVAL_MS..);
+        let (interval, _) = intervals.find(|(_, (_, bytes))| *bytes > 0)?;
+        Some((interval + 1) * INTERVAL_MS)
+    }
+
+    pub(super) const fn forget_owed(&mut self, count: u64) {
+        self.owed_bodies = self.owed_bodies.saturating_sub(count);
     }
 
     /// The counts. A note is overdue if its interval ended before `overdue_before_ms`.
@@ -118,6 +147,7 @@ impl GarbageIndex {
             overdue_bytes: self.bytes.saturating_sub(bytes_in_time),
             freed_bodies: self.freed_bodies,
             freed_bytes: self.freed_bytes,
+            owed_bodies: self.owed_bodies,
             ..GarbageStats::default()
         }
     }
@@ -127,7 +157,9 @@ impl GarbageIndex {
     }
 
     pub(super) fn add(&mut self, key: &[u8], body: &GarbageBody) {
-        if self.covers(key) {
+        if key.starts_with(&OWED_PREFIX) {
+            self.owed_bodies += u64::from(self.covers(key));
+        } else if self.covers(key) {
             self.bodies += 1;
             self.bytes = self.bytes.saturating_add(body.bytes());
             let (count, bytes) = self.by_interval.entry(body.since_ms / INTERVAL_MS).or_default();

@@ -1,7 +1,8 @@
 //! The notes of garbage on this node's disk (rule D10): the chunks that siblings and uploads leave behind,
 //! and tombstones (`tombstones.rs`). `replica/serve/garbage.rs` answers the nodes that collect them.
-//! `erasure_log.rs` remembers which tombstones may have been collected.
+//! `erasure_log.rs` remembers which tombstones may have been collected, and `absences.rs` which bodies an absent member may name.
 
+pub(crate) mod absences;
 pub(crate) mod erasure_log;
 pub(crate) mod index;
 pub(crate) mod tombstones;
@@ -13,14 +14,14 @@ use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
 use crate::replica::garbage::index::{GarbageIndex, read_page};
 use crate::replica::layouts::Layouts;
-use crate::replica::scan_skipping_corruption::{ScannedRow, scan_skipping_corruption};
+use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::content::{BodyForm, Manifest, ManifestPart};
-use crate::types::garbage::{GarbageBody, PART_OF_OBJECT};
-use crate::types::ids::{Dot, PartId, UploadId};
+use crate::types::garbage::{GarbageBody, OWED_PREFIX, PART_OF_OBJECT};
+use crate::types::ids::{ActorId, Dot, PartId, Tick, UploadId};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
-use crate::types::record::Record;
+use crate::types::record::{Record, Sibling};
 use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::format::garbage::{decode_garbage, encode_garbage, garbage_row, garbage_since};
 use crate::wire::format::rows::decode_part;
@@ -65,6 +66,21 @@ pub(crate) fn abandoned_key(place: &Place, part: PartId) -> Vec<u8> {
 /// The key of the garbage row that a sibling leaves when it is dropped.
 pub(super) fn dropped_sibling_key(place: &Place, dot: Dot) -> Vec<u8> {
     garbage_key(place, LEFT_BY_SIBLING, &place.body_key(dot)[place.row_key().len()..])
+}
+
+/// The dot in a key of [`dropped_sibling_key`]. `None`: the note is of another kind.
+pub(crate) fn dropped_dot(key: &[u8]) -> Option<Dot> {
+    let (_, [LEFT_BY_SIBLING, dot @ ..]) = Place::parse(key)? else {
+        return None;
+    };
+    let ([actor, life, tick], []) = dot.as_chunks() else {
+        return None;
+    };
+    Some(Dot {
+        actor: ActorId(u64::from_be_bytes(*actor)),
+        life: Tick(u64::from_be_bytes(*life)),
+        tick: Tick(u64::from_be_bytes(*tick)),
+    })
 }
 
 /// The chunks that the note of an abandoned part names, and then its bytes.
@@ -146,10 +162,13 @@ impl Garbage<'_> {
 
     /// Adds to a batch the chunked bodies that this node's record no longer names.
     pub(super) fn note_dropped_siblings(&mut self, place: &Place, before: &Record, after: &Record, batch: &mut Batch) {
-        let gone = before.siblings().iter().filter(|sibling| {
-            matches!(sibling.content.body, BodyForm::Manifest { .. }) && after.find(sibling.dot).is_none()
-        });
-        for sibling in gone {
+        let has_chunks = |sibling: &&Sibling| matches!(sibling.content.body, BodyForm::Manifest { .. });
+        let mut added = after.siblings().iter().filter(has_chunks);
+        if let Some(sibling) = added.rfind(|sibling| before.find(sibling.dot).is_none()) {
+            self.body_stored(sibling.dot.tick);
+        }
+        let gone = before.siblings().iter().filter(has_chunks);
+        for sibling in gone.filter(|sibling| after.find(sibling.dot).is_none()) {
             let row = self.io().storage.get(Space::Bodies, &place.body_key(sibling.dot));
             // If the manifest cannot be read, its chunks stay until another home, which has the
             // manifest, collects them.
@@ -198,6 +217,39 @@ impl Garbage<'_> {
             self.put_note(key, &body, batch);
         }
         Ok(())
+    }
+
+    /// Notes that absent members must still remove these parts. The note is not read first, because a part is removed only once.
+    pub(crate) fn note_owed(&mut self, parts: Vec<ManifestPart>, batch: &mut Batch) {
+        let Some(first) = parts.first() else { return };
+        let key = [&OWED_PREFIX[..], &first.id.0.to_be_bytes()].concat();
+        let body = GarbageBody {
+            since_ms: self.now().wall_ms,
+            homes: 0,
+            manifest: Manifest { parts },
+        };
+        self.state.add(&key, &body);
+        batch.put(Space::Dead, key, encode_garbage(&body));
+    }
+
+    /// Reads one page of those notes, and returns their keys and parts, and where the next page begins.
+    pub(crate) fn owed_from(&self, from: &[u8]) -> (Vec<Vec<u8>>, Vec<ManifestPart>, Option<Vec<u8>>) {
+        let (mut keys, mut parts) = (Vec::new(), Vec::new());
+        let next = read_page(self.io().storage, from, &END, |key, row| {
+            keys.push(key.to_vec());
+            parts.extend(decode_garbage(row).into_iter().flat_map(|body| body.manifest.parts));
+            parts.len() < PAGE_PARTS
+        });
+        (keys, parts, next)
+    }
+
+    /// Removes a page of those notes. The last page also corrects the count, in which a repeated collection has counted twice.
+    pub(crate) fn forget_owed(&mut self, keys: Vec<Vec<u8>>, is_last_page: bool) {
+        self.state
+            .forget_owed(if is_last_page { u64::MAX } else { keys.len() as u64 });
+        let mut batch = Batch::default();
+        keys.into_iter().for_each(|key| batch.remove(Space::Dead, key));
+        self.disk_mut().write_changes(batch);
     }
 
     fn replace_note(&mut self, key: Vec<u8>, known: &GarbageBody, body: &GarbageBody, batch: &mut Batch) {

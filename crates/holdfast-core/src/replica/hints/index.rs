@@ -97,6 +97,10 @@ impl HintIndex {
         self.partitions.keys().copied().collect()
     }
 
+    pub(crate) fn has_any(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
     pub(crate) fn are_of(&self, partition: Partition) -> bool {
         self.partitions.contains_key(&partition)
     }

@@ -1,7 +1,7 @@
 //! The rows that this node holds as a home: records with their small bodies, uploads and their parts, and
 //! the counts of buckets.
 //!
-//! `copies.rs` reads and merges records, `multipart.rs` uploads, and `shard_walk.rs` lists keys.
+//! `copies.rs` reads and merges records, `multipart.rs` uploads, and `shard_walk.rs` lists keys with `skips.rs`.
 //! `counts.rs` and `sibling_counts.rs` count objects and bytes. `moved.rs` serves changes of the layout,
 //! and `replaced_writes.rs` recognises late retries. `versions` has the index of versions.
 
@@ -15,6 +15,7 @@ pub(crate) mod shard_range;
 pub(crate) mod shard_walk;
 mod sibling_counts;
 pub(crate) mod size_sample;
+mod skips;
 pub(crate) mod versions;
 
 use alloc::collections::{BTreeMap, BTreeSet};

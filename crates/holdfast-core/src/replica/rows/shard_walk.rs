@@ -1,5 +1,5 @@
 //! Lists one index shard on this node's disk (rule Q4): every row of a range, or with a delimiter
-//! the first live row of each group. Seeks past the rest of a group.
+//! the first live row of each group. Seeks past the rest of a group, and past runs of deleted keys (rule X3).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,6 +9,7 @@ use core::ops::Range as ByteRange;
 use crate::replica::rows::Rows;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text};
+use crate::replica::rows::skips::{Skips, after_run};
 use crate::replica::rows::versions;
 use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::Step;
@@ -100,9 +101,15 @@ pub(crate) fn rows_digest(rows: &[(String, EncodedRecord)]) -> Digest {
     digester.finish().0
 }
 
+/// Whether this copy is compared with a walk that has returned no rows, and so may have skipped some. The coordinator
+/// then only wants to know whether the range holds anything but tombstones.
+fn checks_skip(walk: &ShardWalk, cursor: &ShardCursor) -> bool {
+    walk.skips_runs && (cursor.known.as_ref()).is_some_and(|(_, digest)| *digest == rows_digest(&[]))
+}
+
 /// Loads the rows that [`Rows::serve_walk`] visits: as far as another copy's walk came, or else as far
 /// as the walk's limits allow. It goes a little further, because keys may be deleted meanwhile.
-fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &ShardCursor) {
+fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &ShardCursor, skips: Option<&Skips>) {
     let until = cursor.known.as_ref().map(|(end, _)| end);
     let WalkRange { from, to } = WalkRange::of(walk, cursor, until);
     let is_compared = until.is_some() && walk.delimiter.is_empty();
@@ -113,6 +120,9 @@ fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &
             return Visit::Stop;
         }
         (rows, bytes) = (rows + 1, bytes + row_key.len() + row.len());
+        if let Some(run) = skips.and_then(|skips| skips.run_at(&Place::parse(row_key)?.0.key)) {
+            return after_run(walk, cursor, run);
+        }
         if is_compared || held.record_in(row).and_then(RecordSummary::peek_visible) != Ok(true) {
             return Visit::Next;
         }
@@ -151,15 +161,23 @@ fn questions(held: Held, walk: &ShardWalk, cursor: &ShardCursor) -> impl Iterato
 impl Rows<'_> {
     /// What the walks of these shards read.
     pub(crate) fn load_for_walks(&self, walk: &ShardWalk, cursors: &[ShardCursor]) -> Load {
-        let shards = cursors
-            .iter()
-            .map(|cursor| (self.held_as(cursor.partition, walk.bucket), cursor.clone()));
+        let shards = cursors.iter().map(|cursor| {
+            let held = self.held_as(cursor.partition, walk.bucket);
+            match walk.kind {
+                WalkKind::Records => (
+                    held,
+                    cursor.clone(),
+                    self.skips(walk, cursor, || checks_skip(walk, cursor)),
+                ),
+                _ => (held, self.behind_run(walk, cursor).into_owned(), None),
+            }
+        });
         Load::scan((walk.clone(), Vec::from_iter(shards)), |(walk, shards), loader| {
-            for (held, cursor) in shards {
+            for (held, cursor, skips) in shards {
                 if !cursor.questions.is_empty() {
                     questions(*held, walk, cursor).for_each(|read| read.load().run(loader));
                 } else if walk.kind == WalkKind::Records {
-                    load_walk(loader, *held, walk, cursor);
+                    load_walk(loader, *held, walk, cursor, skips.as_ref());
                 } else {
                     versions::walk::load_walk(loader, *held, walk, cursor);
                 }
@@ -181,7 +199,8 @@ impl Rows<'_> {
                 end: walked.end,
             });
         };
-        if walk.delimiter.is_empty() && self.walk_digest(walk, cursor, end)? == Some(*known) {
+        let compares_digests = walk.delimiter.is_empty() && !checks_skip(walk, cursor);
+        if compares_digests && self.walk_digest(walk, cursor, end)? == Some(*known) {
             return Ok(ShardRows::Same);
         }
         let walked = self.walk_rows(walk, cursor, Some(end))?;
@@ -247,6 +266,8 @@ impl Rows<'_> {
         let (mut live, mut bytes, mut damaged) = (0u32, 0usize, false);
         let mut end = until.cloned().unwrap_or(WalkEnd::Exhausted);
         let mut digester = Digester::keeping();
+        let checks_skip = checks_skip(walk, cursor);
+        let (skips, mut has_skipped) = (self.skips(walk, cursor, || checks_skip), false);
         let held = self.held_as(cursor.partition, walk.bucket);
         self.io()
             .storage
@@ -268,7 +289,17 @@ impl Rows<'_> {
                 let record = digester.add(&row_key[SHARD_PREFIX_BYTES..], record);
                 bytes += row_key.len() + row.len();
                 let is_live = seen.is_visible();
-                let next = if is_live {
+                let next = if let Some(run) = skips.as_ref().and_then(|skips| skips.run_at(&place.key)) {
+                    if !wanted_all {
+                        // Only a walk without rows counts as a skip, so any other leaves the run to the next fetch.
+                        has_skipped = rows.is_empty();
+                        let last = if has_skipped { &run.last } else { &place.key };
+                        if last.starts_with(&walk.prefix) {
+                            end = WalkEnd::Cut(last.clone());
+                        }
+                    }
+                    after_run(walk, cursor, run)
+                } else if is_live {
                     after_live_key(walk, cursor, &place.key)
                 } else {
                     Visit::Next
@@ -280,14 +311,17 @@ impl Rows<'_> {
         if damaged {
             return Err(Refusal::Damaged);
         }
-        let (digest, kept) = digester.finish();
+        let (mut digest, kept) = digester.finish();
         let rows = rows
             .into_iter()
             .map(|(key, record, seen)| (key, EncodedRecord::seen(kept.slice(record), seen)));
-        Ok(Walked {
-            rows: rows.collect(),
-            end,
-            digest,
-        })
+        let mut rows = Vec::from_iter(rows);
+        // Runs that are still shared would be copied when they change.
+        drop(skips);
+        self.learn_runs(walk, cursor, &rows);
+        if has_skipped || checks_skip && rows.iter().all(|(_, record)| record.is_tombstone()) {
+            (rows, digest) = (Vec::new(), rows_digest(&[]));
+        }
+        Ok(Walked { rows, end, digest })
     }
 }

@@ -7,11 +7,12 @@ use alloc::vec::Vec;
 use crate::replica::garbage::abandoned_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::multipart::upload_key_of;
+use crate::replica::serve::replaced::{comparable_since_ms, load_for_objections, objections};
 use crate::replica::serve::testimony::{load_for_testimony, may_hold_former_rows, testify};
 use crate::replica::serve::tombstones::{differing_tombstones, erase_tombstones, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::BodyForm;
-use crate::types::garbage::{GcReply, GcRequest, HintsHeld, Tombstone};
+use crate::types::garbage::{GcReply, GcRequest, HintsHeld, ReplacedBody, Tombstone};
 use crate::types::ids::{NodeId, PartId, Partition};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
@@ -35,19 +36,8 @@ pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
 /// What [`serve_gc_request`] reads.
 pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Load {
     match ask {
-        GcRequest::Named(parts) => {
-            // The rows of a change include the manifests, and no small bodies.
-            let rows = KeyRows {
-                change: KeyChange::OneValue,
-                ..KeyRows::ROUNDS
-            };
-            let of_key = |(place, parts): (Place, Vec<PartId>)| {
-                let uploads = [Space::Uploads, Space::Parts].map(|space| Load::prefix(space, &place.row_key()));
-                let load = uploads.into_iter().fold(Load::key(&place, rows), Load::and);
-                load.and(Load::part_names(place, parts))
-            };
-            by_key(parts).into_iter().map(of_key).collect()
-        }
+        GcRequest::Named(parts) => load_for_names(by_key(parts)),
+        GcRequest::Replaced(_, bodies) => load_for_names(bodies_by_key(bodies)).and(load_for_objections(step, bodies)),
         GcRequest::Committed(parts) => {
             let rows = KeyRows::change(KeyChange::OneValue);
             let of_key = |(place, parts)| Load::key(&place, rows).and(Load::part_names(place, parts));
@@ -57,8 +47,27 @@ pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Lo
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
         GcRequest::Forget(keys) => load_for_forgetting(keys),
         GcRequest::Testimony(_, Some(place)) => load_for_testimony(step, place),
-        GcRequest::Hints(_) | GcRequest::Testimony(..) | GcRequest::Remove(_) => Load::NONE,
+        GcRequest::Hints(_)
+        | GcRequest::Testimony(..)
+        | GcRequest::Remove(_)
+        | GcRequest::Comparable
+        | GcRequest::Completing(_) => Load::NONE,
     }
+}
+
+/// What [`named_parts`] reads.
+fn load_for_names(parts: PartsByKey) -> Load {
+    // The rows of a change include the manifests, and no small bodies.
+    let rows = KeyRows {
+        change: KeyChange::OneValue,
+        ..KeyRows::ROUNDS
+    };
+    let of_key = |(place, parts): (Place, Vec<PartId>)| {
+        let uploads = [Space::Uploads, Space::Parts].map(|space| Load::prefix(space, &place.row_key()));
+        let load = uploads.into_iter().fold(Load::key(&place, rows), Load::and);
+        load.and(Load::part_names(place, parts))
+    };
+    parts.into_iter().map(of_key).collect()
 }
 
 /// Removes the notes of garbage that `collector` has collected.
@@ -119,8 +128,27 @@ fn answer_gc_request(
     if step.disk().abstains() && !(is_for_read && step.disk().reads_in_half()) {
         return Err(Refusal::Abstains);
     }
+    // Clients cause these requests, so their replies must not pile up behind a stalled disk.
+    if matches!(ask, GcRequest::Completing(_)) && step.disk_mut().refuses_more() {
+        return Err(Refusal::Overloaded);
+    }
     Ok(match ask {
-        GcRequest::Named(parts) => (GcReply::Named(named_parts(step, parts)), step.io().storage.last_write()),
+        GcRequest::Named(parts) => (
+            GcReply::Named(named_parts(step, by_key(parts))),
+            step.io().storage.last_write(),
+        ),
+        GcRequest::Replaced(absent, bodies) => {
+            let named = BTreeSet::from_iter(named_parts(step, bodies_by_key(bodies)));
+            (
+                GcReply::Otherwise(objections(step, absent, bodies, &named)),
+                step.io().storage.last_write(),
+            )
+        }
+        GcRequest::Completing(created_ms) => (
+            GcReply::Done,
+            step.garbage_mut().completion_announced(from, *created_ms),
+        ),
+        GcRequest::Comparable => (GcReply::Comparable(comparable_since_ms(step)), WriteSeq(0)),
         GcRequest::Committed(parts) => (
             GcReply::Named(committed_parts(step, parts)),
             step.io().storage.last_write(),
@@ -140,9 +168,19 @@ fn answer_gc_request(
     })
 }
 
+type PartsByKey = BTreeMap<Place, Vec<PartId>>;
+
+fn bodies_by_key(bodies: &[ReplacedBody]) -> PartsByKey {
+    let mut by_key = PartsByKey::new();
+    for body in bodies {
+        by_key.entry(body.place.of_key()).or_default().extend(&body.parts);
+    }
+    by_key
+}
+
 /// Groups parts by key, because any version of a key may reference a part that another version released (rule V5).
-fn by_key(parts: &[(Place, PartId)]) -> BTreeMap<Place, Vec<PartId>> {
-    let mut by_key: BTreeMap<Place, Vec<PartId>> = BTreeMap::new();
+fn by_key(parts: &[(Place, PartId)]) -> PartsByKey {
+    let mut by_key = PartsByKey::new();
     for (place, part) in parts {
         by_key.entry(place.of_key()).or_default().push(*part);
     }
@@ -150,9 +188,9 @@ fn by_key(parts: &[(Place, PartId)]) -> BTreeMap<Place, Vec<PartId>> {
 }
 
 /// Which of these parts are named by this node's siblings, versions and open uploads.
-fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
+fn named_parts(step: &ReplicaStep<'_>, parts: PartsByKey) -> Vec<PartId> {
     let mut named = Vec::new();
-    for (place, asked) in by_key(parts) {
+    for (place, asked) in parts {
         let by_versions = step.rows().named_by_versions(&place, &asked);
         let asked = BTreeSet::from_iter(asked);
         if let (Ok(mut names), Some(by_versions)) = (parts_named(step, &place), by_versions) {
@@ -169,7 +207,7 @@ fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId>
 /// Which of these parts are named by this node's siblings and versions, as far as their rows can be read.
 fn committed_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
     if step.is_planted(Planted::UploadedPartSweptOnce) {
-        return named_parts(step, parts);
+        return named_parts(step, by_key(parts));
     }
     let mut committed = Vec::new();
     for (place, asked) in by_key(parts) {

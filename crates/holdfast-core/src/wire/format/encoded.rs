@@ -34,6 +34,8 @@ pub(crate) struct RecordSummary {
     /// marker. Otherwise 0.
     shown_from_end: usize,
     is_visible: bool,
+    /// Whether any sibling is a value or a marker, even one that a newer deletion hides.
+    has_content: bool,
 }
 
 impl RecordSummary {
@@ -60,6 +62,11 @@ impl RecordSummary {
 
     pub(crate) const fn is_visible(self) -> bool {
         self.is_visible
+    }
+
+    /// Whether all siblings are deletions, so that no merge of such records can show anything.
+    pub(crate) const fn is_tombstone(self) -> bool {
+        !self.has_content
     }
 }
 
@@ -124,6 +131,10 @@ impl EncodedRecord {
         self.seen.is_visible()
     }
 
+    pub(crate) const fn is_tombstone(&self) -> bool {
+        self.seen.is_tombstone()
+    }
+
     /// Like [`Record::visible`].
     #[must_use]
     pub fn visible(&self) -> Option<SiblingView<'_>> {
@@ -162,7 +173,7 @@ fn skim(from: &mut Decoder<'_>) -> Result<RecordSummary, DecodeError> {
     let version = read_version_id(from)?;
     let context = ContextView::read(from)?;
     let count = read_sibling_count(from, version)?;
-    let (mut last, mut shown_from_end, mut is_visible) = (None, None, false);
+    let (mut last, mut shown_from_end, mut is_visible, mut has_content) = (None, None, false, false);
     for _ in 0..count {
         let from_end = from.remaining();
         let dot = Dot::read(from)?;
@@ -173,11 +184,13 @@ fn skim(from: &mut Decoder<'_>) -> Result<RecordSummary, DecodeError> {
         let content = read_value(from)?;
         shown_from_end = (content.kind != SiblingKind::Deleted).then_some(from_end);
         is_visible = content.kind == SiblingKind::Value;
+        has_content |= shown_from_end.is_some();
     }
     let after = from.remaining();
     Ok(RecordSummary {
         shown_from_end: shown_from_end.map_or(0, |from_end| from_end - after),
         is_visible,
+        has_content,
     })
 }
 

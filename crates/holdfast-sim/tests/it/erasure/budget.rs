@@ -165,7 +165,7 @@ fn settling_a_lowered_quorum_does_not_lower_the_budget() {
     edit(&mut cluster, a, LayoutEdit::default_copies(5));
     wait_for_layout(&mut cluster, a, |layout| !layout.is_joint());
     let (settled, facts) = (cluster.nodes[a].0.layout().clone(), CodeFacts::default());
-    let change = edits([LayoutEdit::default_copies(3)]);
+    let change = edits(&[LayoutEdit::default_copies(3)]);
     let joint = settled.changed(&change, &QuorumsInUse::new()).expect("allowed");
     let disks = [&*settled, &joint, &joint.settled()].map(|layout| layout.budget(&facts, &Losses::default()).disks);
     assert_eq!(disks, [1, 0, 0]);

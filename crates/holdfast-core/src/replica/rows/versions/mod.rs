@@ -155,7 +155,7 @@ impl IndexChange<'_> {
         }
         let newest = (row.records > 0).then(|| encode_newest(&row));
         batch.changes.push((space, place.tagged_key(NEWEST), newest));
-        // The parts of hints are not indexed, because no garbage is collected in a partition with hints (rule G1).
+        // The parts of hints are not indexed, because a key has few hinted versions, and a collector can read them all (rule X1).
         if held == Held::AsHome && manifest_dot(before) != manifest_dot(after) {
             for part in parts_of(source, place, before, &[])? {
                 batch.remove(space, part_key(place, part));

@@ -7,9 +7,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use core::cmp::Reverse;
 
+use crate::replica::disk::deleted_runs::RUN_ROWS_MIN;
 use crate::replica::rows::Rows;
 use crate::replica::rows::held::{Held, RowSource};
 use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text};
+use crate::replica::rows::skips::rows_worth_skipping;
 use crate::replica::rows::versions::{NEWEST, ORDER, decode_newest, order_key};
 use crate::replica::step::Step;
 use crate::types::ids::VersionId;
@@ -144,6 +146,8 @@ struct VersionWalk<'a> {
     cursor: &'a ShardCursor,
     nulls: Feed,
     index: Feed,
+    /// The last key and the number of the rows at the beginning that show nothing (rule X3).
+    leading_run: Option<(String, usize)>,
 }
 
 impl<'a> VersionWalk<'a> {
@@ -166,6 +170,7 @@ impl<'a> VersionWalk<'a> {
             cursor,
             nulls: Feed::new(held, None, &range, walk),
             index,
+            leading_run: None,
         }
     }
 
@@ -193,7 +198,7 @@ impl<'a> VersionWalk<'a> {
 
     /// The fast path for a walk of current versions: visits up to `rows_max` escaped keys and records without decoding
     /// them. It applies if there are no null versions and no delimiter, which is the usual case. Returns the number of
-    /// rows, or `None` if it does not apply.
+    /// rows, or `None` if it does not apply. It leaves a leading run of removed keys to the full walk, which learns it.
     fn skim(
         &self,
         source: &mut impl RowSource,
@@ -209,12 +214,19 @@ impl<'a> VersionWalk<'a> {
             })?;
         }
         if is_possible {
+            let mut shows_any = false;
             source.scan(index.space(), &index.range.from, &index.range.to, &mut |key, row| {
                 if let Some((key, record)) = key.get(SHARD_PREFIX_BYTES + 1..).zip(record_in_newest(row)) {
                     visit(key, record);
+                    shows_any = true;
                 }
                 rows += 1;
-                if rows < rows_max { Visit::Next } else { Visit::Stop }
+                is_possible = shows_any || rows < RUN_ROWS_MIN;
+                if is_possible && rows < rows_max {
+                    Visit::Next
+                } else {
+                    Visit::Stop
+                }
             })?;
         }
         Ok(is_possible.then_some(rows))
@@ -224,7 +236,7 @@ impl<'a> VersionWalk<'a> {
     fn run(&mut self, source: &mut impl RowSource, until: Option<&WalkEnd>) -> Result<WalkedRows, ReadError> {
         let (walk, cursor) = (self.walk, self.cursor);
         let (mut rows, mut scanned, mut live, mut bytes) = (Vec::new(), 0, 0, 0);
-        let mut cut = None;
+        let (mut cut, mut removed_in_a_row) = (None, 0);
         while let Some(row) = self.next(source)? {
             if let Some(until) = until.filter(|until| !until.includes(row.position(walk.kind))) {
                 return Ok((rows, until.clone()));
@@ -236,7 +248,9 @@ impl<'a> VersionWalk<'a> {
             let is_live = record.is_some_and(|record| record.is_visible() || walk.kind == WalkKind::Versions);
             (scanned, live) = (scanned + 1, live + u32::from(is_live));
             bytes += row.key.len() + record.map_or(0, |record| record.as_bytes().len());
-            if scanned >= walk.rows_max || bytes >= WALK_BYTES_MAX || until.is_none() && live >= walk.live_max {
+            removed_in_a_row = if record.is_none() { removed_in_a_row + 1 } else { 0 };
+            let is_enough = live >= walk.live_max || !rows.is_empty() && removed_in_a_row >= rows_worth_skipping(walk);
+            if scanned >= walk.rows_max || bytes >= WALK_BYTES_MAX || until.is_none() && is_enough {
                 cut = Some(WalkEnd::at(row.position(walk.kind)));
             }
             if let Some(group) = group_of(&row.key, &walk.prefix, &walk.delimiter).filter(|_| is_live) {
@@ -244,7 +258,11 @@ impl<'a> VersionWalk<'a> {
                 self.nulls.skip_group(group, beyond.clone());
                 self.index.skip_group(group, beyond);
             }
-            rows.extend(row.shown.map(|(_, record)| (row.key, record)));
+            match row.shown {
+                Some((_, record)) => rows.push((row.key, record)),
+                None if rows.is_empty() => self.leading_run = Some((row.key, scanned as usize)),
+                None => {}
+            }
         }
         Ok((rows, until.cloned().unwrap_or(WalkEnd::Exhausted)))
     }
@@ -282,6 +300,7 @@ impl Rows<'_> {
         until: &WalkEnd,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> bool {
+        let cursor = &*self.behind_run(walk, cursor);
         let walker = VersionWalk::new(self.held_as(cursor.partition, walk.bucket), walk, cursor, Some(until));
         let rows_max = walk.rows_max as usize;
         let skimmed = walker.skim(&mut self.io().storage(), rows_max, visit);
@@ -296,8 +315,12 @@ impl Rows<'_> {
         until: Option<&WalkEnd>,
     ) -> Result<WalkedRows, ReadError> {
         let held = self.held_as(cursor.partition, walk.bucket);
+        let cursor = &*self.behind_run(walk, cursor);
         let mut walker = VersionWalk::new(held, walk, cursor, until);
         let walked = walker.run(&mut self.io().storage(), until);
+        if let Some((last, row_count)) = walker.leading_run.take() {
+            self.learn_leading_run(walk, cursor, last, row_count);
+        }
         if walked == Err(ReadError::Corrupt) {
             let WalkRange { from, to } = &walker.index.range;
             let mut first = from.clone();

@@ -3,9 +3,12 @@
 use alloc::vec::Vec;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::fingerprint::Digest;
-use crate::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
-use crate::types::ids::{PartId, Partition, Tick};
+use crate::types::context::Context;
+use crate::types::fingerprint::{Digest, Fingerprint};
+use crate::types::garbage::{
+    AbsentMember, ChunkRange, GcReply, GcRequest, HintsHeld, ReplacedBody, Tombstone, TombstoneKind,
+};
+use crate::types::ids::{Dot, NodeId, PartId, Partition, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 use crate::wire::format::field::{Field, read_all, write_list};
@@ -57,6 +60,48 @@ impl Field for Tombstone {
             over: Field::read(from)?,
             digest: Field::read(from)?,
             homes: from.u8()?,
+        })
+    }
+}
+
+impl Field for ReplacedBody {
+    const BYTES_MIN: usize = Place::BYTES_MIN + Dot::BYTES_MIN + 1 + Context::BYTES_MIN + Fingerprint::BYTES_MIN + 1;
+
+    fn write(&self, to: &mut Encoder) {
+        self.place.write(to);
+        self.dot.write(to);
+        write_list(to, &self.parts);
+        self.context.write(to);
+        self.versions.write(to);
+        to.flag(self.is_new);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            place: Field::read(from)?,
+            dot: Field::read(from)?,
+            parts: Field::read(from)?,
+            context: Field::read(from)?,
+            versions: Field::read(from)?,
+            is_new: from.flag("age of a body")?,
+        })
+    }
+}
+
+impl Field for AbsentMember {
+    const BYTES_MIN: usize = NodeId::BYTES_MIN + 8 + 8;
+
+    fn write(&self, to: &mut Encoder) {
+        self.node.write(to);
+        to.u64(self.compared_ms);
+        to.u64(self.left_ms);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node: Field::read(from)?,
+            compared_ms: from.u64()?,
+            left_ms: from.u64()?,
         })
     }
 }
@@ -123,7 +168,7 @@ fn read_testimony(from: &mut Decoder<'_>) -> Result<Testimony, DecodeError> {
 }
 
 impl Field for GcRequest {
-    const BYTES_MIN: usize = 2;
+    const BYTES_MIN: usize = 1;
 
     fn write(&self, to: &mut Encoder) {
         match self {
@@ -143,6 +188,16 @@ impl Field for GcRequest {
                 to.u8(8);
                 write_list(to, partitions);
                 place.write(to);
+            }
+            Self::Replaced(absent, bodies) => {
+                to.u8(10);
+                write_list(to, absent);
+                write_list(to, bodies);
+            }
+            Self::Comparable => to.u8(11),
+            Self::Completing(created_ms) => {
+                to.u8(12);
+                to.u64(*created_ms);
             }
             Self::Remove(chunks) => {
                 to.u8(2);
@@ -178,6 +233,9 @@ impl Field for GcRequest {
             7 => Self::Erase(Field::read(from)?),
             8 => Self::Testimony(Field::read(from)?, Field::read(from)?),
             9 => Self::Committed(Field::read(from)?),
+            10 => Self::Replaced(Field::read(from)?, Field::read(from)?),
+            11 => Self::Comparable,
+            12 => Self::Completing(from.u64()?),
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "question of a collector",
@@ -213,6 +271,10 @@ impl Field for GcReply {
                     testimony.former_tick.write(to);
                 }
             }
+            Self::Comparable(wall_ms) => {
+                to.u8(6);
+                wall_ms.write(to);
+            }
             Self::Done => to.u8(2),
             Self::Otherwise(records) => {
                 to.u8(3);
@@ -227,6 +289,7 @@ impl Field for GcReply {
             0 => Self::Named(Vec::read(from)?),
             1 => Self::Hints(Field::read(from)?),
             2 => Self::Done,
+            6 => Self::Comparable(Field::read(from)?),
             4 => Self::Testimony(Field::read(from)?, read_testimony(from)?),
             5 => {
                 let (held, mut testimony) = (Field::read(from)?, read_testimony(from)?);

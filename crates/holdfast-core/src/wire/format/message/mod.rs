@@ -141,6 +141,7 @@ const LIST_CURRENT: u8 = 33;
 const LIST_VERSIONS: u8 = 34;
 const PIECE: u8 = 35;
 const PIECE_REPLY: u8 = 36;
+const LIST_SKIPPING: u8 = 37;
 
 /// The tags of a listing, in the order of [`WalkKind`].
 const LIST_OF_KIND: [u8; 3] = [LIST, LIST_CURRENT, LIST_VERSIONS];
@@ -157,6 +158,7 @@ const fn tag_of(message: &Message) -> u8 {
         Message::WriteChunkReply { .. } => WRITE_CHUNK_REPLY,
         Message::ReadChunk { .. } => READ_CHUNK,
         Message::ReadChunkReply { .. } => READ_CHUNK_REPLY,
+        Message::List { walk, .. } if walk.skips_runs => LIST_SKIPPING,
         Message::List { walk, .. } => LIST_OF_KIND[walk.kind as usize],
         Message::ListReply { .. } => LIST_REPLY,
         Message::WriteMultipart { .. } => WRITE_MULTIPART,
@@ -419,9 +421,9 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
 fn read_range_message(tag: u8, from: &mut Decoder<'_>) -> Result<Message, DecodeError> {
     let op = Field::read(from)?;
     Ok(match tag {
-        LIST => walk::read_list(op, WalkKind::Records, from)?,
-        LIST_CURRENT => walk::read_list(op, WalkKind::Current, from)?,
-        LIST_VERSIONS => walk::read_list(op, WalkKind::Versions, from)?,
+        LIST | LIST_SKIPPING => walk::read_list(op, WalkKind::Records, tag == LIST_SKIPPING, from)?,
+        LIST_CURRENT => walk::read_list(op, WalkKind::Current, false, from)?,
+        LIST_VERSIONS => walk::read_list(op, WalkKind::Versions, false, from)?,
         LIST_REPLY => Message::ListReply {
             op,
             result: Field::read(from)?,

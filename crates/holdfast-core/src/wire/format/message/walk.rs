@@ -10,12 +10,18 @@ use crate::wire::format::field::{Field, read_or_default, write_unless_default};
 use crate::wire::format::limit::{OBJECT_KEY_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::message::{Message, OpId, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
 
-/// Decodes a list message. The caller has derived `kind` from the message's tag.
-pub(super) fn read_list(op: OpId, kind: WalkKind, from: &mut Decoder<'_>) -> Result<Message, DecodeError> {
+/// Decodes a list message. The caller has derived `kind` and `skips_runs` from the message's tag.
+pub(super) fn read_list(
+    op: OpId,
+    kind: WalkKind,
+    skips_runs: bool,
+    from: &mut Decoder<'_>,
+) -> Result<Message, DecodeError> {
     Ok(Message::List {
         op,
         walk: ShardWalk {
             kind,
+            skips_runs,
             ..Field::read(from)?
         },
         shards: Field::read(from)?,
@@ -67,6 +73,7 @@ impl Field for ShardWalk {
             live_max: from.u32()?,
             rows_max: from.u32()?,
             kind: WalkKind::Records,
+            skips_runs: false,
         })
     }
 }

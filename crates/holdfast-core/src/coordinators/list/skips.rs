@@ -1,0 +1,58 @@
+//! Lets the copies of a shard skip runs of deleted keys (rule X3).
+//!
+//! If the first copy returns no rows, it may have skipped tombstones, and so may the others. The range counts as empty
+//! only if no copy has anything else in it. Otherwise it is fetched again in full, because a skipped tombstone may
+//! mask what another copy shows.
+
+use alloc::vec::Vec;
+
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::list::{ListOp, ShardFetch};
+use crate::coordinators::page::MergedWalk;
+use crate::replica::step::Step;
+use crate::types::planted::Planted;
+use crate::wire::DAMAGE_LEVEL;
+use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
+
+impl ListOp {
+    /// Decides whether the next fetch skips. All members must know the message for it.
+    pub(super) fn check_skips(&mut self, step: &CoordinatorStep<'_>) {
+        let mut members = step.layout().members().iter();
+        self.skips_runs = !core::mem::take(&mut self.needs_tombstones)
+            && self.kind() == WalkKind::Records
+            && members.all(|member| step.membership().is_known_to_have(member.id, DAMAGE_LEVEL));
+    }
+
+    /// The shards to fetch: those without rows, and those that stand among tombstones. The latter would otherwise run
+    /// out one after the other, and each would cost two round trips of its own.
+    pub(super) fn shards_to_fetch(&self) -> Vec<usize> {
+        let is_due = |at: &usize| self.feeds[*at].is_dry() || self.feeds[*at].is_held_up(self.page.missing());
+        (0..self.feeds.len()).filter(is_due).collect()
+    }
+
+    /// Merges the walks of a shard. `None`: it must be fetched again, without skips.
+    pub(super) fn merge(
+        &mut self,
+        step: &CoordinatorStep<'_>,
+        walk: &ShardWalk,
+        fetch: ShardFetch,
+    ) -> Option<MergedWalk> {
+        let feed = &mut self.feeds[fetch.shard];
+        let last_of_first = fetch.walks.first().and_then(|first| first.rows.last());
+        feed.is_among_tombstones = walk.skips_runs && last_of_first.is_none_or(|(_, record)| record.is_tombstone());
+        if !walk.skips_runs || last_of_first.is_some() || step.is_planted(Planted::SkippedTombstonesMaskNothing) {
+            return Some(fetch.merged(walk, feed));
+        }
+        let mut rows = fetch.walks.iter().flat_map(|copy| &copy.rows);
+        if !rows.all(|(_, record)| record.is_tombstone()) {
+            self.needs_tombstones = true;
+            return None;
+        }
+        let end = fetch.walks.into_iter().map(|copy| copy.end).min();
+        Some(MergedWalk {
+            live: Vec::new(),
+            end: end.unwrap_or(WalkEnd::Exhausted),
+            differing: Vec::new(),
+        })
+    }
+}

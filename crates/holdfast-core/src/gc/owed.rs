@@ -1,0 +1,186 @@
+//! Has members that were absent remove the chunks that were collected without them (rule X1).
+//!
+//! This begins as soon as one returns, and needs no gate. Otherwise comparisons would copy its garbage back to the others,
+//! and it might have no room for the writes that it has missed. A copy may be in transit all the same, so the notes stay
+//! for one more removal, after nobody has been absent for as long as a gate takes.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use crate::bodies::placement::possible_holders;
+use crate::gc::requests::{Blocked, GcRequests};
+use crate::gc::{GcLayer, GcStep};
+use crate::replica::garbage::index::load_for_notes;
+use crate::replica::parts::Parts;
+use crate::replica::scan_skipping_corruption::END;
+use crate::replica::step::Step;
+use crate::types::disk_class::DiskClass;
+use crate::types::garbage::{ChunkRange, GcBlocker, OWED_PREFIX};
+use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
+use crate::wire::message::{Message, OpId, Refusal};
+use crate::wire::operation::{Operation, Progress};
+
+/// An unanswered request is repeated this often. The next pass tries again.
+const RESENDS_MAX: u32 = 40;
+
+/// When the notes of owed removals are walked.
+#[derive(Default)]
+pub(super) struct OwedRemovals {
+    /// The last member that has returned since the last walk began.
+    returned: Option<NodeId>,
+    is_running: bool,
+    /// The last walk has not reached its end.
+    has_failed: bool,
+    /// When a member last returned, in monotonic microseconds.
+    returned_us: u64,
+}
+
+impl OwedRemovals {
+    pub(super) const fn member_returned(&mut self, member: NodeId, now_us: u64) {
+        (self.returned, self.returned_us) = (Some(member), now_us);
+    }
+}
+
+pub(crate) struct OwedRemovalsOp {
+    requests: GcRequests,
+    /// Where the next page begins. `None`: the last one has been read.
+    cursor: Option<Vec<u8>>,
+    /// The notes of the present page, and their chunks that the members have not been asked to remove yet.
+    keys: Vec<Vec<u8>>,
+    unremoved: VecDeque<ChunkRange>,
+    /// All members take part, so the notes are deleted.
+    is_final: bool,
+    wake_us: u64,
+}
+
+impl OwedRemovalsOp {
+    /// Begins a walk if a member has returned.
+    pub(crate) fn spawn_if_due(step: &mut GcStep<'_>) {
+        // The first datagram of a member arrives before its connection stands.
+        if step.gc.owed.returned.is_some_and(|member| step.is_up(member)) {
+            Self::spawn(step, false);
+        }
+    }
+
+    /// Begins the last walk if all members have been up for long enough, or repeats one that has failed.
+    pub(super) fn spawn_with_pass(step: &mut GcStep<'_>) {
+        let up_for_ms = step.now().mono_us.saturating_sub(step.gc.owed.returned_us) / 1_000;
+        let is_final =
+            up_for_ms >= step.config().gate_ms() && possible_holders(step.layout()).all(|node| step.is_up(node));
+        if is_final || step.gc.owed.has_failed {
+            Self::spawn(step, is_final);
+        }
+    }
+
+    fn spawn(step: &mut GcStep<'_>, is_final: bool) {
+        if step.gc.owed.is_running {
+            return;
+        }
+        step.gc.owed.returned = None;
+        if !step.garbage().index().may_owe() {
+            return;
+        }
+        step.gc.owed.is_running = true;
+        let op = Self {
+            requests: GcRequests::new(step, RESENDS_MAX),
+            cursor: Some(OWED_PREFIX.to_vec()),
+            keys: Vec::new(),
+            unremoved: VecDeque::new(),
+            is_final,
+            wake_us: 0,
+        };
+        step.spawned.push(Box::new(op));
+    }
+
+    /// Waits for the members, asks for the next removal, or ends the page.
+    fn advance(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        if !self.requests.is_waiting() && !self.unremoved.is_empty() {
+            let holders = possible_holders(step.layout()).filter(|node| self.is_final || step.is_up(*node));
+            self.requests.queue_removal(&mut self.unremoved, holders);
+        }
+        if let Some(progress) = self.requests.advance(step)? {
+            return Ok(progress);
+        }
+        let keys = core::mem::take(&mut self.keys);
+        if self.is_final {
+            // A collection that is running may have added notes behind this walk.
+            let is_last_page = self.cursor.is_none() && step.gc.pass.removing == 0;
+            step.garbage_mut().forget_owed(keys, is_last_page);
+        }
+        Ok(self
+            .cursor
+            .as_ref()
+            .map_or(Progress::Done, |_| Progress::Until(step.now().mono_us)))
+    }
+
+    fn read_page(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        let Some(from) = &self.cursor else {
+            return Ok(Progress::Done);
+        };
+        if let Some(suspended) = step.await_rows(load_for_notes(from, &END)) {
+            return Ok(suspended);
+        }
+        let parts;
+        (self.keys, parts, self.cursor) = step.garbage().owed_from(from);
+        if !step.is_planted(Planted::OwedRemovalsForgotten) {
+            self.unremoved = parts.iter().map(ChunkRange::of).collect();
+        }
+        self.advance(step)
+    }
+
+    /// Every event ends here.
+    fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
+        if let Ok(Progress::Until(wake_us)) = outcome {
+            self.wake_us = wake_us;
+            return Progress::Until(wake_us);
+        }
+        (step.gc.owed.is_running, step.gc.owed.has_failed) = (false, outcome.is_err());
+        Progress::Done
+    }
+}
+
+impl Operation<GcLayer> for OwedRemovalsOp {
+    fn id(&self) -> OpId {
+        self.requests.id()
+    }
+
+    fn disk_class(&self) -> DiskClass {
+        DiskClass::Background
+    }
+
+    fn start(&mut self, step: &mut GcStep<'_>) -> Progress {
+        self.timer(step)
+    }
+
+    fn reply(&mut self, step: &mut GcStep<'_>, from: NodeId, message: Message) -> Progress {
+        let Message::GcReply { result, .. } = message else {
+            return Progress::Until(self.wake_us);
+        };
+        // A member whose disk is busy is asked again, as after the loss of its reply.
+        if result == Err(Refusal::Overloaded) || self.requests.take_answered(from).is_none() {
+            return Progress::Until(self.wake_us);
+        }
+        let outcome = result
+            .map_err(|_| (from, GcBlocker::Failed))
+            .and_then(|_| self.advance(step));
+        self.conclude(step, outcome)
+    }
+
+    fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
+        let outcome = if self.requests.is_waiting() {
+            self.requests.timer(step)
+        } else {
+            self.read_page(step)
+        };
+        self.conclude(step, outcome)
+    }
+
+    fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
+        if self.requests.awaits(node) {
+            return self.conclude(step, Err((node, GcBlocker::Away)));
+        }
+        Progress::Until(self.wake_us)
+    }
+}
