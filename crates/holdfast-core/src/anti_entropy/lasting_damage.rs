@@ -4,7 +4,7 @@
 //! restarts as an old copy (rule T7): it keeps its pieces, and refills its rows. Until that is safe, it abstains only for
 //! the damaged range.
 //!
-//! **Invariants**: no other member is down, and this one is refilling its rows already, or the budget covers its loss
+//! **Invariants**: no other member is down, and this one is refilling already, or the budget covers its loss
 //! together with all members that are damaged or refilling. A member gossips its damage for [`WAIT_MS`] first, so members
 //! that act at once have counted each other.
 //!
@@ -134,8 +134,12 @@ impl AntiEntropyStep<'_> {
             }
         }
         // A damaged block keeps this member's refill from finishing, so the refill must restart. The failure budget
-        // already counts a refilling member as lost.
-        if self.disk().trust().is_filling() {
+        // already counts a refilling member as lost. The refill of pieces waits for unreadable hints, too, and so do those of
+        // other members. That takes no rows from the cluster as long as the others have all of theirs.
+        // A hint for a removed member is not awaited, and may be the last copy of a write.
+        let has_rows = |node| self.disk().trust_of(node) == Some(Trust::Sound) && !facts.damaged.contains(&node);
+        let are_rows_whole = self.other_holders().all(has_rows) && layout.with_role(MemberRole::Gone).is_empty();
+        if self.disk().trust().is_filling() || facts.refilling.contains(&self.me()) && are_rows_whole {
             return quorums.iter().all(|(_, w)| *w > 1);
         }
         let lost = layout.unsound_members(&BTreeSet::from([self.me()]), facts);

@@ -79,10 +79,9 @@ impl Turn<'_> {
 
     fn handle_message(&mut self, from: NodeId, envelope: Envelope) {
         if self.is_expired(&envelope) {
-            if let Message::ReadReply {
-                op,
-                result: Ok(ReadResult::Copy(_) | ReadResult::Versions(_)),
-            } = envelope.message
+            if let Message::ReadReply { op, result: Ok(shown) } = envelope.message
+                && (matches!(shown, ReadResult::Copy(_))
+                    || matches!(shown, ReadResult::Versions(held) if !held.copies.is_empty() || held.highest > Tick(0)))
             {
                 self.wake(op, OperationEvent::ReplyExpired(from));
             }

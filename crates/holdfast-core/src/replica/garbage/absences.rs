@@ -113,6 +113,10 @@ impl Garbage<'_> {
 
     /// Whether some body on this disk would wait for the member if that left now. An idle node writes nothing otherwise.
     pub(crate) fn lacks_comparison(&self, member: NodeId) -> bool {
+        // An earlier run may have stored a body until the start of this one.
+        if self.state.recent.last_ms == 0 && self.disk().identity().boot <= 1 {
+            return false;
+        }
         let last_ms = self.state.recent.last_ms.max(self.config().started_ms);
         let needed_ms = last_ms.saturating_add(self.config().commit_span_ms());
         member != self.me() && self.contact(member).compared_ms <= needed_ms

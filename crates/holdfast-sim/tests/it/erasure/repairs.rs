@@ -12,9 +12,9 @@ use super::one_chunk::{
     is_read, pieces, wait_for, write,
 };
 use crate::members::MINUTE_MS;
-use crate::one_key::{must_put, sloppy_value};
+use crate::one_key::{must_put, sloppy_value, stored};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SCRUB_EVERY_MS, SmallCluster, node_at};
+use crate::small_cluster::{SCRUB_EVERY_MS, SmallCluster, key, node_at};
 
 /// What one node has heard of another's pieces.
 fn told(cluster: &SmallCluster, at: usize, of: usize) -> PieceFacts {
@@ -139,24 +139,40 @@ fn comparisons_do_not_restore_stray_copies() {
 }
 
 /// One home is full, so the write falls back and its copies stay beside the other homes' fragments.
+fn leave_strays(cluster: &mut SmallCluster, [a, b, c]: [usize; 3]) {
+    cluster.nodes[c].1.set_full(true);
+    write(cluster, a);
+    commit(cluster, a);
+    wait_for(cluster, |cluster| {
+        pieces(cluster, a).len() == 2 && told(cluster, b, a).holds_strays
+    });
+}
+
+fn deletion_of(name: &str) -> Put {
+    Put {
+        key: key(name),
+        value: PutValue::Deletion,
+        ..sloppy_value("", 2)
+    }
+}
+
 #[test]
 fn a_deleted_body_is_collected_with_all_its_strays() {
-    for fault in [Planted::CollectsWantedOnly, Planted::StraysShutGate] {
-        holds_only_without(fault, coded::<2, 1, 3>, |cluster, [a, b, c]| {
-            cluster.nodes[c].1.set_full(true);
-            write(cluster, a);
-            commit(cluster, a);
-            wait_for(cluster, |cluster| {
-                pieces(cluster, a).len() == 2 && told(cluster, b, a).holds_strays
-            });
-            let deletion = Put {
-                value: PutValue::Deletion,
-                ..sloppy_value("", 2)
-            };
-            must_put(cluster, 2, a, deletion);
-            happens(cluster, 10 * MINUTE_MS, |cluster| {
-                holdings(cluster).concat().is_empty() && !told(cluster, b, a).holds_strays
-            })
-        });
-    }
+    holds_only_without(Planted::CollectsWantedOnly, coded::<2, 1, 3>, |cluster, [a, b, c]| {
+        leave_strays(cluster, [a, b, c]);
+        must_put(cluster, 2, a, deletion_of("k"));
+        happens(cluster, 10 * MINUTE_MS, |cluster| {
+            holdings(cluster).concat().is_empty() && !told(cluster, b, a).holds_strays
+        })
+    });
+}
+
+#[test]
+fn strays_keep_no_tombstone_from_being_collected() {
+    holds_only_without(Planted::StraysShutGate, coded::<2, 1, 3>, |cluster, [a, b, c]| {
+        leave_strays(cluster, [a, b, c]);
+        must_put(cluster, 2, a, deletion_of("other"));
+        assert!(stored(cluster, a, "other").is_some());
+        happens(cluster, 10 * MINUTE_MS, |cluster| stored(cluster, a, "other").is_none())
+    });
 }
