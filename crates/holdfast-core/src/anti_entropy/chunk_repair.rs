@@ -143,6 +143,7 @@ impl ChunkRepairOp {
 
     /// Has damaged pieces repaired whose repair was skipped or has failed. Healthy reads touch no parity, so
     /// nothing else would meet them before the next scrub. A message to this node itself loads their index entries.
+    /// Each success calls this again, so a long list does not wait for one comparison after another.
     pub(crate) fn retry_damaged(step: &mut AntiEntropyStep<'_>) {
         let (repairs, chunks) = (&step.anti_entropy.chunk_repairs, step.chunks());
         let due = chunks.pieces().damaged_pieces();
@@ -154,13 +155,13 @@ impl ChunkRepairOp {
                 chunk,
                 piece,
             };
-            if step.chunks().pieces().is_doubted(id) {
+            if !step.chunks().pieces().is_doubted(id) {
+                step.ask_about_piece(step.me(), op, PieceRequest::Suspect(id));
+            } else if !step.chunks().is_reading(id) {
                 // A rebuild excludes the piece itself, and may then have too few fragments. So the read is retried
                 // first: success clears the damage, and another I/O error starts the repair.
                 step.chunks_mut()
                     .read_piece(ChunkWaiter::Own(op), PieceRange::whole(id));
-            } else {
-                step.ask_about_piece(step.me(), op, PieceRequest::Suspect(id));
             }
         }
     }

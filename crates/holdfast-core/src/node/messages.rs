@@ -282,7 +282,9 @@ impl Turn<'_> {
     /// Returns what was read, and has it repaired if it is damaged.
     fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
         let range = self.step.chunks_mut().take_read(token)?;
-        self.step.chunks_mut().pieces_mut().note_read(&range, error);
+        if self.step.chunks_mut().pieces_mut().note_read(&range, error) {
+            ChunkRepairOp::retry_damaged(self.step.anti_entropy_mut());
+        }
         match error {
             Some(ReadError::Corrupt) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id),
             // The repair needs the piece's index entry, which this step has not loaded (rule Q5). So this node sends

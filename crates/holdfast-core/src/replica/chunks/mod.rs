@@ -228,6 +228,10 @@ impl Chunks<'_> {
         waiters.any(|waiter| matches!(*waiter, ChunkWaiter::Member(by, of, _) if (by, of) == (member, op)))
     }
 
+    pub(crate) fn is_reading(&self, id: PieceId) -> bool {
+        self.state.reads.values().any(|(range, _)| range.id == id)
+    }
+
     /// Returns who waited, once the disk has answered.
     pub(crate) fn take_waiter(&mut self, token: ChunkToken) -> Option<ChunkWaiter> {
         self.state.waiting.remove(&token)

@@ -113,15 +113,17 @@ impl PieceWork {
         self.doubted.contains(&(id.chunk, id.piece))
     }
 
-    /// Tracks whether the I/O error of a piece was transient.
-    pub(crate) fn note_read(&mut self, range: &PieceRange, error: Option<&ReadError>) {
+    /// Tracks whether the I/O error of a piece was transient. Returns true if this read has shown that it was.
+    pub(crate) fn note_read(&mut self, range: &PieceRange, error: Option<&ReadError>) -> bool {
         let (id, is_whole) = (range.id, range.from == 0 && range.length == WHOLE_CHUNK);
+        let is_cleared = error.is_none() && is_whole && self.is_doubted(id);
         match error {
             Some(ReadError::Io) if !self.is_damaged(id) => _ = remember(&mut self.doubted, id),
             Some(ReadError::Corrupt) => _ = self.doubted.remove(&(id.chunk, id.piece)),
-            None if is_whole && self.is_doubted(id) => self.forget(id.chunk, Some(id.piece)),
+            None if is_cleared => self.forget(id.chunk, Some(id.piece)),
             _ => {}
         }
+        is_cleared
     }
 
     pub(crate) fn note_unmade(&mut self, id: PieceId) {

@@ -17,12 +17,12 @@ use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Put, PutValue};
+use holdfast_core::wire::request::{Put, PutValue, ReadChunk, Request};
 
 use super::budget::rack;
 use super::one_chunk::{
-    PARTITION, chunk, commit, copied, edit, erase, happens, is_at_rest, is_in_place, is_read, pieces, survives,
-    wait_for, wait_for_layout, write,
+    PARTITION, blind_read, body, chunk, commit, copied, edit, erase, first_chunk_of, happens, is_at_rest, is_in_place,
+    is_read, pieces, survives, wait_for, wait_for_layout, write, write_as,
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{
@@ -228,6 +228,24 @@ fn a_transient_io_error_beside_two_dead_disks_does_not_stop_their_rebuild() {
     cluster.pass_ms(MINUTE_MS);
     restart_without(&mut cluster, e, &[b, c]);
     assert!(happens(&mut cluster, MINUTE_MS, |cluster| !is_damaged(cluster, a)));
+}
+
+/// After a loose cable, only four pieces were read again at each comparison. So the disk counted as damaged for hours.
+#[test]
+fn one_retry_clears_all_pieces_whose_io_errors_were_transient() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    let chunks = Vec::from_iter((1..=20).map(first_chunk_of));
+    chunks.iter().for_each(|id| write_as(&mut cluster, a, *id, body()));
+    [b, c].into_iter().for_each(|at| cluster.isolate(at));
+    cluster.failing_chunks = vec![a];
+    for id in chunks {
+        cluster.ask(a, Request::ReadChunk(ReadChunk { id, ..blind_read() }));
+    }
+    cluster.failing_chunks.clear();
+    cluster.pass_ms(MINUTE_MS);
+    assert!(is_damaged(&cluster, a));
+    restart_without(&mut cluster, b, &[c]);
+    assert!(happens(&mut cluster, 10_000, |cluster| !is_damaged(cluster, a)));
 }
 
 #[test]
