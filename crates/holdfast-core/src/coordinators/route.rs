@@ -184,7 +184,10 @@ impl CoordinatorStep<'_> {
         if put.needs_round() {
             let homes = self.better_proposers(&self.buckets().place(&put.settings, &put.key), put.settings.n);
             if homes.is_empty() || matches!(origin, Origin::Forwarded { .. }) {
-                return self.coordinate(origin, request, self.io().content_ms, false, origin.granted_up_to());
+                if let Some(incoming) = IncomingPut::of(origin, request, self.io().content_ms) {
+                    self.begin_put(incoming);
+                }
+                return;
             }
             return self.forward_to_homes(origin, request, homes);
         }
@@ -203,25 +206,6 @@ impl CoordinatorStep<'_> {
         let content_ms = core::mem::replace(&mut self.io_mut().content_ms, incoming.content_ms);
         self.route_put(incoming.origin, incoming.into_request());
         self.io_mut().content_ms = content_ms;
-    }
-
-    /// Coordinates a write here, as a home or as a stand-in. `may_have_begun` says whether another
-    /// node may have begun it, and `granted_up_to` up to which tick that node may have written it.
-    pub(crate) fn coordinate(
-        &mut self,
-        origin: Origin,
-        request: ClientRequest,
-        content_ms: u64,
-        may_have_begun: bool,
-        granted_up_to: Tick,
-    ) {
-        if let Some(incoming) = IncomingPut::of(origin, request, content_ms) {
-            self.begin_put(IncomingPut {
-                may_have_begun,
-                granted_up_to,
-                ..incoming
-            });
-        }
     }
 
     /// Forwards a request to a home of its key, or refuses it. Returns the request if this node

@@ -283,7 +283,9 @@ impl Turn<'_> {
     fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
         let range = self.step.chunks_mut().take_read(token)?;
         if self.step.chunks_mut().pieces_mut().note_read(&range, error) {
-            ChunkRepairOp::retry_damaged(self.step.anti_entropy_mut());
+            self.in_class(DiskClass::Background, |turn| {
+                ChunkRepairOp::retry_damaged(turn.step.anti_entropy_mut())
+            });
         }
         match error {
             Some(ReadError::Corrupt) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id),

@@ -257,8 +257,16 @@ impl World {
             monitor.chunks.by_id.values().find_map(|chunk| {
                 let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
                 // A piece may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
-                let awaits_sweep =
-                    |machine: usize| is_lenient && self.members[machine].has_lost_batches && !self.plan.forgets();
+                // A handover also leaves the pieces of garbage that wrong parity makes unreadable (rule E7).
+                let is_unreadable_garbage = || {
+                    let mut named = self.members.iter().map(|of| of.disk.named_parts());
+                    chunk.wrong_parity.is_some() && !named.any(|parts| parts.contains(&chunk.id.part))
+                };
+                let awaits_sweep = |machine: usize| {
+                    is_lenient
+                        && !self.plan.forgets()
+                        && (self.members[machine].has_lost_batches || is_unreadable_garbage())
+                };
                 pieces::check_at_rest(
                     chunk,
                     &self.pieces_on(chunk, |_| true),

@@ -240,8 +240,12 @@ impl World {
 
     /// What a member held of a place at a recent time, as a home or as a stand-in.
     fn held_at(&self, member: usize, row: &[u8], at_us: u64) -> Record {
+        self.held_in(&[Space::Rows, Space::Hints], member, row, at_us)
+    }
+
+    fn held_in(&self, spaces: &[Space], member: usize, row: &[u8], at_us: u64) -> Record {
         let mut held = Record::new();
-        for space in [Space::Rows, Space::Hints] {
+        for space in spaces.iter().copied() {
             let later = self
                 .reads
                 .changes
@@ -429,12 +433,22 @@ impl World {
     ) -> Option<Exemption> {
         let (homes, r) = self.read_quorum(reader, read.settings, &write.place);
         let outdated = Vec::from_iter(homes.iter().copied().filter(|home| !holders.contains(home)));
-        let are_silent = holders
-            .iter()
-            .all(|holder| self.is_silent(reader, *holder, read, &write.place));
+        // A former home may still have its row, but no read asks it. It is left out only if a hint owes the write to an
+        // outdated home, so a layout that has settled without a handover gets no excuse from this.
+        let row = write.place.row_key();
+        let is_stand_in = |holder: &usize| {
+            let hinted = self.held_in(&[Space::Hints], *holder, &row, read.begun_us);
+            hinted.context().covers(write.dot)
+        };
+        let outdated_ids = Vec::from_iter(outdated.iter().map(|home| self.ids[*home]));
+        let is_owed = (holders.iter().filter(|holder| is_stand_in(holder)))
+            .any(|holder| self.has_had_hint(*holder, &write.place, &outdated_ids, read.begun_us));
+        let is_asked = |holder: &usize| !is_owed || homes.contains(holder) || is_stand_in(holder);
+        let is_silent = |holder: &usize| self.is_silent(reader, *holder, read, &write.place);
+        let are_silent = holders.iter().all(is_silent);
         let mut stand_ins = holders.iter().filter(|holder| !homes.contains(holder));
         if outdated.len() >= r {
-            if are_silent {
+            if holders.iter().filter(|holder| is_asked(holder)).all(is_silent) {
                 return Some(Exemption::AllHoldersSilent);
             }
             // A reader that has seen a home return does not wait for gossip.

@@ -141,6 +141,10 @@ impl ForwardAttempt {
         (self.granted_up_to, self.was_refused) = (self.granted_before, true);
     }
 
+    pub(crate) const fn was_refused(&self) -> bool {
+        self.was_refused
+    }
+
     /// Whether the next home must be tried because the connection to this member is lost. Not while
     /// the member has a lease: it may be writing, though it can no longer say so.
     pub(crate) fn has_lost_home(&self, now: Now, node: NodeId) -> bool {

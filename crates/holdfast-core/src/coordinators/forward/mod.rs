@@ -10,6 +10,7 @@ pub(crate) mod dedup;
 use alloc::collections::VecDeque;
 
 use crate::coordinators::forward::attempt::ForwardAttempt;
+use crate::coordinators::put::IncomingPut;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::layout::LayoutStamp;
 use crate::origin::Origin;
@@ -35,8 +36,8 @@ pub(crate) struct ForwardOp {
     attempt: ForwardAttempt,
     /// This node may coordinate the write if no home does.
     may_stand_in: bool,
-    /// Attempts that a home has refused for lack of space, without changing anything.
-    refused_as_full: usize,
+    /// Attempts that a home has refused without changing anything.
+    refusals: usize,
     /// The layout from which the homes were taken.
     stamp: LayoutStamp,
 }
@@ -60,7 +61,7 @@ impl ForwardOp {
             may_stand_in: may_stand_in(&request) || matches!(&request.what, Request::Put(put) if put.needs_round()),
             request,
             content_ms,
-            refused_as_full: 0,
+            refusals: 0,
             stamp: step.layout().stamp(),
         }
     }
@@ -174,13 +175,14 @@ impl ForwardOp {
     fn stand_in(&self, step: &mut CoordinatorStep<'_>, may_have_begun: bool) -> Progress {
         let mut request = self.request.clone();
         request.deadline_ms = self.left_ms(step);
-        step.coordinate(
-            self.origin,
-            request,
-            self.content_ms,
-            may_have_begun,
-            self.attempt.granted_up_to(),
-        );
+        if let Some(incoming) = IncomingPut::of(self.origin, request, self.content_ms) {
+            step.begin_put(IncomingPut {
+                may_have_begun,
+                granted_up_to: self.attempt.granted_up_to(),
+                was_refused: self.attempt.was_refused(),
+                ..incoming
+            });
+        }
         Progress::Done
     }
 }
@@ -216,7 +218,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             _ => {}
         }
         self.attempt.refused();
-        self.refused_as_full += usize::from(fault == WriteFault::DiskFull);
+        self.refusals += 1;
         if self.begins_again(step) {
             return Progress::Done;
         }
@@ -225,7 +227,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         }
         // This home has changed nothing, but an earlier one may have.
         let may_have_begun =
-            self.attempt.asked() > self.refused_as_full.max(1) && !step.is_planted(Planted::RefusalHidesEarlierAttempt);
+            self.attempt.asked() > self.refusals && !step.is_planted(Planted::RefusalHidesEarlierAttempt);
         if self.may_stand_in && fault.may_be_cured() {
             return self.stand_in(step, may_have_begun);
         }

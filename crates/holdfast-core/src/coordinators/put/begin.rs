@@ -41,6 +41,8 @@ pub(crate) struct IncomingPut {
     /// Other homes may have done the write already, with ticks up to this one. Zero: no other home
     /// had a lease.
     pub(crate) granted_up_to: Tick,
+    /// The homes have refused the write, so it is not forwarded to them again.
+    pub(crate) was_refused: bool,
 }
 
 impl IncomingPut {
@@ -56,6 +58,7 @@ impl IncomingPut {
             multipart: Vec::new(),
             may_have_begun: false,
             granted_up_to: origin.granted_up_to(),
+            was_refused: false,
         })
     }
 

@@ -68,6 +68,7 @@ pub(super) struct RoundWrite {
     pub(super) intent: Intent,
     /// A proposal with this write may exist, so no error may say that nothing has changed.
     pub(super) is_proposed: bool,
+    was_refused: bool,
     pub(super) whole_read: Option<WholeRead>,
 }
 
@@ -111,6 +112,7 @@ impl RoundWrite {
             deadline_us: step.now().after_ms(incoming.deadline_ms.into()),
             intent,
             is_proposed: incoming.may_have_begun,
+            was_refused: incoming.was_refused,
             whole_read: None,
             put,
         }
@@ -154,9 +156,10 @@ impl RoundWrite {
         }
     }
 
-    /// The rows that close an upload do not travel with a forwarded write.
+    /// The rows that close an upload do not travel with a forwarded write. Homes that have refused a write would
+    /// refuse it again, and their ballots would outbid this node's until the deadline.
     pub(super) const fn may_be_forwarded(&self) -> bool {
-        self.uploads.is_empty()
+        self.uploads.is_empty() && !self.was_refused
     }
 
     /// Leaves the write to one of these homes. If it was chosen here already, they find its receipt.

@@ -98,6 +98,7 @@ impl UploadOp {
             multipart: alloc::vec![upload_row(&self.place, closed)],
             may_have_begun: self.was_completed,
             granted_up_to: self.origin.granted_up_to(),
+            was_refused: false,
         }
     }
 

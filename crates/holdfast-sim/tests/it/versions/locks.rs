@@ -14,7 +14,7 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
-use holdfast_core::wire::request::{Put, PutValue, WriteFault};
+use holdfast_core::wire::request::{Answer, Put, PutValue, Request, StateChange, WriteFault};
 
 use crate::hosts::{beside, three_hosts};
 use crate::members::{MINUTE_MS, edits};
@@ -296,6 +296,23 @@ fn a_round_fails_if_silent_members_may_hold_all_copies_of_a_put() {
         let fault = refusal(cluster, request, a, sloppy(put));
         assert!(matches!(fault, Some(WriteFault::Unavailable { .. })), "{fault:?}");
     }
+}
+
+/// The node that forwarded such a write then ran the round itself, was outbid by the ballots of the refusals, and forwarded
+/// the write again. That went on until the deadline, and the client learnt neither the cause nor that nothing had changed.
+#[test]
+fn a_round_that_the_first_homes_refuse_fails_at_once_with_their_reason() {
+    let (mut cluster, [_, _, c, other]) = with_null_version();
+    let cluster = &mut cluster;
+    cluster.add_spare();
+    put_on_minority(cluster, 2, version("hidden"), c);
+    cluster.isolate(other);
+    let begun_ms = cluster.passed_ms();
+    let answer = cluster.ask_as(3, 4, Request::Put(sloppy(retention(VersionId::NULL, DAY_MS))));
+    let Answer::WriteFailed(error) = answer else { panic!("{answer:?}") };
+    assert!(matches!(error.fault, WriteFault::Unavailable { .. }), "{error:?}");
+    assert_eq!(error.state, StateChange::Unchanged);
+    assert!(cluster.passed_ms() < begun_ms + 1_000);
 }
 
 /// Any hint for the partition failed these requests, and the hints for a dead disk stay until it is replaced.
