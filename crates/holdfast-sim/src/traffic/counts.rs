@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::types::garbage::{GcReply, GcRequest};
 use holdfast_core::wire::format::chord::CHORD_DATAGRAM;
 use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::layout_message::LayoutRequest;
@@ -50,7 +51,16 @@ impl TrafficKind {
 
     const fn of(message: &Message) -> Self {
         match message {
-            Message::Compare { .. } | Message::CompareReply { .. } => Self::Comparisons,
+            Message::Compare { .. }
+            | Message::CompareReply { .. }
+            | Message::GcRequest {
+                ask: GcRequest::Comparable,
+                ..
+            }
+            | Message::GcReply {
+                result: Ok(GcReply::Comparable(_)),
+                ..
+            } => Self::Comparisons,
             Message::Write(_)
             | Message::WriteReply { .. }
             | Message::Forward { .. }
@@ -110,7 +120,7 @@ impl TrafficCounts {
     }
 
     pub(super) fn add_message(&mut self, now_us: u64, sender: usize, envelope: &Envelope) {
-        if matches!(envelope.message, Message::GcRequest { .. }) {
+        if matches!(envelope.message, Message::GcRequest { ref ask, .. } if *ask != GcRequest::Comparable) {
             self.gc_requests_us.insert(now_us);
         }
         if matches!(&envelope.message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Adopt(_))) {

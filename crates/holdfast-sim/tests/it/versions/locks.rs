@@ -309,7 +309,9 @@ fn a_round_that_the_first_homes_refuse_fails_at_once_with_their_reason() {
     cluster.isolate(other);
     let begun_ms = cluster.passed_ms();
     let answer = cluster.ask_as(3, 4, Request::Put(sloppy(retention(VersionId::NULL, DAY_MS))));
-    let Answer::WriteFailed(error) = answer else { panic!("{answer:?}") };
+    let Answer::WriteFailed(error) = answer else {
+        panic!("{answer:?}")
+    };
     assert!(matches!(error.fault, WriteFault::Unavailable { .. }), "{error:?}");
     assert_eq!(error.state, StateChange::Unchanged);
     assert!(cluster.passed_ms() < begun_ms + 1_000);
