@@ -565,3 +565,29 @@ fn a_get_fails_if_the_hint_of_a_stand_in_arrives_expired() {
         "{answer:?}"
     );
 }
+
+/// A get saw a write on a stand-in, which delivered it to a refilling home during the survey. The get then answered without it.
+#[test]
+fn a_get_fails_if_a_write_that_it_has_seen_moves_to_a_home_that_abstains() {
+    let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
+    must_put(&mut cluster, 1, c, sloppy_value("old", 2));
+    cluster.delay(|_, _, message| matches!(message, Message::Compare { .. } | Message::Read { to_merge: true, .. }));
+    cluster.wipe(a, true);
+    cluster.pass_ms(20_000);
+    [b, e].into_iter().for_each(|at| cluster.hold(c, at));
+    must_put(&mut cluster, 2, c, sloppy_value("new", 2));
+    [b, e].into_iter().for_each(|at| cluster.forget_held(c, at));
+    cluster.isolate(c);
+    cluster.delay(|_, _, message| {
+        matches!(
+            message,
+            Message::Compare { .. } | Message::Read { to_merge: true, .. } | Message::GcRequest { .. }
+        )
+    });
+    cluster.begin(3, d, get(settings(2)));
+    cluster.pass_whole_ms(1_200);
+    cluster.delay(|_, _, message| matches!(message, Message::Compare { .. } | Message::Read { to_merge: true, .. }));
+    cluster.deliver_delayed();
+    cluster.pass_ms(5_000);
+    assert_eq!(shown(cluster.answer()), UNAVAILABLE);
+}

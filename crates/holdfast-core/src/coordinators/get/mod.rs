@@ -97,7 +97,7 @@ pub(crate) struct GetOp {
     asks_all_homes: bool,
     /// Set if R homes could not be reached (rule Q6).
     survey: Option<Box<HintSurvey>>,
-    /// The writes that members showed before the survey. Their hints may have moved on to a home that abstains.
+    /// The writes that members showed before the survey.
     shown_before_survey: Context,
     /// The homes are asked only when the surveyed holders of hints have answered.
     defers_homes: bool,

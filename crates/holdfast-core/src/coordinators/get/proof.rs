@@ -37,8 +37,9 @@ impl GetOp {
         };
         let mut next = Box::new(Self::new(step, self.origin, 0, &get));
         (next.deadline_us, next.skips_own) = (self.deadline_us, self.skips_own);
-        if self.versions.is_none() {
-            next.shown_before_survey = self.shown_writes();
+        match (&self.versions, &mut next.versions) {
+            (Some(asked), Some(next)) => next.highest_before_survey = asked.highest,
+            _ => next.shown_before_survey = self.shown_writes(),
         }
         HintSurveyOp::spawn(
             step,
@@ -61,6 +62,14 @@ impl GetOp {
             shown.merge(record.context());
         }
         shown
+    }
+
+    /// Whether a member showed a write before the survey that none shows now. Its hint may have moved on to a home that abstains.
+    fn has_lost_shown_write(&self) -> bool {
+        match &self.versions {
+            Some(asked) => asked.highest < asked.highest_before_survey,
+            None => !self.shown_writes().includes(&self.shown_before_survey),
+        }
     }
 
     /// Asks the holders of hints that the survey has found.
@@ -102,9 +111,10 @@ impl GetOp {
             return Some(ReadFault::Damaged);
         }
         let survey = self.survey.as_ref()?;
-        let knows_more =
-            self.is_older_than_former_home(step, survey) || !self.shown_writes().includes(&self.shown_before_survey);
-        if self.is_written_on_this_side(step, survey) && !knows_more {
+        if self.has_lost_shown_write() {
+            return Some(self.unreachable_fault());
+        }
+        if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(step, survey) {
             return None;
         }
         // Where homes must stand in for each other, no member was there to take hints, and the proof relies on hints.

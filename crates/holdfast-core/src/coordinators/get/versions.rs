@@ -24,6 +24,7 @@ pub(super) struct VersionsAsked {
     pub(super) answers: Vec<(NodeId, VersionsHeld)>,
     /// The highest tick in any answer, removed versions included.
     pub(super) highest: Tick,
+    pub(super) highest_before_survey: Tick,
 }
 
 impl GetOp {
