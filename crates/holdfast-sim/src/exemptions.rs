@@ -49,8 +49,8 @@ pub enum Exemption {
     StrayAwaitsSweep,
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,
-    /// `DeadSeenDown`: a delayed datagram of the dead member has just reached a member that has restarted since the death.
-    /// That one no longer knows the sender's last generation, so it cannot tell this from a return.
+    /// `DeadSeenDown`: a member that has restarted since the death has just got old news, by a delayed datagram or from a member
+    /// that was isolated. It no longer knows the dead member's last generation, so it cannot tell this from a return.
     DeadHeardAfterRestart,
     /// `DeadSeenDown`: the observer has missed the dead member's last start, and learns of it because a cut has just ended.
     /// It must suspect that generation anew (rule F1).

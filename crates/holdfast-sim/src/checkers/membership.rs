@@ -7,6 +7,8 @@
 //! majority. Pairs that are not good are not checked, so the checker is never wrong about correct
 //! nodes.
 
+use std::ops::RangeInclusive;
+
 use holdfast_core::gossip::{ISOLATED_AFTER_US, MemberView, PERIOD_US, SUSPICION_US};
 use holdfast_core::node::Node;
 use holdfast_core::types::member::state::MemberState;
@@ -82,6 +84,11 @@ impl Isolations {
             self.intervals_us.push((from_us, now_us));
         }
         self.heard_us = now_us;
+    }
+
+    #[must_use]
+    pub fn has_ended_within(&self, times_us: RangeInclusive<u64>) -> bool {
+        self.intervals_us.iter().any(|(_, to_us)| times_us.contains(to_us))
     }
 
     /// Whether the observer still has time to notice the death, if its isolations since then do not count.

@@ -225,6 +225,15 @@ impl World {
                 && contacts[dead].heard_us >= member.down_since_us
                 && self.now_us < contacts[dead].heard_us + membership::DEAD_WITHIN_US
         });
+        // A member that was isolated has judged nobody, so it still tells others that the dead one is alive.
+        let has_old_news = |other: usize| {
+            let (of, own_view) = (&self.members[other], self.pair(other, dead));
+            let revived_us = self.contacts[observer][dead].revived_us;
+            let is_back = of.is_up() && of.isolations.has_ended_within(died_us..=revived_us);
+            is_back && of.up_since_us < died_us && of.isolations.explain_delay(self.now_us, &own_view)
+        };
+        let is_misled =
+            is_misled || self.members[observer].up_since_us >= died_us && (0..self.members.len()).any(has_old_news);
         let has_restarted_unseen = self.contacts[observer][dead].heard_us < self.members[dead].up_since_us;
         let has_just_healed = |other: usize| {
             let healed_us = self.contacts[other][observer].cut_us;

@@ -37,6 +37,7 @@ impl GetOp {
         };
         let mut next = Box::new(Self::new(step, self.origin, 0, &get));
         (next.deadline_us, next.skips_own) = (self.deadline_us, self.skips_own);
+        next.asks_all_homes = self.asks_all_homes;
         match (&self.versions, &mut next.versions) {
             (Some(asked), Some(next)) => next.highest_before_survey = asked.highest,
             _ => next.shown_before_survey = self.shown_writes(),
