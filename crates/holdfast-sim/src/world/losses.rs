@@ -250,9 +250,12 @@ impl World {
         (!may_fail).then_some(Promise::HalvesRead)
     }
 
-    /// Whether a write was refused without effect for want of a whole read, in which only destroyed members were silent
-    /// that no budget covers: spares, or a zone, which may be taking writes alone (rules V8, Z2).
-    fn awaits_only_uncovered_members(&self, answer: &Answer) -> bool {
+    /// Whether a write was refused for want of a whole read, in which only destroyed members were silent that no budget
+    /// covers: spares, or a zone, which may be taking writes alone (rules V8, Z2).
+    ///
+    /// A member must say that nothing has changed. A gateway that has asked several members reports an unknown outcome, and
+    /// this check cannot tell that from one which the gateway relays.
+    fn awaits_only_uncovered_members(&self, member: usize, answer: &Answer) -> bool {
         let (Some(loss), Answer::WriteFailed(error)) = (&self.loss, answer) else {
             return false;
         };
@@ -260,7 +263,7 @@ impl World {
             (loss.is_zone || self.layout.role(*node) == Some(MemberRole::Spare))
                 && self.number_of(*node).is_some_and(|disk| loss.disks.has(disk))
         };
-        error.state == StateChange::Unchanged
+        (error.state == StateChange::Unchanged || error.state == StateChange::Unknown && self.is_gateway(member))
             && matches!(&error.fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
                 if !down.is_empty() && down.iter().all(is_uncovered))
     }
@@ -286,7 +289,7 @@ impl World {
         } else {
             Situation::RequestsAfterLoss
         });
-        if self.awaits_only_uncovered_members(answer)
+        if self.awaits_only_uncovered_members(asked.member, answer)
             && asked.changed.is_some_and(|changed| self.needs_whole_read(&changed))
         {
             return;
