@@ -76,7 +76,9 @@ impl SeedPlan {
         let host = self.member(machine as u64 + 1).host;
         let hosts: BTreeSet<&String> = layout.serving().map(|member| &member.host).collect();
         let serving_count = layout.serving().filter(|member| member.host == host).count();
-        let disk_count = layout.members().iter().filter(|member| member.host == host).count();
+        // A host that joins later will have a disk, which can be the only stand-in of a bucket with one copy.
+        let disks = layout.members().iter().filter(|member| member.host == host);
+        let disk_count = disks.count().max(1);
         // If a quorum of homes fits on any one host, stand-ins may form one on this host.
         let is_spread = |n: u8| {
             let w = majority(layout.homes_count(n));
