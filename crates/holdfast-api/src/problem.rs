@@ -39,10 +39,10 @@ pub(crate) struct ProblemCode(pub(crate) &'static str);
 
 pub(crate) type ApiResult<T = Response> = Result<T, Problem>;
 
-/// The code of a write that full disks have refused.
+/// The error code of a write that was refused because disks are full.
 pub(crate) const DISK_FULL: &str = "disk_full";
 
-/// Adds to the message of such a refusal how much space is on its way (rule X2). `None`: no space is.
+/// Appends to a disk-full message how much space garbage collection will free (rule X2). `None`: it will free none.
 pub(crate) fn with_space_on_its_way(message: &str, backend: &Backend) -> Option<String> {
     let promise = space_on_its_way(backend.server.garbage())?;
     Some(format!("{message}. {}", promise.trim_end_matches('.')))
@@ -506,7 +506,7 @@ impl From<WriteError> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (status, code, reason) = (self.status, ProblemCode(self.error), self.reason);
-        // Only the service knows how much space is on its way, so it gets this problem to complete the message.
+        // This code has no access to the statistics of garbage collection, so the service adds them to the message later.
         let disk_full = (self.error == DISK_FULL).then(|| self.clone());
         let mut response = (status, SortedJson(self.into_json())).into_response();
         response.extensions_mut().insert(code);

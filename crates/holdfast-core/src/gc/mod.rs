@@ -139,7 +139,7 @@ impl GarbageCollection {
         }
     }
 
-    /// When a gate opens for the next bodies, if no member blocks it.
+    /// The estimated time until garbage collection next frees space, if no member blocks it. `None`: no body can be freed.
     fn freed_in_ms(&self, config: &NodeConfig, garbage: &GarbageIndex) -> Option<u64> {
         (garbage.bytes() > self.held_bytes).then_some(())?;
         let until_ms = |at_us: u64| at_us.saturating_sub(self.mono_us) / 1_000;

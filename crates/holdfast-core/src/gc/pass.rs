@@ -33,7 +33,7 @@ pub(super) struct Pass {
     pub(super) hinted: Option<BTreeMap<Partition, NodeId>>,
     /// The members that were down at that time. `None`: rule X1 does not apply, so all must answer.
     pub(super) absent: Option<Absent>,
-    /// The bytes of the due bodies that it has left for them or for hints.
+    /// The bytes of garbage that this pass has skipped because of absent members or undelivered hints.
     pub(super) held_bytes: u64,
     /// The member that has last kept garbage of this pass from being collected.
     pub(super) blocked_by: Option<(NodeId, GcBlocker)>,

@@ -166,7 +166,7 @@ pub struct GarbageStats {
     pub held: Option<(NodeId, GcBlocker)>,
     /// Whether replaced bodies are collected although members are absent or hold hints (rule X1).
     pub frees_without_all: bool,
-    /// The bytes of the due bodies that the last pass had to leave for those members or hints.
+    /// The bytes of garbage that the last pass has skipped because of absent members or undelivered hints.
     pub held_bytes: u64,
     /// Bodies whose chunks are gone, except on members that were absent.
     pub owed_bodies: u64,

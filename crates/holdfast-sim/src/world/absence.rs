@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// When a client goes on that would be woken at this time.
+    /// Postpones a client's wake-up to the end of the workload's pause, if `at_us` falls into one.
     pub(super) fn after_pause_us(&self, at_us: u64) -> u64 {
         let pause = self.absence.begun_us.and_then(|begun_us| {
             let pauses = [PAUSE_US, LAST_PAUSE_US].map(|(from_us, to_us)| (begun_us + from_us, begun_us + to_us));

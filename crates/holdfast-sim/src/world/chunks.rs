@@ -88,7 +88,7 @@ impl World {
         let machine = |home: &NodeId| Some(&self.members[self.number_of(*home)?]);
         let ends = |of: &SimulatedMachine| reference.is_ended_by(&of.disk.store);
         let old = Vec::from_iter(self.layout.old_homes(place.partition, row.copies()));
-        // A new home answers for its set only once it has copied the old ones (rule L5).
+        // A new home counts in a quorum only after it has copied the old homes' records (rule L5).
         let keeps = |home: &&NodeId| {
             old.contains(home) && machine(home).is_some_and(|of| !of.is_disk_lost && !of.is_old_copy && !ends(of))
         };

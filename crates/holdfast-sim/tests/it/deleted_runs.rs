@@ -18,7 +18,7 @@ use crate::one_key::{must_put, register_bucket, roles, value};
 use crate::small_cluster::{SmallCluster, key, settings};
 use crate::work::Work;
 
-/// A cluster that collects no tombstones and compares no rows, so that outdated homes stay outdated.
+/// A test cluster without garbage collection and anti-entropy, so that a home which has missed a write stays outdated.
 struct Store {
     cluster: SmallCluster,
     settings: BucketSettings,

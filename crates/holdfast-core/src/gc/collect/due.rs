@@ -41,7 +41,7 @@ pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageB
 pub(super) struct DueTimes {
     /// When the collection began.
     now_ms: u64,
-    /// The part of their waits that bodies get. Tombstones get the whole, because they take hardly any space.
+    /// Shortens the delay before bodies are collected on full disks (rule X2). Tombstones keep the full delay, as they are small.
     grace: Grace,
     /// When an operator asked to free space.
     asked_ms: Option<u64>,

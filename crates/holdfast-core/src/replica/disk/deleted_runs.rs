@@ -112,7 +112,7 @@ fn text_before(key: &str) -> String {
     text
 }
 
-/// The runs of all shards.
+/// The cached key ranges ("runs") that hold only tombstones, for each index shard (rule X3).
 #[derive(Default)]
 pub(crate) struct DeletedRuns {
     shards: BTreeMap<RunScope, ShardRuns>,
@@ -165,7 +165,7 @@ impl DeletedRuns {
                     row_in_hint(row).and_then(record_in_row).ok(),
                     &[Space::Hints, Space::HintVersions],
                 ),
-                // A rebuild changes the index without writing a record.
+                // A rebuild of the version index writes no record, but must still invalidate the runs that it touches.
                 Space::Versions | Space::HintVersions => (Place::parse_tagged(key), None, core::slice::from_ref(space)),
                 _ => continue,
             };

@@ -1,6 +1,6 @@
 //! Answers a collector that does without some members, or does not wait for hints (rule X1).
 //!
-//! Every member that can be reached is asked, and one objection keeps a body. A damaged row is an objection.
+//! The collector asks every reachable member, and deletes no chunks if one objects. A member that cannot read a row objects.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -38,7 +38,7 @@ fn version_ranges<'a>(places: impl Iterator<Item = &'a Place>) -> impl Iterator<
     })
 }
 
-/// What [`fingerprints_of_versions`] reads.
+/// The rows that must be loaded before [`fingerprints_of_versions`] is called (rule Q5).
 pub(crate) fn load_for_versions<'a>(step: &ReplicaStep<'_>, places: impl Iterator<Item = &'a Place>) -> Load {
     let load = |(_, range)| step.fingerprints().load_for_pieces(Space::Rows, &range);
     version_ranges(places).map(load).collect()

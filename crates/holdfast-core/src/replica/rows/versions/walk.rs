@@ -146,7 +146,7 @@ struct VersionWalk<'a> {
     cursor: &'a ShardCursor,
     nulls: Feed,
     index: Feed,
-    /// The last key and the number of the rows at the beginning that show nothing (rule X3).
+    /// The run of removed versions with which this walk began: its last key and its number of rows (rule X3).
     leading_run: Option<(String, usize)>,
 }
 
