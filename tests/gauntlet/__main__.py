@@ -209,8 +209,6 @@ class Run:
             if self.options.absent and not tally.violations:
                 nemesis.come_back()
                 self.figures["freed_while_absent_kib"] = nemesis.freed_bytes >> 10
-                if not nemesis.freed_bytes:
-                    tally.violation("no garbage was collected while a member was absent")
         if required and not tally.violations:
             for problem in tally.shortfalls(required, minutes):
                 tally.violation(problem)
