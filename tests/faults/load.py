@@ -1,7 +1,7 @@
 """Writers and readers on every side, and a log of what each write was, who took it, and whether it was acknowledged.
 
 Each writer owns its keys, so "the acknowledged value, or a later one" can be checked. A write that got no success in any
-attempt is *unknown*: it may show or not. Two things are left out, because docs/internals/protocol.md says that they are not
+attempt is *unknown*: it may show or not. Two things are left out, because docs/internals/protocol/limits.md says that they are not
 promised ("What users may rely on, and what not"): a request that a frozen or cut-off node may still carry out is given its
 30 s before its key is written again, and a key written while a clock is ahead waits until the others have passed it.
 """

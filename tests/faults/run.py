@@ -242,7 +242,7 @@ class Run:
 
     @staticmethod
     def may_be_refused(write):
-        """Uploads need homes (docs/internals/protocol.md, "Not built yet"), so only those count that met no fault."""
+        """Uploads need homes (docs/internals/protocol/limits.md), so only those count that met no fault."""
         return write["kind"] == "multipart" and write["faults"]
 
     def end(self):

@@ -1,7 +1,7 @@
 """Which fault comes when: drawn from the seed, so that a run that failed can be had again.
 
 Invariant: two nodes that can be counted on and hear each other are left at every moment, whatever overlaps. A clock jumps
-alone: what two sides of a partition write is concurrent, and `newest` then chooses by clocks (docs/internals/protocol.md).
+alone: what two sides of a partition write is concurrent, and `newest` then chooses by clocks (docs/internals/protocol/limits.md).
 """
 
 import random as random_module

@@ -1,4 +1,4 @@
-//! Documents name only files that exist, and comments only rules that `docs/internals/protocol.md` defines.
+//! Documents name only files that exist, and comments only rules that a page in `docs/internals/protocol/` defines.
 //!
 //! A path is text in backticks, or the target of a link, that begins with a directory of the
 //! repository or ends like a source file with a directory before it. `coordinate/put.rs` matches
@@ -8,7 +8,7 @@ use super::Finding;
 use super::links::links_in;
 use super::tree::SourceTree;
 
-const PROTOCOL: &str = "docs/internals/protocol.md";
+const PROTOCOL: &str = "docs/internals/protocol/";
 
 pub fn dead_paths(tree: &SourceTree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -61,9 +61,7 @@ fn exists(tree: &SourceTree, path: &str) -> bool {
 }
 
 pub fn unknown_rules(tree: &SourceTree) -> Vec<Finding> {
-    // The protocol continues on pages whose names begin like its own.
-    let is_page = |path: &str| path.starts_with(PROTOCOL.trim_end_matches(".md"));
-    let pages: Vec<_> = tree.markdown().filter(|file| is_page(&file.path)).collect();
+    let pages: Vec<_> = tree.markdown().filter(|file| file.path.starts_with(PROTOCOL)).collect();
     if pages.is_empty() {
         return Vec::new();
     }
@@ -143,7 +141,7 @@ mod tests {
     fn rules_cited_but_not_written_down_are_found() {
         let code = "//! Second round (rule D4), by rules Q1, Q3 and Z9.\n// As a rule A is first. rules D4 with D2\n";
         assert_eq!(cited_rules(code.lines().next().unwrap()), ["D4", "Q1", "Q3"]);
-        let known = ("docs/internals/protocol.md", "**D4** Blind writes. **Q1** Put.");
+        let known = ("docs/internals/protocol/a.md", "**D4** Blind writes. **Q1** Put.");
         let findings = unknown_rules(&SourceTree::planted(&[known, ("a.rs", code)]));
         let found: Vec<_> = findings
             .iter()
@@ -152,8 +150,8 @@ mod tests {
         assert_eq!(
             found,
             [
-                (1, "rule Q3 is not in docs/internals/protocol.md"),
-                (2, "rule D2 is not in docs/internals/protocol.md")
+                (1, "rule Q3 is not in docs/internals/protocol/"),
+                (2, "rule D2 is not in docs/internals/protocol/")
             ]
         );
         assert_eq!(unknown_rules(&SourceTree::planted(&[("a.rs", code)])), []);

@@ -1,5 +1,5 @@
 //! Repair on demand: checks and repairs everything that this node holds, because an operator asked
-//! for it (docs/internals/protocol.md, "Repair on demand").
+//! for it (docs/internals/protocol/repair.md, "Repair on demand").
 //!
 //! It counts what there is, has a scrub read the whole disk, compares with one member after the
 //! other, waits for all repairs, repeats those that failed, and reads damaged places again. The

@@ -1,4 +1,4 @@
-//! Progress of a repair on demand, as the operations report it that do the work (docs/internals/protocol.md,
+//! Progress of a repair on demand, as the operations report it that do the work (docs/internals/protocol/repair.md,
 //! "Repair on demand").
 //!
 //! Scrubs, comparisons and repairs run as they always do. While a repair on demand is running, they

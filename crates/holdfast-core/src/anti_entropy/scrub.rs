@@ -1,5 +1,5 @@
 //! Scrub: reads this node's whole disk, to find damage before anybody needs the data
-//! (docs/internals/protocol.md, "Scrub"). It runs every 30 days by default, when an operator asks for a
+//! (docs/internals/protocol/repair.md, "Scrub"). It runs every 30 days by default, when an operator asks for a
 //! repair, and after a start on a disk that has failed or was damaged (rule R5). After every start, the same
 //! operation first reads all rows to compute their fingerprints (rule A2).
 //!

@@ -1,4 +1,4 @@
-//! The report of a repair that an operator asked for (docs/internals/protocol.md, "Repair on demand").
+//! The report of a repair that an operator asked for (docs/internals/protocol/repair.md, "Repair on demand").
 //!
 //! Figures only rise while it runs, so a percentage never goes back. The total is counted once, at
 //! the beginning: it leaves out what clients write later, and what they delete counts as checked in
