@@ -114,7 +114,7 @@ pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf
         let root = dir.join(name);
         let control = format!(
             "Package: {name}\nVersion: {VERSION}\nArchitecture: {architecture}\nSection: net\nPriority: optional\n\
-             Maintainer: Holdfast maintainers <holdfast@example.org>\nDepends: {depends}\nDescription: {description}\n"
+             Maintainer: Holdfast maintainers\nDepends: {depends}\nDescription: {description}\n"
         );
         process::write_file(&root.join("DEBIAN/control"), &control)?;
         // The modes must not depend on the umask of this build.
