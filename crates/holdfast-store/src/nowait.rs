@@ -4,7 +4,7 @@
 //! must never wait for the disk. fjall has no call for that. It reads every block with the C library's
 //! `pread`, so this module defines that function for the whole program. It behaves as the library's
 //! does, except within [`if_cached`], where it sets `RWF_NOWAIT` (preadv2(2)) and notes a miss. Decision
-//! 41 has the alternatives.
+//! 1 has the alternatives.
 //!
 //! **Invariant**: whatever was read during a miss is dropped, errors included. So a miss is never taken
 //! for damage or absence.

@@ -10,7 +10,7 @@
 //! gateways, and `read_only_disks` reads the host's directories that have no member.
 //!
 //! **Invariants:** the core takes one input at a time. Its effects are carried out, its rows are loaded and
-//! its batches are written while the lock is released. Decision 41 has the few exceptions.
+//! its batches are written while the lock is released. Decision 1 has the few exceptions.
 
 mod cluster_spec;
 mod coding;

@@ -1,4 +1,4 @@
-//! Nodes that run with an empty disk at the address of a dead member, and the step that admits them (decision 93).
+//! Nodes that run with an empty disk at the address of a dead member, and the step that admits them (decision 14).
 
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;

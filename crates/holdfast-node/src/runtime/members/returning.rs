@@ -1,4 +1,4 @@
-//! Nodes that return with an empty disk, and wait for an operator to admit them (rule L7, decision 93).
+//! Nodes that return with an empty disk, and wait for an operator to admit them (rule L7, decision 14).
 //!
 //! Such a node has lost its key, so it can prove only the cluster secret. That alone admits nobody after the founding.
 //!
