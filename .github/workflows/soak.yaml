@@ -1,4 +1,4 @@
-# Runs each step of `cargo xtask soak` on a machine of its own, every night and on demand.
+# Runs each step of `cargo xtask soak` on a machine of its own, and checks the dependencies for advisories, every night and on demand.
 name: soak
 
 on:
@@ -64,3 +64,16 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       - run: cargo xtask soak --only apps
+
+  # This job fails if RustSec's database has a vulnerability for a crate in Cargo.lock. Other advisories only warn.
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/tools
+      - run: micromamba create --yes --prefix "$RUNNER_TEMP/audit" --override-channels --channel conda-forge cargo-audit=0.22.1
+      - run: |
+          "$RUNNER_TEMP/audit/bin/cargo-audit" audit
