@@ -1,10 +1,10 @@
-//! A file that only takes up space, and is removed when the disk has no other.
+//! The ballast: a file that only takes up space, and is removed when the disk is completely full.
 //!
-//! The reserve of free space binds only this store. Another program can fill the disk to its last
-//! block, and then not even a deletion could be written to the journal.
+//! The reserve of free space binds only this store. Another program can fill the disk to its last block, and then not
+//! even a deletion could be written to the journal.
 //!
-//! **Weak**: a program that goes on writing takes the freed space, too. File systems that cannot
-//! allocate ahead get no ballast.
+//! **Weak**: a program that goes on writing takes the freed space, too. File systems that cannot allocate ahead get no
+//! ballast.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,16 +13,17 @@ use std::path::PathBuf;
 use rustix::fs::{FallocateFlags, fallocate};
 use tracing::{debug, warn};
 
-/// Room to flush the two largest memtables.
+/// Largest size of the ballast file: enough room to flush the two largest memtables.
 const BALLAST_BYTES_MAX: u64 = 32 << 20;
 
-/// The path of the file. It is never read or synced.
+/// The path of the ballast file, which is never read or synced.
 pub(crate) struct Ballast(pub(crate) PathBuf);
 
 impl Ballast {
-    /// Removes or creates the file, as the free space demands. Returns the bytes that this freed.
+    /// Removes the ballast file if the disk is full, and creates it if space is plentiful. Returns the bytes freed.
     pub(crate) fn adjust(&self, free_bytes: u64, reserve_bytes: u64) -> u64 {
-        // After the removal less than half of the reserve is free, so only deletions get the space.
+        // The ballast is at most a quarter of the reserve. So less than half of the reserve is free after its removal,
+        // and only deletions get the space.
         let bytes = BALLAST_BYTES_MAX.min(reserve_bytes / 4);
         let held = fs::metadata(&self.0).map_or(0, |file| file.len());
         if free_bytes < bytes && held > 0 && fs::remove_file(&self.0).is_ok() {

@@ -20,13 +20,14 @@ use parking_lot::Mutex;
 
 use crate::shared_slots::{OwnSlot, SLACK_BYTES, SharedSlots};
 
-/// What direct reads and writes need of addresses, offsets and lengths.
+/// The alignment that direct I/O requires of addresses, offsets and lengths.
 pub const ALIGNMENT_BYTES: usize = 4096;
-/// Shorter buffers come from the allocator, which handles them well.
+/// Smallest buffer that is pooled. The allocator handles shorter ones well.
 const POOLED_BYTES_MIN: usize = 128 << 10;
 
-/// For pieces from the page cache, ranges and chunks. With one size, a piece would keep the memory of
-/// a chunk in use. The counts are what a node used at once under the loads that were measured.
+/// The buffer pools for pieces from the page cache, for ranges, and for whole chunks. With a single size, a small piece
+/// would occupy the memory of a chunk. The counts are the most buffers that a node used at once under the measured
+/// loads.
 static POOLS: [Pool; 3] = [
     Pool::new(256 << 10, 16),
     Pool::new(1 << 20, 16),
@@ -35,25 +36,26 @@ static POOLS: [Pool; 3] = [
 
 static SHARED: Mutex<Weak<SharedSlots>> = Mutex::new(Weak::new());
 
-/// Takes large buffers from these slots, for as long as they exist.
+/// Makes this process prefer the shared buffers in `slots` to its own pools, for as long as they exist.
 pub fn prefer_slots(slots: &Arc<SharedSlots>) {
     *SHARED.lock() = Arc::downgrade(slots);
 }
 
-/// Bytes that are being collected. It grows beyond its room like a vector.
+/// A buffer that collects the bytes of a body. Like a vector, it grows beyond its initial capacity if needed.
 #[derive(Default)]
 pub struct BodyBuffer {
-    /// Its length is the number of initialised bytes. Those outside `filled` are of earlier bodies.
+    /// The buffer's memory, whose length counts the initialised bytes. Bytes outside `filled` are left from earlier
+    /// bodies.
     memory: Vec<u8>,
-    /// Holds the bytes in place of `memory`.
+    /// A buffer in shared memory. If present, it holds the bytes in place of `memory`.
     slot: Option<OwnSlot>,
     filled: Range<usize>,
     pool: Option<&'static Pool>,
 }
 
 impl BodyBuffer {
-    /// An empty buffer with room for this many bytes. A large body begins at `page_offset` within a
-    /// page of memory, so that the store need not copy it ([`crate::body_offset`]).
+    /// An empty buffer with a capacity of `bytes`. A large body begins at `page_offset` within a page of memory, so
+    /// that the store need not copy it ([`crate::body_offset`]).
     #[must_use]
     pub fn new(bytes: usize, page_offset: usize) -> Self {
         let fits = |pool: &&Pool| (POOLED_BYTES_MIN..=pool.buffer_bytes - ALIGNMENT_BYTES).contains(&bytes);
@@ -75,7 +77,7 @@ impl BodyBuffer {
         self.slot.as_ref().map_or(&self.memory, OwnSlot::bytes)
     }
 
-    /// An empty buffer from the allocator, for one that lives long.
+    /// An empty buffer from the allocator instead of a pool, for a long-lived body.
     #[must_use]
     pub fn unpooled(bytes: usize) -> Self {
         Self {
@@ -86,7 +88,7 @@ impl BodyBuffer {
         }
     }
 
-    /// An empty buffer of any size that begins at a page, for a direct read.
+    /// An empty buffer of any size that begins at a page boundary, for a direct read.
     pub(crate) fn page_aligned(bytes: usize) -> Self {
         Self::new(bytes + ALIGNMENT_BYTES, 0).aligned(0)
     }
@@ -118,7 +120,8 @@ impl BodyBuffer {
         }
     }
 
-    /// The next bytes, with arbitrary contents. Fill them, and then call [`Self::advance`].
+    /// The next `bytes` unfilled bytes of the buffer, with arbitrary contents. Fill them, and then call
+    /// [`Self::advance`].
     pub fn spare(&mut self, bytes: usize) -> &mut [u8] {
         self.leave_slot_unless_fits(bytes);
         let end = self.filled.end + bytes;
@@ -131,7 +134,7 @@ impl BodyBuffer {
         &mut self.memory[self.filled.end..end]
     }
 
-    /// Adds this many bytes of [`Self::spare`], which the caller has filled.
+    /// Extends the body by `bytes` bytes of [`Self::spare`], which the caller has filled.
     pub fn advance(&mut self, bytes: usize) {
         self.filled.end += bytes;
         assert!(
@@ -153,7 +156,7 @@ impl BodyBuffer {
             bytes::Buf::advance(&mut bytes, self.filled.start);
             bytes
         } else if self.len() < POOLED_BYTES_MIN {
-            // A few bytes must not keep a whole buffer from reuse.
+            // Copies a short body, so that a few bytes do not keep a large buffer out of its pool.
             Bytes::copy_from_slice(&self)
         } else {
             Bytes::from_owner(self)
@@ -186,7 +189,7 @@ impl Drop for BodyBuffer {
     }
 }
 
-/// Releases the buffers that are kept.
+/// Frees the unused buffers of all pools.
 pub fn release() {
     for pool in &POOLS {
         let released = std::mem::take(&mut *pool.kept.lock());

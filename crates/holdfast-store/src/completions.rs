@@ -1,4 +1,4 @@
-//! What the engine reports from its threads.
+//! The callbacks through which the engine's threads report finished syncs, chunk operations and failures.
 
 use std::{fmt, io};
 
@@ -36,21 +36,21 @@ impl From<ChunkSlice> for PieceRange {
 /// method. Syncs are reported in order, and so are the writes and removals of one chunk. A thread does nothing else during a call, so long
 /// work belongs on another thread.
 pub trait Completions: Send + Sync {
-    /// Every batch up to `seq` is durable. The numbers rise, and most are skipped, because one sync
-    /// covers many batches.
+    /// Reports that every batch up to `seq` is durable. The numbers rise, and most are skipped, because one sync covers
+    /// many batches.
     fn synced(&self, seq: WriteSeq);
 
     /// A chunk write ended. `Ok`: the chunk is durable. `Err`: no read can find anything of it.
     fn chunk_written(&self, token: ChunkToken, result: Result<(), ChunkWriteError>);
 
-    /// A chunk read ended. `None`: there is no such chunk on this disk. Empty: the range is beyond
-    /// the chunk's end.
+    /// Reports the result of a chunk read. `None` means that this disk has no such chunk, and empty bytes that the
+    /// range is beyond the chunk's end.
     fn chunk_read(&self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>);
 
-    /// Offers a client's read before the engine queues it. `true`: the receiver carries it out itself, which
-    /// lets it take a cached range without waiting for a thread of the engine.
+    /// Offers a client's chunk read to the receiver before the engine queues it. By returning `true` the receiver takes
+    /// the read over, so that it can serve a cached range without waiting for a thread of the engine.
     ///
-    /// Unlike the others, this method is called from within `Storage::read_chunk`, so it must neither
+    /// Unlike the completion callbacks, this method is called from within `Storage::read_chunk`, so it must neither
     /// lock the node nor wait.
     fn take_chunk_read(&self, _token: ChunkToken, _range: ChunkSlice) -> bool {
         false
@@ -59,7 +59,8 @@ pub trait Completions: Send + Sync {
     /// A read of a piece ended. `None`: there is no such piece on this disk.
     fn piece_read(&self, token: ChunkToken, result: Result<Option<Box<PieceSlice>>, ReadError>);
 
-    /// Like [`Self::take_chunk_read`], from within `Storage::read_piece`.
+    /// Offers a client's read of a piece to the receiver, from within `Storage::read_piece`. See
+    /// [`Self::take_chunk_read`].
     fn take_piece_read(&self, _token: ChunkToken, _range: PieceRange) -> bool {
         false
     }
@@ -68,7 +69,7 @@ pub trait Completions: Send + Sync {
     /// once a later batch is durable. `Err`: some may be left.
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>);
 
-    /// A step of a scrub ended. Only a receiver that asks for scrubs needs this.
+    /// Reports the findings of one step of a scrub. Only a receiver that requests scrubs needs to implement it.
     fn chunks_scrubbed(&self, _token: ChunkToken, _found: ScrubFindings) {}
 
     /// A sync or a journal write failed, or the watchdog has given up on the disk, which can happen during
@@ -86,20 +87,21 @@ pub struct StoreFailure {
     pub doing: &'static str,
     /// The error of the operating system or of the storage engine.
     pub cause: String,
-    /// The next start would fail in the same way until somebody has repaired the cause.
+    /// Whether the next start would fail in the same way until somebody has repaired the cause.
     pub comes_again: bool,
-    /// The disk is full, or was in this run. A start may succeed once there is room.
+    /// Whether the disk is full, or was full earlier in this run. A start may succeed once there is room.
     pub is_disk_full: bool,
-    /// This very operation found no room. Unlike `is_disk_full`, that also holds for a lack of inodes, and does not
-    /// hold for an I/O error on a disk that was full earlier.
+    /// Whether the failed operation itself ran out of space. Unlike `is_disk_full`, this also holds for a lack of
+    /// inodes, and does not hold for an I/O error on a disk that was full earlier.
     pub found_no_room: bool,
-    /// A disk operation has not returned (rule K3). Whatever touches the disk may block for ever, and so may
-    /// dropping the engine.
+    /// Whether a disk operation hangs (rule K3). Whatever touches the disk may then block for ever, and so may dropping
+    /// the engine.
     pub is_hung: bool,
 }
 
 impl StoreFailure {
-    /// A failure that need not repeat after a restart. An `io::Error` goes to [`Self::of_io`], which keeps its kind.
+    /// A failure that need not repeat after a restart. For an `io::Error` use [`Self::of_io`], which recognises a full
+    /// disk.
     pub(crate) fn once(doing: &'static str, cause: &dyn fmt::Display) -> Self {
         Self {
             doing,
@@ -111,7 +113,7 @@ impl StoreFailure {
         }
     }
 
-    /// Like [`Self::once`], for an error of the operating system.
+    /// A failure from an error of the operating system. Like [`Self::once`], but records whether the disk had no room.
     pub(crate) fn of_io(doing: &'static str, error: &io::Error) -> Self {
         Self {
             found_no_room: matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded),
@@ -119,7 +121,8 @@ impl StoreFailure {
         }
     }
 
-    /// Keeps the kind of a full disk, by which `OpenError` tells it from a dead one.
+    /// Converts the failure into an `io::Error`. A full disk keeps its error kind, so that `OpenError` can distinguish
+    /// it from a dead one.
     pub(crate) fn into_io(self) -> io::Error {
         if self.found_no_room {
             io::Error::new(io::ErrorKind::StorageFull, self)
@@ -128,7 +131,7 @@ impl StoreFailure {
         }
     }
 
-    /// What the operator should do.
+    /// Advice for the operator on how to recover from this failure.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         if self.comes_again {

@@ -45,7 +45,8 @@ pub enum StoreFormat {
     First = 1,
     /// The store may hold rows of versions, which earlier releases would misread (rule V12).
     Versions = 2,
-    /// It may also hold fragments. Earlier releases would take one for a torn tail, and cut it off (rule E10).
+    /// The store may also hold erasure-coded fragments. Earlier releases would mistake one for a torn write, and
+    /// truncate it (rule E10).
     Fragments = 3,
 }
 
@@ -64,8 +65,8 @@ impl StoreFormat {
 pub(crate) const NEXT_ROWS: &str = "rows.next";
 /// Added to the number in `FORMAT` while the rows lie on a metadata device, so that earlier releases refuse the store.
 const SPLIT_FORMAT_OFFSET: u32 = 100;
-/// Damage cannot lengthen the number in `FORMAT`. No release uses these others of one and three digits, so a flipped
-/// bit never looks like a later release (rule R3).
+/// Numbers that no release writes into `FORMAT`, and that count as corruption. Damage cannot lengthen the number, and
+/// these are all unused ones of one or three digits, so a flipped bit never looks like a later release (rule R3).
 const UNUSED_NUMBERS: [RangeInclusive<u32>; 3] = [4..=9, 100..=100, 104..=999];
 const _: () = assert!(matches!(StoreFormat::NEWEST as u32, 3 | 1000..));
 const FORMAT_PREFIX: &str = "holdfast-store ";
@@ -82,20 +83,20 @@ pub fn store_exists(root: &Path) -> bool {
 #[derive(Debug)]
 pub(crate) struct DataDir {
     root: PathBuf,
-    /// The directory that contains `rows`.
+    /// The parent of the `rows` directory: the data directory, or a directory on the metadata device.
     pub rows_home: PathBuf,
     /// Whether `FORMAT` says, or will say, that the rows lie on a metadata device.
     is_split: bool,
-    /// Whether `FORMAT` was missing. Only then may the stores inside be empty or incomplete.
+    /// Whether `FORMAT` was missing. Only in such a new directory may the rows and segments be empty or incomplete.
     pub is_new: bool,
-    /// The format at the time of the open.
+    /// The store's format number when the directory was opened.
     format: u32,
-    /// The lock lasts as long as this file is open.
+    /// The file `LOCK`. The data directory stays locked as long as it is open.
     lock: Arc<File>,
 }
 
 impl DataDir {
-    /// Locks the directory, and creates it if it is missing.
+    /// Locks the data directory, and creates it if it is missing.
     pub(crate) fn open(disk: &Disk, root: &Path) -> Result<Self, OpenError> {
         make_root(disk, root)
             .and_then(|()| root.join("FORMAT").try_exists())
@@ -114,7 +115,7 @@ impl DataDir {
         })
     }
 
-    /// Requires `rows` and `segments`, or creates them in a new store.
+    /// Checks that the subdirectories `rows` and `segments` exist, or creates them in a new store.
     pub(crate) fn check_subdirectories(&self, disk: &Disk) -> Result<(), OpenError> {
         for directory in [self.rows(), self.segments()] {
             match fs::metadata(&directory) {
@@ -157,8 +158,8 @@ impl DataDir {
         Arc::clone(&self.lock)
     }
 
-    /// Makes the directory durable. If it is new, also writes `FORMAT`: by now the stores inside
-    /// were opened and found empty.
+    /// Syncs the data directory. In a new one, first writes `FORMAT`; the caller must have opened the rows and
+    /// segments, and found them empty.
     pub(crate) fn finish(&mut self, disk: &Disk) -> Result<(), OpenError> {
         let written = if self.is_new {
             write_format(disk, &self.root, StoreFormat::First, self.is_split)
@@ -208,9 +209,9 @@ pub(crate) struct FormatFile {
     disk: Disk,
     root: PathBuf,
     is_split: bool,
-    /// The format that is durable.
+    /// The format number that is durable in `FORMAT`.
     number: AtomicU32,
-    /// Writers of rows and of fragments may raise the format at the same time.
+    /// Serialises changes of the format, which writers of rows and of fragments may request concurrently.
     raising: Mutex<()>,
 }
 
@@ -219,7 +220,7 @@ impl FormatFile {
         StoreFormat::of_number(self.number.load(Ordering::Acquire))
     }
 
-    /// Gives the store this format durably, unless it has it or a later one.
+    /// Durably raises the store's format to `format`, unless it is that high already.
     pub(crate) fn raise(&self, format: StoreFormat) -> io::Result<()> {
         if self.get() >= format {
             return Ok(());
@@ -239,7 +240,7 @@ impl FormatFile {
     }
 }
 
-/// The caller must sync the directory.
+/// Replaces the file `FORMAT` atomically. The caller must sync the directory.
 pub(crate) fn write_format(disk: &Disk, root: &Path, format: StoreFormat, is_split: bool) -> io::Result<()> {
     let number = format as u32 + format_offset(is_split);
     disk.replace(&root.join("FORMAT"), &format!("{FORMAT_PREFIX}{number}\n"))
@@ -283,7 +284,7 @@ fn is_all_zeros(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Creates the directory and the missing ones above it.
+/// Creates the data directory and its missing ancestors.
 fn make_root(disk: &Disk, root: &Path) -> io::Result<()> {
     match fs::metadata(root) {
         Ok(found) if found.is_dir() => return Ok(()),
@@ -297,7 +298,7 @@ fn make_root(disk: &Disk, root: &Path) -> io::Result<()> {
     };
     make_root(disk, parent)?;
     match disk.create_dir(root) {
-        // Another process was faster. The lock decides between the two.
+        // Another process has just created the directory. The lock decides which process gets to use it.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }
@@ -334,8 +335,8 @@ pub(crate) fn read_known_format(root: &Path) -> Result<Option<(StoreFormat, bool
     Ok(Some((StoreFormat::of_number(found), is_split)))
 }
 
-/// Creates `FORMAT` and `segments` again if a store with data has lost them, and returns their paths. Neither holds
-/// rows. The newest format is never wrong: it only keeps earlier releases from starting.
+/// Recreates `FORMAT` and `segments` if a store with data has lost them, and returns their paths. Neither holds rows.
+/// Writes the newest format, which is always safe: it only keeps earlier releases from starting.
 pub(crate) fn restore_frame(disk: &Disk, root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut restored = Vec::new();
     if matches!(read_format(root), Ok(None) | Err(OpenError::Damaged { .. })) {

@@ -22,25 +22,25 @@ use crate::watchdog::Watchdog;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum WhichSync {
-    /// The journal of the row store: before batches are reported as durable, and before a start
-    /// reads it.
+    /// The sync of the row store's journal, before batches are reported as durable, and before a start reads it.
     Journal,
-    /// A segment, before the chunks appended to it are reported as durable.
+    /// The sync of a segment, before the chunks appended to it are reported as durable.
     SegmentData,
-    /// An unsealed segment, before a start reads it. The start adds complete chunks to the index
-    /// even if they were never reported, and a later write of such a chunk succeeds at once.
+    /// The sync of an unsealed segment, before a start reads it. The start indexes complete chunks even if they were
+    /// never reported, and a later write of such a chunk succeeds at once.
     RecoveredSegment,
-    /// Segments with removed records, before their index entries are removed. Otherwise a start
-    /// would restore the chunks.
+    /// The sync of segments with erased records, before their index entries are removed. Without it, a start could
+    /// restore the chunks.
     DeadRecords,
-    /// The directory of the segments, before the first chunk in a new segment is reported.
+    /// The sync of the segments' directory, before the first chunk in a new segment is reported as durable.
     SegmentDirectory,
-    /// The format file, before it is renamed. Also the files that tie rows to a metadata device, or move there,
-    /// and the mark of the journal at a start and a stop.
+    /// The sync of the format file, before it is renamed into place. Also covers the files that tie rows to a metadata
+    /// device or move there, and the journal's mark file at a start and a stop.
     FormatData,
-    /// The data directory with the format file and the subdirectories, before it is used.
+    /// The sync of the data directory, which makes the names of the format file and the subdirectories durable before
+    /// use.
     Root,
-    /// The directories above a new data directory, before it is used.
+    /// The sync of the directories above a new data directory, before it is used.
     Parent,
 }
 
@@ -57,7 +57,7 @@ impl WhichSync {
         Self::Parent,
     ];
 
-    /// The words for this sync in a failure.
+    /// Describes this sync for an error message, as in "syncing the journal".
     const fn doing(self) -> &'static str {
         match self {
             Self::Journal => "syncing the journal",
@@ -68,9 +68,8 @@ impl WhichSync {
         }
     }
 
-    /// Whether a running store repeats this sync, so that `unsafe_no_sync` omits it. The others
-    /// happen once, when the store is opened: omitting them would save nothing, and could make the
-    /// directory unusable.
+    /// Whether this sync recurs while the store runs, so that `unsafe_no_sync` omits it. All other syncs happen once,
+    /// when the store is opened: omitting them would save nothing, and could make the directory unusable.
     fn is_of_writes(self) -> bool {
         match self {
             Self::Journal | Self::SegmentData | Self::DeadRecords | Self::SegmentDirectory => true,
@@ -79,19 +78,18 @@ impl WhichSync {
     }
 }
 
-/// Learns of every new name and every sync, so that a test can compute what a power cut would
-/// leave.
+/// Is notified of every file creation, rename and sync, so that a test can compute what a power cut would leave.
 #[cfg(feature = "planted")]
 pub trait Observer: Send + Sync {
     fn created(&self, path: &Path);
     fn renamed(&self, from: &Path, to: &Path);
     /// A sync of this file or directory begins. It covers everything written before.
     fn sync_begins(&self, path: &Path);
-    /// That sync succeeded.
+    /// The sync of this file or directory has succeeded.
     fn sync_ended(&self, path: &Path);
 }
 
-/// An observer for [`crate::Options`].
+/// A cloneable [`Observer`] of file operations, which tests put into [`crate::Options`].
 #[cfg(feature = "planted")]
 #[derive(Clone)]
 pub struct SharedObserver(pub Arc<dyn Observer>);
@@ -103,15 +101,16 @@ impl std::fmt::Debug for SharedObserver {
     }
 }
 
-/// Access to files. Cheap to clone.
+/// The handle through which the store creates, renames and syncs files. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Disk {
     pub(crate) unsafe_no_sync: bool,
     pub(crate) watchdog: Watchdog,
-    /// The queues of the disks that hold the segments and the rows, which are usually the same.
+    /// The I/O queue of the disk that holds the segments. `row_queue` is that of the rows' disk, which is usually the
+    /// same.
     pub(crate) queue: Arc<DiskQueue>,
     pub(crate) row_queue: Arc<DiskQueue>,
-    /// Set by each sync of new or removed records, for the module `metadata::generation`.
+    /// Set by each sync of a segment, so that the module `metadata::generation` learns that the data disk has changed.
     pub(crate) have_segments_changed: Arc<AtomicBool>,
     #[cfg(feature = "planted")]
     pub(crate) skip_sync: Option<WhichSync>,
@@ -165,13 +164,13 @@ impl Disk {
         }
     }
 
-    /// Makes the names on the way to a new directory durable.
+    /// Syncs all ancestors of a new directory, so that its path survives a power cut.
     pub(crate) fn sync_ancestors(&self, path: &Path) -> io::Result<()> {
         for directory in fs::canonicalize(path)?.ancestors().skip(1) {
             match self.sync_dir(WhichSync::Parent, directory) {
-                // This process cannot have created it.
+                // Stops at a directory that this process may not read, because it cannot have created that one.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
-                // The file system cannot sync a directory (proc, some mounts).
+                // Ignores file systems that cannot sync a directory (proc, some mounts).
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
                 other => other?,
             }
@@ -192,7 +191,7 @@ impl Disk {
     /// reader takes them for stored, and the next sync succeeds because nothing is left to write.
     pub(crate) fn drop_page_cache(&self, which: WhichSync, path: &Path, file: &File) -> io::Result<()> {
         self.sync_data(which, path, file)?;
-        // If the kernel cannot drop the pages, there is nothing else to read.
+        // Ignores a failure: if the kernel cannot drop the cached pages, they are all that the start can read.
         let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
         Ok(())
     }

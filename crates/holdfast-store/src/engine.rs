@@ -52,10 +52,10 @@ use crate::sync::Syncer;
 use crate::watchdog::WatchdogOwner;
 use crate::write_queue::QueuedChange;
 
-/// The durable state of a node. Clones share it.
+/// The storage engine, which holds the durable state of a node. Clones share that state.
 #[derive(Clone)]
 pub struct Engine {
-    // Dropped first, so that the threads end before what they use.
+    // Declared first and so dropped first: the threads must end before the state that they use.
     threads: Arc<Threads>,
     shared: Arc<Shared>,
 }
@@ -72,7 +72,7 @@ struct Shared {
     rows_directory: PathBuf,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
-    /// Only with a metadata device.
+    /// The generation counter that pairs the data disk with its metadata device. `None` without such a device.
     generation: Option<Arc<Generation>>,
     distrusts_page_cache: bool,
     /// The threads that load rows.
@@ -81,15 +81,15 @@ struct Shared {
     blocking_reads: AtomicU64,
 }
 
-/// Counters for operators.
+/// The storage engine's counters, for operators.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Statistics {
-    /// Batches per sync show how well commits are grouped.
+    /// The number of journal syncs. `batches` divided by it shows how well commits are grouped.
     pub journal_syncs: u64,
     pub batches: u64,
     /// Writes that had to wait for flushes or compactions. Should be 0; an alarm watches it.
     pub write_stalls: u64,
-    /// Loads of rows that were in no cache.
+    /// Loads of rows that missed the caches and went to the disk.
     pub loads_from_disk: u64,
     /// Reads of rows that waited for the disk while they held the core's lock. Should stay near 0.
     pub blocking_reads: u64,
@@ -99,7 +99,7 @@ pub struct Statistics {
     pub background_yielded: Duration,
     pub cache_used_bytes: u64,
     pub cache_size_bytes: u64,
-    /// About how much of the disk deleted rows and small bodies still take. It lags by seconds.
+    /// Estimated bytes that deleted rows and small bodies still occupy on the disk. The estimate lags by seconds.
     pub dead_bytes: u64,
 }
 
@@ -130,7 +130,7 @@ impl Engine {
         data_dir.finish(&disk)?;
         let of_rows = |error| OpenError::from_io(&data_dir.rows(), error);
         let tail = recover_chunks(&disk, &files, &rows, options, has_failed_before)?;
-        // This syncs the journal, after which the offsets of dropped pieces may be reused.
+        // Opening the journal syncs it. Only after that sync may the offsets of dropped pieces be reused.
         let journal = MarkedJournal::open(&disk, &data_dir.rows(), &rows).map_err(of_rows)?;
 
         let space = free_space(&data_dir, options, Arc::clone(&rows), metadata_ballast);
@@ -203,13 +203,14 @@ impl Engine {
         }
     }
 
-    /// Like [`Self::read_cached`], for any piece. A read that wants the checksums is a miss.
+    /// Reads a range of any piece on this thread if it is cached, like [`Self::read_cached`]. A read that wants the
+    /// checksums is always a miss.
     #[must_use]
     pub fn read_piece_cached(&self, range: PieceRange) -> CachedRead<PieceSlice> {
         self.shared.reader.read_cached(range)
     }
 
-    /// Like [`Storage::read_chunk`], but the result goes to `on_read` and not to the completions.
+    /// Reads a range of a chunk on the thread pool like [`Storage::read_chunk`], but passes the result to `on_read`.
     pub fn read_in_background(
         &self,
         range: ChunkSlice,
@@ -220,7 +221,7 @@ impl Engine {
         });
     }
 
-    /// Like [`Storage::read_piece`], but the result goes to `on_read` and not to the completions.
+    /// Reads a range of a piece on the thread pool like [`Storage::read_piece`], but passes the result to `on_read`.
     pub fn read_piece_in_background(
         &self,
         range: PieceRange,
@@ -237,7 +238,8 @@ impl Engine {
         if_cached(|| self.load(load))
     }
 
-    /// A load that panics loads nothing. Its step then meets the same panic, which stops the node.
+    /// Loads the rows for a step of the core. If the load panics, no rows are loaded; the step then meets the same
+    /// panic, which stops the node.
     fn load(&self, load: &Load) -> LoadedRows {
         unless_panicked(|| LoadedRows::read(self, load)).unwrap_or_default()
     }
@@ -251,7 +253,7 @@ impl Engine {
         on_loaded: impl FnOnce(Result<LoadedRows, ReadError>) + Send + 'static,
     ) {
         self.shared.loads_from_disk.fetch_add(1, Ordering::Relaxed);
-        // A load that waits must not keep the engine open.
+        // Holds only weak references, so that a queued load does not keep the engine open.
         let (threads, shared) = (Arc::downgrade(&self.threads), Arc::downgrade(&self.shared));
         let queue = Arc::clone(&self.shared.disk.row_queue);
         self.shared.loaders.submit(class, move |admitted| {
@@ -275,23 +277,23 @@ impl Engine {
         self.shared.blocking_reads.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Queues a batch. It cannot be read from the engine before [`Self::write_out`].
+    /// Queues a batch of row changes. Reads of the engine do not see it before [`Self::write_out`].
     pub(crate) fn enqueue(&self, changes: impl Iterator<Item = QueuedChange>) -> WriteSeq {
         self.shared.syncer.queue.push(changes)
     }
 
-    /// The last batch that the kernel has, and that reads of the engine see.
+    /// The last batch that has been written to the kernel, and that reads of the engine see.
     pub(crate) fn written(&self) -> WriteSeq {
         self.shared.syncer.queue.written()
     }
 
-    /// Hands the queued batches up to this one to the kernel, so that a killed process cannot lose them.
-    /// Whether that has failed, [`Self::has_failed`] says.
+    /// Writes the queued batches up to `up_to` to the kernel, so that a killed process cannot lose them. Check
+    /// [`Self::has_failed`] for errors.
     pub fn write_out(&self, up_to: WriteSeq) {
         self.shared.syncer.write_out(up_to, &self.shared.rows);
     }
 
-    /// Has the queued batches up to this one written and synced in the background.
+    /// Asks the sync thread to write and sync the queued batches up to `up_to`.
     pub fn sync_soon(&self, up_to: WriteSeq) {
         self.shared.syncer.request(up_to);
     }
@@ -304,7 +306,7 @@ impl Engine {
         }
     }
 
-    /// Counters since the store was opened.
+    /// The engine's counters since the store was opened.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         let (readers, queue) = (&self.shared.reader.pool, &self.shared.disk.queue);
@@ -336,14 +338,14 @@ impl Engine {
         self.threads.watchdog.0.longest_wait()
     }
 
-    /// The format that the store has durably.
+    /// The store's on-disk format, as durably recorded in `FORMAT`.
     #[must_use]
     pub fn format(&self) -> StoreFormat {
         self.shared.syncer.format.get()
     }
 
-    /// Keeps releases that do not know this format from starting on the store. It waits for the disk, unless the
-    /// store has the format already. The store does this itself before it writes anything that needs the format.
+    /// Raises the store's format, so that releases that do not know it refuse to start. Waits for the disk, unless the
+    /// store has the format already. The store calls this itself before it writes anything that needs the format.
     pub fn raise_format(&self, format: StoreFormat) -> Result<(), StoreFailure> {
         let syncer = &self.shared.syncer;
         syncer
@@ -360,24 +362,26 @@ impl Engine {
     /// Clears the marker of lost writes. Call this when everything that follows from the loss is
     /// durable.
     pub fn forget_loss(&self) {
-        // A failure in this run concerns the next start.
+        // Keeps the marker if this run has failed too, because the next start must learn of that failure.
         if !self.shared.syncer.has_failed() {
             self.shared.loss.clear();
         }
     }
 
-    /// Call this after the last sync of a run: the next open then notices an earlier copy of the data disk or of the
-    /// metadata device (rule K7), and any damage to the journal (rule R1). It waits for both.
+    /// Records a clean stop, so that the next open notices an outdated copy of the data disk or of the metadata device
+    /// (rule K7), and any damage to the journal (rule R1). Call it after the last sync of a run. It waits for both
+    /// devices.
     pub fn mark_end(&self) {
-        // The kernel writes the mark soon in any case, so a failure only leaves it as after a killed process.
+        // Ignores a failed sync of the journal's mark: the kernel writes it soon anyway, just as after a killed
+        // process.
         let _ = sync_mark(&self.shared.disk, &self.shared.rows_directory);
         if let Some(generation) = &self.shared.generation {
             generation.raise_or_warn();
         }
     }
 
-    /// Releases the memory that only makes answers faster. Call this when the node is idle, and
-    /// then have the allocator return the memory to the system. Blocks while it frees every cached block.
+    /// Releases the engine's caches and buffers. Call this when the node is idle, and then have the allocator return
+    /// the memory to the system. Blocks while it frees every cached block.
     pub fn enter_idle(&self) {
         self.shared.rows.empty_cache();
         self.shared.appender.enter_idle();
@@ -385,7 +389,8 @@ impl Engine {
         self.shared.loaders.enter_idle();
     }
 
-    /// [`Statistics::dead_bytes`] without its lag. Blocks while it walks the memtables.
+    /// Measures the space of deleted rows now, where [`Statistics::dead_bytes`] lags. Blocks while it walks the
+    /// memtables.
     #[must_use]
     pub fn measure_dead_bytes(&self) -> u64 {
         let reclaimer = &self.shared.syncer.reclaimer;
@@ -398,7 +403,7 @@ impl Engine {
         self.shared.syncer.reclaimer.request();
     }
 
-    /// How full the disk is. `None`: the system does not say.
+    /// The disk's used and total bytes, or `None` if the operating system does not report them.
     #[must_use]
     pub fn disk_bytes(&self) -> Option<DiskBytes> {
         self.shared.space.disk_bytes()
@@ -510,7 +515,7 @@ impl Storage for Engine {
     fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest) {
         let (scrubber, queue) = (Arc::clone(&self.shared.scrubber), Arc::clone(&self.shared.disk.queue));
         let completions = Arc::clone(&self.shared.completions);
-        // The core asks for one step at a time, so the pool refuses none.
+        // Ignores the pool's admission result: the core requests one scrub step at a time, so the pool refuses none.
         self.shared.scrubs.submit(DiskClass::Background, move |_| {
             let found = queue.run(DiskClass::Background, Lane::Scrub, || scrubber.step(request));
             completions.chunks_scrubbed(token, found);
@@ -540,7 +545,8 @@ impl Storage for Engine {
 struct Threads {
     shared: Arc<Shared>,
     handles: Vec<JoinHandle<()>>,
-    /// Dropped after the threads have ended, so that it also watches their last sync.
+    /// The watchdog for hung disk operations. It is dropped after the threads have ended, so that it also watches their
+    /// last sync.
     watchdog: WatchdogOwner,
 }
 
@@ -576,12 +582,12 @@ impl Drop for Threads {
         self.shared.syncer.stop();
         let own = thread::current().id();
         for handle in self.handles.drain(..) {
-            // A callback on this thread may have dropped the last clone. The thread ends when the
-            // callback returns.
+            // Does not join the current thread, on which a callback may have dropped the engine's last clone. That
+            // thread ends when the callback returns.
             if handle.thread().id() == own {
                 continue;
             }
-            // Nothing can be learned from a thread that panicked.
+            // Ignores a panic of the joined thread, because the engine is closing and can learn nothing from it.
             let _ = handle.join();
         }
     }

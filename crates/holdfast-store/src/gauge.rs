@@ -1,4 +1,4 @@
-//! Tells operators how full the disk is, and how much of that is the store's.
+//! Measures for operators how full the disk is, and how much of it the store uses.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -9,20 +9,20 @@ use crate::space::{DiskBytes, FreeSpace};
 /// The unit of `st_blocks`.
 pub(crate) const BLOCK_BYTES: u64 = 512;
 
-/// Measures the disk of an engine, and cannot change what it stores.
+/// A read-only handle that measures the disk usage of an engine.
 pub struct DiskGauge {
     pub(crate) rows: Arc<RowStore>,
     pub(crate) space: Arc<FreeSpace>,
 }
 
 impl DiskGauge {
-    /// `None`: the system does not say.
+    /// The disk's used and total bytes, or `None` if the operating system does not report them.
     #[must_use]
     pub fn disk_bytes(&self) -> Option<DiskBytes> {
         self.space.disk_bytes()
     }
 
-    /// The space of the metadata device, and whether it refuses new data. `None`: the store has none.
+    /// The space of the metadata device, and whether it refuses new data. `None` if the store has no metadata device.
     #[must_use]
     pub fn metadata_device(&self) -> Option<(DiskBytes, bool)> {
         let device = self.space.metadata.as_ref()?;
@@ -30,20 +30,20 @@ impl DiskGauge {
         Some((device.disk_bytes().unwrap_or(unknown), device.is_full()))
     }
 
-    /// Stores on one file system of a machine have the same device.
+    /// The device number of the store's file system. Stores that share a file system have the same number.
     #[must_use]
     pub fn device(&self) -> Option<u64> {
         self.space.device
     }
 
-    /// Whether new data is refused.
+    /// Whether the store refuses new data for lack of space.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.space.is_full()
     }
 
-    /// The size of rows and chunks, without the holes of removed chunks. Blocks, because it
-    /// reads the metadata of every segment file.
+    /// The bytes that rows and chunks occupy, without the holes of removed chunks. The call blocks, because it reads
+    /// the metadata of every segment file.
     #[must_use]
     pub fn stored_bytes(&self) -> Option<u64> {
         let segments = std::fs::read_dir(&self.space.path).ok()?;

@@ -32,7 +32,7 @@ use rustix::io::Errno;
 
 use crate::disk::{Disk, WhichSync};
 
-/// The last journal file that has data.
+/// Our own descriptor of the last journal file that has data.
 #[derive(Debug)]
 pub(crate) struct Journal {
     disk: Disk,
@@ -68,7 +68,7 @@ impl Journal {
         self.sync_file()
     }
 
-    /// Continues with the last file that has data. Returns whether that is another one.
+    /// Switches to the last journal file that has data. Returns whether the file has changed.
     pub(crate) fn catch_up(&mut self) -> io::Result<bool> {
         let before = self.number;
         while self.move_on()? {}
@@ -84,12 +84,12 @@ impl Journal {
         used_bytes(&self.file)
     }
 
-    /// The sequence number of the first batch in the present file. `None`: it has none yet.
+    /// The sequence number of the first batch in the current journal file, or `None` if it has no batch yet.
     pub(crate) fn first_seqno(&self) -> io::Result<Option<u64>> {
         first_seqno(&self.file)
     }
 
-    /// Continues with the next file, if that has data.
+    /// Switches to the next journal file, if that has data. Returns whether the caller should try again.
     fn move_on(&mut self) -> io::Result<bool> {
         let path = file_path(&self.directory, self.number + 1);
         match File::open(&path) {
@@ -105,14 +105,15 @@ impl Journal {
         }
     }
 
-    /// fjall removes journal files once their rows are in tables, oldest first. If this file is
-    /// gone, the next ones may be gone as well.
+    /// Skips the numbers of removed journal files, and returns whether it skipped any. fjall removes the files oldest
+    /// first once their rows are in tables, so if the current file is gone, the next ones may be gone as well.
     fn skip_removed(&mut self) -> io::Result<bool> {
         if self.file.metadata()?.nlink() > 0 {
             return Ok(false);
         }
         let later = numbers(&self.directory)?.into_iter().find(|later| *later > self.number);
-        // fjall would go on writing to a file without a name, and the next start would lack those batches.
+        // Fails if the last journal file was deleted: fjall would go on writing to it, and the next start would lack
+        // those batches.
         let later = later.ok_or_else(|| io::Error::other("its file was removed or replaced"))?;
         let skips = later > self.number + 1;
         self.number = later - 1;
@@ -120,14 +121,14 @@ impl Journal {
     }
 }
 
-/// The sequence number of the first batch in a journal file. A file is created full of zeros, which begin no batch.
+/// The sequence number of the first batch in a journal file, or `None` for a new file, which is full of zeros.
 pub(crate) fn first_seqno(file: &File) -> io::Result<Option<u64>> {
     let mut start = [0; batch::START_BYTES];
     let length = file.read_at(&mut start, 0)?;
     Ok(batch::seqno_of(&start[..length]))
 }
 
-/// The end of the last byte of a journal file that is not zero. A batch ends with such a byte.
+/// The used length of a journal file: the offset after its last non-zero byte. Every batch ends with a non-zero byte.
 pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
     static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
     let (mut end, mut buffer) = (data_end(file)?, vec![0; ZEROS.len()]);
@@ -135,7 +136,7 @@ pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
         let begin = end.saturating_sub(ZEROS.len() as u64);
         let step = &mut buffer[..(end - begin) as usize];
         file.read_exact_at(step, begin)?;
-        // Slices are compared by `memcmp`, which is much faster than a search.
+        // Compares the block with zeros before it searches, because `memcmp` is much faster than a search.
         if !ZEROS.starts_with(step) {
             return Ok(begin + step.iter().rposition(|byte| *byte != 0).map_or(0, |at| at as u64 + 1));
         }
@@ -144,15 +145,15 @@ pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Where the hole at the end of a file begins, so that a start need not read 64 MiB of zeros. Moves the file's offset
-/// to its beginning.
+/// The offset at which the hole at the end of a file begins, so that a start need not read 64 MiB of zeros. Rewinds the
+/// file.
 pub(crate) fn data_end(file: &File) -> io::Result<u64> {
     let mut end = 0;
     let end = loop {
         match seek(file, SeekFrom::Data(end)).and_then(|data| seek(file, SeekFrom::Hole(data))) {
             Ok(hole) => end = hole,
             Err(Errno::NXIO) => break end,
-            // The file system does not tell its holes.
+            // Uses the whole length if the file system does not report holes.
             Err(_) => break file.metadata()?.len(),
         }
     };

@@ -1,18 +1,19 @@
-//! The engine as the core sees it while it holds its lock: writes, and reads of loaded rows, touch only memory.
+//! A write buffer in front of the engine: while the core holds its lock, its writes and its reads of preloaded rows
+//! touch only memory.
 //!
-//! A write is queued, and reaches fjall after the lock is released, together with all others that wait
-//! ([`Engine::write_out`]). A read looks in three places: the recent writes, the rows that were loaded for
-//! this step, and at last the engine.
+//! A write is queued, and reaches fjall after the lock is released, together with all other queued writes
+//! ([`Engine::write_out`]). A read checks the recent writes first, then the rows that were loaded for the current step,
+//! and last the engine.
 //!
-//! **Invariant**: a read returns what it would if each write had gone straight to the engine. A load
-//! sees at least the batches that the engine had when it began, and all later ones are among the recent
-//! writes. If those were forgotten meanwhile, the loaded rows are dropped. An I/O error during the load is
-//! returned to the step without a retry, because a failing read can block for seconds.
+//! **Invariant**: a read returns what it would if each write had gone straight to the engine. A load sees at least the
+//! batches that the engine had when it began, and all later batches are among the recent writes. If those were evicted
+//! meanwhile, the loaded rows are dropped. An I/O error during the load is returned to the step without a retry,
+//! because a failing read can block for seconds.
 //!
-//! **Weak**: a scan of a range that has changed since its load writes the queue out, and reads the engine.
-//! Such a read may wait for the disk. Its blocks are nearly always cached, because the load has just read
-//! them. [`Statistics::blocking_reads`](crate::Statistics) counts those that were not. A scan that seeks past
-//! the position where its load failed also reads the engine, and may meet the same bad block.
+//! **Weak**: a scan of a range that has changed since its load writes the queue out, and reads the engine. Such a read
+//! may wait for the disk. Its blocks are nearly always cached, because the load has just read them.
+//! [`Statistics::blocking_reads`](crate::Statistics) counts those that were not. A scan that seeks past the position
+//! where its load failed also reads the engine, and may meet the same bad block.
 
 mod recent;
 #[cfg(test)]
@@ -35,26 +36,26 @@ use crate::nowait::{has_missed, if_cached, may_wait};
 use crate::rows::KeyspaceId;
 use recent::RecentWrites;
 
-/// Bytes of recent writes that are kept for the sake of slow loads.
+/// Most bytes of writes that stay in memory after the engine has them, because a slow load may have missed them.
 const RECENT_BYTES_MAX: usize = if cfg!(test) { 256 } else { 8 << 20 };
 
-/// See the module's documentation.
+/// The core's `Storage` on disk. Queues writes, and serves reads from recent writes and preloaded rows.
 pub struct BufferedStore {
     engine: Engine,
     last_write: WriteSeq,
     recent: RecentWrites,
-    /// All rows of [`Space::Meta`] as they were at the start.
+    /// All rows of [`Space::Meta`] as they were when the store was opened.
     meta: LoadedRows,
-    /// For each load under way: the last batch that the engine had when the load began.
+    /// For each running load of rows: the last batch that the engine had when the load began.
     loads: BTreeMap<LoadToken, WriteSeq>,
-    /// The rows for the present step.
+    /// The rows that were preloaded for the core's current step.
     loaded: LoadedRows,
-    /// Those rows include the batches up to this one.
+    /// The last batch that the rows in `loaded` are known to include.
     loaded_with: WriteSeq,
 }
 
 impl BufferedStore {
-    /// From now on, batches must be written through this store only.
+    /// Wraps an engine. Afterwards, all batches must be written through the wrapper.
     #[must_use]
     pub fn new(engine: Engine) -> Self {
         let meta = LoadedRows::read_by(&engine, |loader| {
@@ -71,12 +72,12 @@ impl BufferedStore {
         }
     }
 
-    /// Notes a load that the core has asked for. Its rows must be read after this call.
+    /// Registers a load of rows that the core has requested. The rows must be read after this call.
     pub fn begin_load(&mut self, token: LoadToken) {
         self.loads.insert(token, self.engine.written());
     }
 
-    /// Offers the rows of a load to the next step.
+    /// Makes the rows of a finished load available to the core's next step.
     pub fn end_load(&mut self, token: LoadToken, mut rows: LoadedRows) {
         let Some(begun_at) = self.loads.remove(&token) else {
             return;
@@ -87,7 +88,8 @@ impl BufferedStore {
         (self.loaded, self.loaded_with) = (rows, begun_at);
     }
 
-    /// Ends a step of the core. Returns the rows that were loaded for it, to be freed without the lock.
+    /// Ends a step of the core. Returns the step's preloaded rows, so that the caller frees them outside the core's
+    /// lock.
     pub fn end_step(&mut self) -> LoadedRows {
         let written = self.engine.written();
         let seen_by_all = self.loads.first_key_value().map_or(written, |(_, oldest)| *oldest);
@@ -119,7 +121,7 @@ impl BufferedStore {
         if self.recent.has_changed(space, from, to, self.engine.written()) {
             self.engine.write_out(self.last_write);
         }
-        // After a miss the scan resumes behind the last row that was visited.
+        // After a cache miss the scan runs again, and resumes after the last row that it visited.
         let (mut resume, mut has_stopped) = (from.to_vec(), false);
         self.read_engine(|engine| {
             engine.scan(space, &resume.clone(), to, &mut |key, value| {

@@ -1,5 +1,5 @@
-//! The newest writes of the core, in memory: those that the engine does not have yet, and those that a
-//! load under way may have missed.
+//! The core's newest writes, in memory: those that the engine does not have yet, and those that a running load of rows
+//! may have missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -13,16 +13,16 @@ type Changes = BTreeMap<Bytes, (WriteSeq, Option<Bytes>)>;
 #[derive(Default)]
 pub(super) struct RecentWrites {
     spaces: [Changes; Space::ALL.len()],
-    /// All changes, oldest first, each with its size in bytes.
+    /// All buffered changes of rows, oldest first, each with its size in bytes.
     order: VecDeque<(WriteSeq, Space, Bytes, usize)>,
     bytes: usize,
-    /// Every batch after this one is here.
+    /// The buffer of recent writes holds every batch after this sequence number.
     complete_after: WriteSeq,
 }
 
 impl RecentWrites {
     pub(super) fn insert(&mut self, seq: WriteSeq, space: Space, key: Bytes, value: Option<Bytes>) {
-        // The core's own few rows stay for good, so they need no load.
+        // The few rows of `Space::Meta` are never evicted, so the core can read them without a load.
         if space != Space::Meta {
             let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
             self.bytes += bytes;
@@ -31,12 +31,12 @@ impl RecentWrites {
         self.spaces[space as usize].insert(key, (seq, value));
     }
 
-    /// The newest value of a row. `None`: it has not changed lately.
+    /// The newest value of a row, or `None` if the row is not among the recent writes.
     pub(super) fn get(&self, space: Space, key: &[u8]) -> Option<Option<Bytes>> {
         self.spaces[space as usize].get(key).map(|(_, value)| value.clone())
     }
 
-    /// Whether a row with `from <= key < to` has changed after a batch. The range must not be reversed.
+    /// Whether a row with `from <= key < to` has changed after the batch `after`. The range must not be reversed.
     pub(super) fn has_changed(&self, space: Space, from: &[u8], to: &[u8], after: WriteSeq) -> bool {
         let range = (Bound::Included(from), Bound::Excluded(to));
         self.spaces[space as usize]
@@ -48,7 +48,7 @@ impl RecentWrites {
         self.complete_after
     }
 
-    /// Forgets the oldest changes up to the batch `up_to`, until no more than `bytes_max` are left.
+    /// Evicts the oldest buffered changes, up to the batch `up_to`, until at most `bytes_max` bytes are left.
     pub(super) fn forget(&mut self, up_to: WriteSeq, bytes_max: usize) {
         while let Some((seq, space, key, bytes)) = self
             .order

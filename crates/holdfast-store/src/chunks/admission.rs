@@ -17,11 +17,13 @@ use super::direct::DIRECT_BYTES_MIN;
 /// Bytes that a download reads at a time: enough to make the cost of a request small, few enough that many
 /// downloads fit in memory. Ranges are admitted in this unit.
 pub const RANGE_BYTES: u32 = 1 << 20;
-/// Direct reads of a range before it is admitted. Fewer spare the disk, more spare the processor.
+/// Direct reads of a range before it is admitted to the page cache. A lower value saves disk reads, a higher one saves
+/// CPU.
 const DIRECT_READS: u8 = 2;
-/// The counters take 256 KiB.
+/// Size of the hash table that counts the reads of ranges. It takes 256 KiB.
 const COUNTER_COUNT: usize = 1 << 18;
-/// All counters are cleared after 32 GiB of direct reads, before more than one in eight is in use.
+/// All read counters are cleared after this many direct reads (32 GiB), before more than one counter in eight is in
+/// use.
 const READS_PER_PERIOD: usize = COUNTER_COUNT / 8;
 
 /// Counts the recent reads of each range.
@@ -30,7 +32,7 @@ pub(super) struct CacheAdmission(Mutex<ReadCounts>);
 
 #[derive(Default)]
 struct ReadCounts {
-    /// Empty until the first read.
+    /// Counts of direct reads, indexed by a hash of the range. Allocated at the first read.
     by_range: Vec<u8>,
     total: usize,
 }
@@ -55,7 +57,8 @@ impl CacheAdmission {
 }
 
 fn counter_index(location: &ChunkLocation, from: u32) -> usize {
-    // A download cuts its ranges at offsets in the chunk, and a fragment may begin in the middle of one.
+    // Adds the fragment's offset in its chunk, because a download aligns its ranges to the chunk, and a fragment may
+    // begin in the middle of a range.
     let start = location.piece.run(location.header.length, BLOCK_BYTES).start;
     let from = from.saturating_add(start % RANGE_BYTES);
     let place = location.offset + u64::from(from - from % RANGE_BYTES);

@@ -1,11 +1,11 @@
-//! The thread that appends chunks to segments. It takes everything that waits, writes it, syncs
-//! once, and reports it.
+//! The appender: the thread that appends chunks to segments. It writes all queued chunks as a group, syncs once, and
+//! reports them as durable.
 //!
-//! There is one thread and one open segment, because the disk is the limit. While a sync runs the
-//! next group gathers, so groups grow if the disk gets slower.
+//! There is one thread and one open segment, because the disk is the limit. While a sync runs the next group gathers,
+//! so groups grow if the disk gets slower.
 //!
-//! The thread never waits for a read. Removals, and the check of a chunk that may exist already, run on
-//! pools, and return as jobs ([`order`](super::order)). Background writes wait for their turn in the same way.
+//! The thread never waits for a read. Removals, and the check of a chunk that may exist already, run on thread pools,
+//! and return as jobs ([`order`](super::order)). Background writes wait for their turn at the disk in the same way.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -35,49 +35,49 @@ use crate::rows::{Change, KeyspaceId, RowStore};
 use crate::space::FreeSpace;
 use crate::sync::Syncer;
 
-/// Bytes of bodies written before a sync. With more, the first chunk of a group would wait for the
-/// last one, and the disk would not be faster.
+/// Most bytes of chunks that share one sync. In a larger group the first chunk would wait longer for the last, and the
+/// disk would not be faster.
 const GROUP_BYTES_MAX: usize = 32 << 20;
-/// Bytes of background writes in one turn. A hard disk needs twice the time of their sync for them.
+/// Most bytes of background writes in one turn at the disk. A hard disk takes twice as long to write them as to sync.
 const TURN_BYTES_MAX: usize = 8 << 20;
-/// Removals that run at once. Each keeps the segments of its chunks open.
+/// Most concurrent removals of chunks. Each removal keeps the segment files of its chunks open.
 const REMOVAL_THREADS: usize = 4;
 
-/// The thread does the jobs of each chunk in the given order.
+/// Work for the appender thread. Jobs for the same chunk run in the order in which they were queued.
 #[derive(Debug)]
 enum Job {
     Write(WriteJob),
-    /// A write, after its piece was looked for on the disk.
+    /// A write that returns from the check whether its piece is already on the disk.
     Checked(ChunkToken, VerifiedPiece, WriteStep),
-    /// Background writes whose turn has come.
+    /// Background writes that have been granted a turn at the disk.
     Granted(Vec<(ChunkToken, VerifiedPiece)>, DiskTurn),
     Remove(RemoveJob),
-    /// A removal whose records are gone, or that failed.
+    /// A removal that returns from its thread pool, having erased its records or failed.
     Removed(RemoveJob, Removal),
     /// The engine has become idle.
     Idle,
 }
 
-/// A chunk that was not accepted.
+/// A chunk write that was refused, and the reason.
 type Refusal = (ChunkToken, ChunkWriteError);
 
 #[derive(Debug, Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// Refused at once. The thread reports them, because the engine must not call back from within
-    /// a `Storage` method.
+    /// Writes that were refused because the queue was full. The appender thread reports them, because the engine must
+    /// not call back from within a `Storage` method.
     refused: Vec<Refusal>,
-    /// Background writes that wait for their turn.
+    /// Background writes that wait for their turn at the disk.
     deferred: VecDeque<(ChunkToken, VerifiedPiece)>,
-    /// Bytes of bodies that wait, for each class. All of them are in memory.
+    /// Bytes of queued chunk bodies, which are all in memory, for each `DiskClass`.
     bytes: [usize; 2],
     sleeping: bool,
     stopping: bool,
-    /// Whether the thread has worked since the engine was last idle.
+    /// Whether the appender thread has worked since the engine was last idle.
     worked: bool,
 }
 
-/// Shared between the writers of chunks and the thread that appends them.
+/// The queue and other state that the writers of chunks share with the appender thread.
 pub(crate) struct ChunkAppender {
     queue: Mutex<Queue>,
     wake: Condvar,
@@ -89,7 +89,7 @@ pub(crate) struct ChunkAppender {
     on_idle: fn(),
     checks: ReadPool,
     removals: ReadPool,
-    /// One thread, which waits for the turn of the deferred writes.
+    /// A single thread that waits for a turn at the disk on behalf of the deferred background writes.
     deferrals: ReadPool,
     pub(super) syncer: Arc<Syncer>,
     pub(super) completions: Arc<dyn Completions>,
@@ -102,9 +102,10 @@ pub(crate) struct ChunkAppender {
 struct Group {
     written: Vec<ChunkLocation>,
     tokens: Vec<ChunkToken>,
-    /// The index does not have these chunks yet, so the next job for one of them ends the group.
+    /// The chunks of this unsynced group. The index lacks them yet, so another job for one of them syncs the group
+    /// first.
     places: HashSet<ChunkPlace>,
-    /// The use of the disk by each class, which lasts until the sync has ended.
+    /// The turn at the disk that each `DiskClass` holds until the group's sync has ended.
     turns: [Option<DiskTurn>; 2],
     bytes: usize,
 }
@@ -142,8 +143,7 @@ impl ChunkAppender {
         }
     }
 
-    /// Adds a chunk to the queue, without waiting for the disk. If the queue is full, the
-    /// completions get the error.
+    /// Queues a chunk write without waiting for the disk. If the queue is full, the write completes with `Overloaded`.
     pub(crate) fn push(&self, job: WriteJob) {
         let mut queue = self.queue.lock();
         let class = job.token.class() as usize;
@@ -169,8 +169,8 @@ impl ChunkAppender {
         self.wake_up(&mut queue);
     }
 
-    /// The engine has become idle. If the thread has worked since the last time, it returns the
-    /// memory that its allocator keeps.
+    /// Has the appender thread release the memory that its allocator keeps, if it has worked since the engine was last
+    /// idle.
     pub(crate) fn enter_idle(&self) {
         let mut queue = self.queue.lock();
         if std::mem::take(&mut queue.worked) {
@@ -186,7 +186,7 @@ impl ChunkAppender {
         }
     }
 
-    /// Lets the thread finish its queue and end.
+    /// Asks the appender thread to finish its queue and exit.
     pub(crate) fn stop(&self) {
         self.queue.lock().stopping = true;
         self.wake.notify_all();
@@ -206,7 +206,8 @@ impl ChunkAppender {
                 self.changes.record(token, &[]);
                 self.completions.chunk_written(token, Err(error));
             }
-            // A chunk must not reach the disk before the batches that were written before it, such as its hint.
+            // Writes out the queued batches of rows first, because a chunk must not reach the disk before earlier rows,
+            // such as its hint.
             self.syncer.write_out(self.syncer.queue.last(), &self.rows);
             let mut group = Group::default();
             let done = jobs
@@ -239,7 +240,7 @@ impl ChunkAppender {
         let Some(job) = order.admit(job, &chunks) else {
             return Ok(());
         };
-        // The job must find the pieces that were written before it.
+        // Syncs and indexes the group first, because the job must find the earlier writes of its chunks in the index.
         if chunks.iter().any(|chunk| group.places.contains(chunk)) {
             self.finish(tail, group)?;
         }
@@ -296,7 +297,7 @@ impl ChunkAppender {
             .try_for_each(|job| self.do_job(tail, group, order, job))
     }
 
-    /// Appends a piece that is known to be absent. Any other is checked on a pool first.
+    /// Appends a piece that the cached index shows to be absent. Any other piece is first looked up on a thread pool.
     fn begin_write(
         self: &Arc<Self>,
         tail: &mut Tail,
@@ -363,12 +364,13 @@ impl ChunkAppender {
         Ok(())
     }
 
-    /// Sets a background write aside until its turn, which it shares with those that gather meanwhile.
+    /// Defers a background write until it gets a turn at the disk, which it shares with the writes deferred meanwhile.
     fn defer(self: &Arc<Self>, order: &mut ChunkOrder<Job>, token: ChunkToken, piece: VerifiedPiece) {
         order.begin(&[(piece.header.partition, piece.header.id)]);
         self.queue.lock().deferred.push_back((token, piece));
         let appender = Arc::clone(self);
-        // The bytes of the queue bound these jobs, so even one that the pool refuses is carried out.
+        // Runs the job even if the pool refuses it, because the queue's limit of bytes already bounds the deferred
+        // writes.
         self.deferrals
             .submit(DiskClass::Background, move |_| appender.grant_deferred());
     }
@@ -388,12 +390,13 @@ impl ChunkAppender {
         self.push_job(Job::Granted(writes, turn));
     }
 
-    /// Frees the room of a body in the queue.
+    /// Stops counting a chunk's bytes against the queue's limit.
     fn release(&self, token: ChunkToken, bytes: usize) {
         self.queue.lock().bytes[token.class() as usize] -= bytes;
     }
 
-    /// Waits for work. `None`: the queue is empty, no job will return from a pool, and the engine stops.
+    /// Waits for queued jobs and refusals, and returns them. Returns `None` once the engine stops, the queue is empty,
+    /// and no job will return from a pool.
     fn take(&self, are_pools_idle: bool) -> Option<(VecDeque<Job>, Vec<Refusal>)> {
         let mut queue = self.queue.lock();
         while queue.jobs.is_empty() && queue.refused.is_empty() {
@@ -407,7 +410,8 @@ impl ChunkAppender {
         Some((std::mem::take(&mut queue.jobs), std::mem::take(&mut queue.refused)))
     }
 
-    /// Writes a record without a sync. If that fails, reports the error and leaves nothing behind.
+    /// Appends a piece's record to the open segment, without a sync. On failure, reports the error and leaves no
+    /// record.
     fn append(
         &self,
         tail: &mut Tail,
@@ -447,7 +451,8 @@ impl ChunkAppender {
             header, body, blocks, ..
         } = piece;
         if body.piece != Piece::Copy {
-            // An earlier release must refuse the store before a segment has a record that it would cut off (rule E10).
+            // Raises the store's format before the first fragment is written, so that an earlier release refuses the
+            // store instead of cutting the record off (rule E10).
             self.syncer
                 .raise_format(StoreFormat::Fragments)
                 .map_err(AppendError::Failed)?;
@@ -475,7 +480,7 @@ impl ChunkAppender {
         let location = ChunkLocation {
             segment: open.identity.number,
             offset: open.end,
-            // At most HEADER_BYTES_MAX.
+            // The conversion cannot fail: a header has at most `HEADER_BYTES_MAX` bytes.
             header_bytes: u32::try_from(header_bytes).unwrap_or(u32::MAX),
             header,
             piece: body.piece,
@@ -488,8 +493,8 @@ impl ChunkAppender {
                 Ok(location)
             }
             Err(error) => {
-                // The next record overwrites what was written of this one. Cutting it off only
-                // frees the space earlier.
+                // A failed truncation is harmless, because the next record overwrites the incomplete one. Truncating
+                // only frees the space earlier.
                 if let Err(error) = open.file.set_len(open.end) {
                     debug!(%error, "an incomplete record keeps its space until it is overwritten");
                 }
@@ -498,7 +503,7 @@ impl ChunkAppender {
         }
     }
 
-    /// Syncs the group, adds it to the index, and reports it.
+    /// Syncs a group of written chunks, adds them to the index, and reports them as durable.
     fn finish(&self, tail: &mut Tail, group: &mut Group) -> Result<(), StoreFailure> {
         let group = std::mem::take(group);
         let Some(last) = group.written.last() else {
@@ -517,7 +522,7 @@ impl ChunkAppender {
         self.syncer.wrote_unsynced();
         for (token, location) in group.tokens.into_iter().zip(group.written) {
             self.changes.record(token, &[location]);
-            // After a failure elsewhere, nothing may be reported as durable.
+            // Once any part of the store has failed, no chunk may be reported as durable.
             if self.syncer.has_failed() {
                 return Ok(());
             }
@@ -526,7 +531,7 @@ impl ChunkAppender {
         Ok(())
     }
 
-    /// Seals the open segment. The row store already has all its entries.
+    /// Seals the open segment: marks it as full and completely indexed. The row store already has all its entries.
     fn seal(&self, tail: &mut Tail) -> Result<(), StoreFailure> {
         if let Some(open) = tail.open.take() {
             self.rows.commit([seal(open.identity.number)])?;

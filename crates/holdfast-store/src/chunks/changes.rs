@@ -1,6 +1,8 @@
-//! Keeps the index entries that each write or removal has changed, until the core takes them for its fingerprints.
+//! Keeps the index entries that each chunk write or removal has changed, until the core collects them to update its
+//! fingerprints.
 //!
-//! **Invariant**: an operation has its complete changes here, or nothing. Then the core reads the index (rule A2).
+//! **Invariant**: either all changes of an operation are recorded here, or none. If none are, the core reads the index
+//! (rule A2).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::ChunkLocation;
 
-/// `None` marks a write that may replace an entry.
+/// The index entries that each operation has changed. `None` means unknown, for a write that may replace an entry.
 #[derive(Default)]
 pub(crate) struct IndexChanges(Mutex<BTreeMap<ChunkToken, Option<Vec<IndexEntry>>>>);
 
@@ -19,7 +21,7 @@ impl IndexChanges {
         self.0.lock().entry(token).or_insert_with(|| Some(entries.collect()));
     }
 
-    /// Whatever else is recorded for this operation would be incomplete.
+    /// Marks an operation's changes of the index as unknown, so that no incomplete list is recorded later.
     pub(super) fn mark_unknown(&self, token: ChunkToken) {
         self.0.lock().insert(token, None);
     }

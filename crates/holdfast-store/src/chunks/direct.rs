@@ -27,10 +27,10 @@ use tracing::debug;
 use super::ALIGNMENT;
 use crate::buffers::{ALIGNMENT_BYTES, BodyBuffer};
 
-/// Shorter records are cheaper through the page cache.
+/// Smallest record that uses direct I/O. Shorter records are cheaper through the page cache.
 pub(super) const DIRECT_BYTES_MIN: u64 = 256 << 10;
-/// Bytes of one write: a body of 1 MiB with its header. Each write is a request to the disk, which
-/// is expensive in a virtual machine: a second one for the header cost 2 % of a put of 1 MiB.
+/// Most bytes in one direct write: a body of 1 MiB with its header. Each write is a request to the disk, which is
+/// expensive in a virtual machine: a separate write for the header cost 2 % of a put of 1 MiB.
 const PIECE_BYTES: usize = (1 << 20) + (64 << 10);
 
 /// A segment opened for direct writes.
@@ -38,9 +38,10 @@ const PIECE_BYTES: usize = (1 << 20) + (64 << 10);
 pub(super) struct DirectFile(File);
 
 impl DirectFile {
-    /// Opens a segment a second time. `None`: the file system does not support direct writes.
+    /// Opens a segment a second time, with `O_DIRECT`. Returns `None` if the file system does not support direct
+    /// writes.
     pub(super) fn open(path: &Path) -> Option<Self> {
-        // The flag fits into an int on every platform that has it.
+        // `O_DIRECT` fits into an `i32` on every platform that has it.
         let flags = i32::try_from(OFlags::DIRECT.bits()).ok()?;
         let opened = OpenOptions::new().write(true).custom_flags(flags).open(path);
         opened
@@ -50,11 +51,11 @@ impl DirectFile {
     }
 }
 
-/// Reads the pages that cover `bytes` at `offset` of a segment, which is also open as `cached`. The buffer
-/// begins with the first of these pages. `None`: the caller must read through the page cache, which also
-/// reports the error of a broken disk.
+/// Reads, past the page cache, the pages that cover `bytes` at `offset` of a segment, which is also open as `cached`.
+/// The buffer begins with the first page. On `None` the caller must read through the page cache, which also reports the
+/// error of a broken disk.
 pub(super) fn read_pages(path: &Path, cached: &File, offset: u64, bytes: usize) -> Option<BodyBuffer> {
-    // File systems in memory or in user space refuse this flag. Their direct reads save nothing. The
+    // Detects file systems in memory or in user space, where direct reads save nothing: they refuse `RWF_NOWAIT`. The
     // offset is beyond every segment, so nothing is read.
     preadv2(
         cached,
@@ -63,7 +64,8 @@ pub(super) fn read_pages(path: &Path, cached: &File, offset: u64, bytes: usize) 
         ReadWriteFlags::NOWAIT,
     )
     .ok()?;
-    // Opening costs a hundredth of the read, and a second descriptor for each segment would be scarce.
+    // Opens the file anew for each direct read. That costs a hundredth of the read, while keeping two descriptors for
+    // each segment would make them scarce.
     let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()).ok()?;
     let skipped = offset % ALIGNMENT;
     let needed = skipped as usize + bytes;
@@ -81,9 +83,9 @@ pub(super) fn read_pages(path: &Path, cached: &File, offset: u64, bytes: usize) 
 #[derive(Debug)]
 pub(super) struct AlignedBuffer {
     memory: Vec<u8>,
-    /// Offset of the aligned part.
+    /// Offset in `memory` of the first aligned byte.
     start: usize,
-    /// Bytes of the aligned part that are in use.
+    /// Bytes in use in the aligned part of `memory`.
     used: usize,
 }
 
@@ -94,7 +96,7 @@ impl AlignedBuffer {
         Self { memory, start, used: 0 }
     }
 
-    /// Frees the memory until the next write.
+    /// Frees the aligned buffer. The next write allocates it again.
     pub(super) fn give_back(&mut self) {
         (self.memory, self.start, self.used) = (Vec::new(), 0, 0);
     }
@@ -129,9 +131,9 @@ impl AlignedBuffer {
         self.flush(file, offset).map(|_| ())
     }
 
-    /// Writes the whole pages of the body from where they are. Returns `false` if they do not line
-    /// up, or if not everything was written. The caller then writes the record again from copies,
-    /// which also reports the error of a disk that is full or broken.
+    /// Writes a record directly, without copying the whole pages of its body. Returns `false` if the body's pages do
+    /// not line up with the file's, or if not everything was written. The caller then writes the record again from
+    /// copies, which also reports the error of a disk that is full or broken.
     fn write_in_place(&mut self, file: &DirectFile, [header, body]: [&[u8]; 2], offset: u64) -> bool {
         let first_bytes = header.len().next_multiple_of(ALIGNMENT_BYTES);
         let Some((front, rest)) = body.split_at_checked(first_bytes - header.len()) else {

@@ -19,7 +19,8 @@ use crate::disk::Disk;
 use crate::rows::{Change, KeyspaceId, RowStore};
 
 impl ChunkAppender {
-    /// Steps 1 and 2.
+    /// Durably replaces the pieces' index entries by drop markers, and then punches holes in their records (steps 1 and
+    /// 2).
     pub(super) fn drop_pieces(&self, found: Vec<FoundPiece>) -> Result<Removal, StoreFailure> {
         let entries = found.iter().map(FoundPiece::entry_removal);
         let locations: Vec<&ChunkLocation> = found.iter().filter_map(|piece| piece.location.as_ref()).collect();
@@ -35,7 +36,8 @@ impl ChunkAppender {
     }
 }
 
-/// Step 2. Returns the changes of step 3. If the disk refuses, the markers stay for the next start.
+/// Punches and syncs the holes of dropped pieces (step 2), and returns the changes that remove their markers (step 3).
+/// If the disk refuses, the markers stay for the next start.
 fn free_records(disk: &Disk, files: &SegmentFiles, locations: &[&ChunkLocation]) -> Result<Vec<Change>, StoreFailure> {
     match make_holes(disk, files, locations.iter().copied()) {
         Ok(segments) => sync_holes(disk, files, &segments)?,
@@ -50,15 +52,18 @@ fn free_records(disk: &Disk, files: &SegmentFiles, locations: &[&ChunkLocation])
 /// The outcome of [`finish_drops`], which tells recovery whether space in a segment may be reused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Drops {
-    /// There were no markers.
+    /// There were no drop markers, so no drop was interrupted.
     None,
-    /// All holes are punched and all markers deleted. Their offsets may be reused once the journal is synced.
+    /// All holes are punched and all drop markers deleted. The records' offsets may be reused once the journal is
+    /// synced.
     Finished,
-    /// A marker may remain, and a later start would punch a hole at its offset. So recovery must not reuse any offset.
+    /// A drop marker may remain, and a later start would punch a hole at its offset. So recovery must not reuse any
+    /// offset.
     Unfinished,
 }
 
-/// Finishes the drops that a crash has interrupted, before a scan could restore their records.
+/// Finishes the drops of pieces that a crash has interrupted. Must run before a scan of the segments, which would index
+/// their records again.
 pub(crate) fn finish_drops(disk: &Disk, files: &SegmentFiles, rows: &RowStore) -> Result<Drops, StoreFailure> {
     let (mut markers, (from, to)) = (Vec::new(), index::marker_range());
     let scanned = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
@@ -71,7 +76,8 @@ pub(crate) fn finish_drops(disk: &Disk, files: &SegmentFiles, rows: &RowStore) -
     let (mut dropped, mut removals) = (Vec::new(), Vec::new());
     for marker in &markers {
         match read::locate(rows, marker.id()) {
-            // A start that could not read the marker has restored the entry, and this node may have confirmed the piece.
+            // Keeps the piece and removes only its marker. An earlier start could not read the marker and restored the
+            // entry, so this node may have confirmed the piece since.
             Ok(Some(entry)) if entry == *marker => removals.push(marker_removal(marker)),
             Ok(_) => dropped.push(marker),
             Err(_) => {}

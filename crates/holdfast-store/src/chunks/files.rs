@@ -1,4 +1,4 @@
-//! The segment files: their names, and a limited set of open ones.
+//! The segment files: their names, and a bounded cache of open descriptors.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,13 +14,13 @@ use super::remove::ChunksBeingRemoved;
 use super::segment_sums::SegmentSums;
 use crate::watchdog::Watchdog;
 
-/// Segments that stay open. With the default size these are 64 GiB of chunks, and far fewer than
-/// the 1,024 descriptors that a process usually has.
+/// Most segment files that stay open. At the default size they hold 64 GiB of chunks, and use far fewer than the 1,024
+/// descriptors that a process usually has.
 const OPEN_COUNT_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 struct OpenSegments {
-    /// Each with the value of `use_count` at its last use.
+    /// The open segment files, each with the value of `use_count` at its last use, for LRU eviction.
     files: BTreeMap<SegmentNumber, (Arc<File>, u64)>,
     use_count: u64,
 }
@@ -32,10 +32,12 @@ pub(crate) struct SegmentFiles {
     /// Chunks whose records are already removed, although the index may still have them.
     pub(super) being_removed: ChunksBeingRemoved,
     pub(super) sums: SegmentSums,
-    /// The records that the scrub has just named in doubtful segments. It reads the bad sectors of many days within
-    /// minutes, so these failures must not count as those of a dying disk (rule K3). Each segment has counted once.
+    /// The segment and offset of each record that the scrub has just reported as suspect. The scrub finds many days'
+    /// bad sectors within minutes, so failed reads of these records must not count as signs of a dying disk (rule K3).
+    /// Each such segment has already counted once.
     pub(super) suspects: Mutex<Vec<(SegmentNumber, u64)>>,
-    /// The segments that the start has found missing or too short, and whose entries stay. A scrub names those first.
+    /// The segments that were missing or truncated at the start, and are still in the index. A scrub reports them
+    /// first.
     pub(super) short: Mutex<Vec<u32>>,
     pub(super) watchdog: Watchdog,
 }
@@ -83,7 +85,7 @@ impl SegmentFiles {
         Ok(true)
     }
 
-    /// A segment that is open already. Opening one may wait for the disk.
+    /// A segment's file if it is open already. Never opens one, because that may wait for the disk.
     pub(super) fn get_open(&self, number: SegmentNumber) -> Option<Arc<File>> {
         let open = &mut *self.open.lock();
         let (file, last_use) = open.files.get_mut(&number)?;
@@ -113,7 +115,7 @@ impl SegmentFiles {
                 .map(|(number, _)| *number)
                 .and_then(|number| open.files.remove(&number));
         }
-        // Closing may wait for the file system, so the lock is released first.
+        // Releases the lock before it closes the evicted file, because closing may wait for the file system.
         drop(open);
         drop(closed);
     }

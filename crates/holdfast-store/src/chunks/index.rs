@@ -15,13 +15,13 @@ use crate::fields::Fields;
 use crate::piece::{piece_id, push_piece};
 use crate::rows::{Change, KeyspaceId, RowStore};
 
-/// A row that says that a segment is full and all its entries were written before.
+/// Key prefix of a seal: a row that says that a segment is full, and that all its index entries precede this row.
 const KIND_SEAL: u8 = 0;
-/// A row with the location of a piece.
+/// Key prefix of an index entry: a row with the location of a piece.
 const KIND_ENTRY: u8 = 1;
-/// The former entry of a dropped piece, until its record is a hole.
+/// Key prefix of a drop marker: the former index entry of a dropped piece, kept until its record is a hole.
 const KIND_MARKER: u8 = 2;
-/// A row that says how long the file of a segment must be (rule R2).
+/// Key prefix of an extent: a row that says how long the file of a segment must be (rule R2).
 const KIND_EXTENT: u8 = 3;
 
 const ID_MIN: ChunkId = ChunkId {
@@ -46,7 +46,7 @@ pub(crate) fn entry_key(id: PieceId) -> Vec<u8> {
     key
 }
 
-/// A key above all pieces of a chunk, and below the next chunk. No code has a k of 255.
+/// An index key above all pieces of a chunk, and below the next chunk. It ends in 255, which is no erasure code's k.
 fn end_of_chunk(partition: Partition, id: ChunkId) -> Vec<u8> {
     let mut key = chunk_key(partition, id);
     key.push(u8::MAX);
@@ -80,8 +80,8 @@ pub(crate) fn list_chunks(
     }
     let (from, to) = entry_range(partition, after);
     add_pieces(rows, &from, &to, count_max, &mut chunks)?;
-    // The last chunk may have more pieces. They get a scan of their own, because the entry behind them may be
-    // damaged, or lie behind many deleted ones.
+    // Scans separately for further pieces of the last chunk, because the next chunk's entry may be damaged, or lie
+    // behind many deleted entries.
     if let Some(last) = chunks.get(count_max - 1)
         && format >= StoreFormat::Fragments
     {
@@ -93,7 +93,7 @@ pub(crate) fn list_chunks(
     Ok(chunks)
 }
 
-/// Adds the pieces in a range of keys, and stops at the first piece of chunk number `count_max`.
+/// Adds the pieces in a range of index keys to `chunks`, and stops after the first piece of the `count_max`-th chunk.
 fn add_pieces(
     rows: &RowStore,
     from: &[u8],
@@ -120,7 +120,7 @@ fn add_pieces(
     outcome
 }
 
-/// The pieces of a chunk that have an entry, even if its value is damaged.
+/// The pieces of a chunk that have an index entry, even a damaged one.
 pub(super) fn pieces_of(rows: &RowStore, partition: Partition, id: ChunkId) -> Result<Vec<PieceId>, ReadError> {
     let keys = rows.keys(
         KeyspaceId::Chunks,
@@ -137,7 +137,7 @@ pub(crate) fn seal_key(segment: SegmentNumber) -> Vec<u8> {
     key
 }
 
-/// The range `from <= key < to` of all seals.
+/// The range `from <= key < to` of the rows that mark segments as sealed.
 pub(crate) fn seal_range() -> (Vec<u8>, Vec<u8>) {
     (vec![KIND_SEAL], vec![KIND_SEAL + 1])
 }
@@ -149,13 +149,13 @@ pub(crate) fn sealed_segment(key: &[u8]) -> Option<SegmentNumber> {
     }
 }
 
-/// The change that notes where the last record of a segment ends.
+/// The row that records a segment's extent: the offset at which its last record ends.
 pub(super) fn extent(segment: SegmentNumber, end: u64) -> Change {
     let key = [&[KIND_EXTENT][..], &segment.0.to_be_bytes()].concat();
     (KeyspaceId::Chunks, key, Some(end.to_le_bytes().to_vec().into()))
 }
 
-/// The range `from <= key < to` of all extents.
+/// The range `from <= key < to` of the rows that record the segments' lengths.
 pub(crate) fn extent_range() -> (Vec<u8>, Vec<u8>) {
     (vec![KIND_EXTENT], vec![KIND_EXTENT + 1])
 }
@@ -174,7 +174,7 @@ pub(super) fn marker_range() -> (Vec<u8>, Vec<u8>) {
     (vec![KIND_MARKER], vec![KIND_MARKER + 1])
 }
 
-/// `None`: the marker is damaged.
+/// Decodes the location in a drop marker. Returns `None` if the marker is damaged.
 pub(super) fn decode_marker(key: &[u8], value: &[u8]) -> Option<ChunkLocation> {
     decode_entry(&[&[KIND_ENTRY], key.get(1..)?].concat(), value)
 }
@@ -188,7 +188,7 @@ pub(super) fn encode_entry(location: &ChunkLocation) -> Vec<u8> {
     bytes.extend_from_slice(&header.length.to_le_bytes());
     bytes.extend_from_slice(&header.commit_deadline_ms.to_le_bytes());
     bytes.extend_from_slice(&header.owner.bucket.0.to_le_bytes());
-    // Longer keys were refused before.
+    // The conversion cannot fail, because chunks with longer object keys are refused before they are written.
     let key_bytes = u16::try_from(header.owner.key.len()).unwrap_or(u16::MAX);
     bytes.extend_from_slice(&key_bytes.to_le_bytes());
     bytes.extend_from_slice(header.owner.key.as_bytes());
@@ -214,7 +214,7 @@ fn decode_key(key: &[u8]) -> Option<PieceId> {
     Some(piece_id(partition, ChunkId { part, index }, piece))
 }
 
-/// `None`: the entry is damaged.
+/// Decodes an entry of the chunk index. Returns `None` if the entry is damaged.
 pub(crate) fn decode_entry(key: &[u8], value: &[u8]) -> Option<ChunkLocation> {
     let PieceId {
         partition,

@@ -62,13 +62,13 @@ use holdfast_core::types::storage::ChunkHeader;
 
 use crate::piece::piece_id;
 
-/// Records begin at multiples of this, the block size of common file systems, so that a removed one
-/// can become a hole.
+/// Records in a segment begin at multiples of this many bytes. It is the block size of common file systems, so that a
+/// removed record can become a hole.
 pub(crate) const ALIGNMENT: u64 = crate::buffers::ALIGNMENT_BYTES as u64;
-/// Longest body that is accepted. Bodies are cut into chunks of 4 MiB; this limits what a damaged
-/// length makes us read.
+/// Longest chunk body that the store accepts. Real chunks have 4 MiB; the limit bounds the read that a damaged length
+/// can cause.
 pub(crate) const BODY_BYTES_MAX: usize = 64 << 20;
-/// Longest key of an owner, as in S3.
+/// Longest key of the object that owns a chunk. The limit is S3's.
 pub(crate) const OWNER_KEY_BYTES_MAX: usize = holdfast_core::types::ids::KEY_BYTES_MAX;
 
 /// The number of a segment file, counted from 1 in the order of creation.
@@ -85,7 +85,7 @@ pub(crate) struct ChunkLocation {
     pub header_bytes: u32,
     pub header: ChunkHeader,
     pub piece: Piece,
-    /// Stands for the checksums of all blocks of the chunk. A fragment has that list only in its record.
+    /// The digest of the checksums of all blocks of the whole chunk. For a fragment, only its record has the full list.
     pub digest: ChecksumsDigest,
     /// CRC-64/NVME of each block of the body.
     pub blocks: Vec<u64>,
@@ -96,7 +96,7 @@ impl ChunkLocation {
         piece_id(self.header.partition, self.header.id, self.piece)
     }
 
-    /// The length of the piece. The header has that of the whole chunk.
+    /// The length of this piece in bytes. `header.length` is the length of the whole chunk.
     pub(crate) fn body_bytes(&self) -> u32 {
         self.piece.length(self.header.length, BLOCK_BYTES)
     }
@@ -109,7 +109,7 @@ impl ChunkLocation {
         self.body_offset() + u64::from(self.body_bytes())
     }
 
-    /// Offset of the next record.
+    /// The offset in the segment at which the next record begins.
     pub(crate) fn end(&self) -> u64 {
         self.body_end().next_multiple_of(ALIGNMENT)
     }

@@ -13,23 +13,23 @@ use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, encode_header, encode
 use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber};
 use crate::disk::{Disk, WhichSync};
 
-/// The segment that grows.
+/// The segment to which new records are appended.
 #[derive(Debug)]
 pub(super) struct OpenSegment {
     pub identity: SegmentIdentity,
     pub file: Arc<File>,
-    /// The same file for large records, if the file system supports direct writes.
+    /// The segment opened again for direct writes of large records, if the file system supports them.
     pub direct: Option<DirectFile>,
-    /// Offset of the next record.
+    /// The offset in the segment at which the next record will be written.
     pub end: u64,
 }
 
 impl OpenSegment {
-    /// Fails if the file has lost its name or its end. New records would vanish with this process, or hide the loss
-    /// from the next start, which goes by the file's length (rule R2).
+    /// Fails if the segment's file was deleted or truncated. New records would vanish with this process, or hide the
+    /// loss from the next start, which detects it by the file's length (rule R2).
     pub(super) fn check_intact(&self) -> io::Result<()> {
         let found = self.file.metadata()?;
-        // The last record may lack its padding.
+        // Rounds the file's length up, because the last record may lack its padding.
         if found.nlink() == 0 || found.len().next_multiple_of(ALIGNMENT) < self.end {
             return Err(io::Error::other("its file was removed, replaced or shortened"));
         }
@@ -48,7 +48,8 @@ impl OpenSegment {
             && let Some(direct) = &self.direct
         {
             match buffer.write_all_at(direct, [&header, body], location.offset) {
-                // The file system does not support direct writes after all.
+                // Falls back to the page cache, because the file system opened the file for direct writes but rejects
+                // them.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.direct = None,
                 written => return written,
             }
@@ -58,7 +59,7 @@ impl OpenSegment {
     }
 }
 
-/// Where appending continues after a start.
+/// The position at which appending continues: the open segment, and the number of the next one.
 #[derive(Debug)]
 pub(crate) struct Tail {
     pub(super) open: Option<OpenSegment>,
@@ -82,8 +83,8 @@ impl Tail {
         };
         let path = files.path(identity.number);
         let file = disk.create_new(&path)?;
-        // From here on the number is in use, even if an error follows. The next start removes a
-        // file without records.
+        // The file exists now, so its number is used up even if an error follows. The next start removes a segment
+        // without records.
         self.next = SegmentNumber(identity.number.0 + 1);
         file.write_all_at(&encode_segment_header(identity), 0)?;
         disk.sync_dir(WhichSync::SegmentDirectory, files.directory())?;
@@ -103,7 +104,8 @@ impl Tail {
 pub(super) fn reopen(files: &SegmentFiles, identity: SegmentIdentity, end: u64) -> io::Result<OpenSegment> {
     let path = files.path(identity.number);
     let file = OpenOptions::new().read(true).write(true).open(&path)?;
-    // `end` is aligned. The file may be shorter, if only padding is missing.
+    // Truncates only a file that is longer than `end`. It may be shorter, because `end` is aligned and the last record
+    // may lack its padding.
     if file.metadata()?.len() > end {
         file.set_len(end)?;
     }
@@ -118,8 +120,8 @@ pub(super) fn reopen(files: &SegmentFiles, identity: SegmentIdentity, end: u64) 
     })
 }
 
-/// A random number that uploaders cannot guess. The standard library seeds its hash maps from the
-/// operating system, which is random enough for that.
+/// A salt for a new segment, which uploaders cannot guess. The standard library seeds its hash maps from the operating
+/// system, which is random enough.
 fn random_salt() -> u64 {
     RandomState::new().build_hasher().finish()
 }

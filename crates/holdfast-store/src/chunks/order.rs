@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use holdfast_core::types::ids::{ChunkId, Partition};
 
-/// A chunk on this disk.
+/// Identifies a chunk on this disk by its partition and id.
 pub(super) type ChunkPlace = (Partition, ChunkId);
 
 /// The jobs that run on other threads, and those that must wait for them.
@@ -15,9 +15,9 @@ pub(super) struct ChunkOrder<Job> {
     running_count: usize,
     /// The chunks of the running jobs.
     running: HashSet<ChunkPlace>,
-    /// Oldest first.
+    /// The jobs that wait for an earlier job on the same chunk, oldest first.
     held: Vec<Job>,
-    /// The chunks of the held jobs.
+    /// The chunks that the waiting jobs in `held` concern.
     awaited: HashSet<ChunkPlace>,
 }
 
@@ -31,7 +31,7 @@ impl<Job> ChunkOrder<Job> {
         }
     }
 
-    /// Returns the job if it may begin, and otherwise holds it.
+    /// Returns the job if no earlier job on the same chunks is pending. If one is, holds the job back.
     pub(super) fn admit(&mut self, job: Job, chunks: &[ChunkPlace]) -> Option<Job> {
         let is_taken = |chunk| self.running.contains(chunk) || self.awaited.contains(chunk);
         if !chunks.iter().any(is_taken) {
@@ -42,13 +42,14 @@ impl<Job> ChunkOrder<Job> {
         None
     }
 
-    /// An admitted job continues on another thread.
+    /// Marks chunks as busy while an admitted job continues on another thread.
     pub(super) fn begin(&mut self, chunks: &[ChunkPlace]) {
         self.running_count += 1;
         self.running.extend(chunks);
     }
 
-    /// That job has ended. Returns the held jobs, which must be admitted again before any other.
+    /// Ends a job that [`Self::begin`] has registered. Returns the held jobs, which must be admitted again before any
+    /// other.
     pub(super) fn end(&mut self, chunks: &[ChunkPlace]) -> Vec<Job> {
         self.running_count -= 1;
         for chunk in chunks {

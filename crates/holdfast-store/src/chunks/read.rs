@@ -1,15 +1,14 @@
-//! Reads pieces: a thread of a [`ReadPool`] looks up the piece, reads the blocks of the range, checks
-//! them and reports the result.
+//! Reads pieces: a thread of a [`ReadPool`] looks up the piece, reads the blocks of the range, checks them and reports
+//! the result.
 //!
-//! A lookup may also wait for the disk, so it runs there and not on the caller's thread, which holds
-//! the lock of the node.
+//! The index lookup may also wait for the disk, so it runs on the pool and not on the caller's thread, which holds the
+//! lock of the node.
 //!
-//! A caller that holds no lock may read what the page cache has on its own thread
-//! ([`ChunkReader::read_cached`]). The bytes are then still in its processor's cache when it sends
-//! them.
+//! A caller that holds no lock may read from the page cache on its own thread ([`ChunkReader::read_cached`]). The bytes
+//! are then still in its processor's cache when it sends them.
 //!
-//! **Weak**: a file system without `RWF_NOWAIT`, such as FUSE or tmpfs, cannot tell what is cached. All
-//! its reads go to the pool, where a cached one waits if every thread waits for the disk.
+//! **Weak**: a file system without `RWF_NOWAIT`, such as FUSE or tmpfs, cannot tell what is cached. All its reads go to
+//! the pool, where even a cached read queues if every thread waits for the disk.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -36,15 +35,15 @@ use crate::rows::{KeyspaceId, RowStore};
 /// The result of a read that does not wait for the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CachedRead<T = Bytes> {
-    /// The bytes, which have passed their checksums.
+    /// The bytes were cached, and match their checksums.
     Hit(T),
-    /// Only a read that waits can get the bytes, or tell whether the chunk exists.
+    /// Not cached: only a blocking read can get the bytes, or tell whether the chunk exists.
     Miss,
-    /// The chunk is absent or damaged. A read that waits tells which.
+    /// The chunk is absent or damaged. A blocking read distinguishes the two cases.
     Unavailable,
 }
 
-/// Shared between the readers of chunks and the threads that read them.
+/// Reads pieces of chunks, on a thread pool or, if they are cached, on the caller's thread.
 pub(crate) struct ChunkReader {
     pub(crate) pool: ReadPool,
     queue: Arc<DiskQueue>,
@@ -69,7 +68,7 @@ impl ChunkReader {
         }
     }
 
-    /// Begins a read, without waiting for the disk. `on_read` runs on a thread of the pool.
+    /// Queues the read of a piece's range, without waiting for the disk. `on_read` runs on a thread of the pool.
     pub(crate) fn push(
         self: &Arc<Self>,
         class: DiskClass,
@@ -82,7 +81,8 @@ impl ChunkReader {
             .submit(class, move |admitted| on_read(admitted.and_then(read)));
     }
 
-    /// Reads a range if the page cache has all of it. For an empty range, tests the byte at `from`.
+    /// Reads a range of a piece if the page cache has all of it. For an empty range, tests whether the byte at `from`
+    /// is cached.
     pub(crate) fn read_cached(&self, range: PieceRange) -> CachedRead<PieceSlice> {
         if range.with_checksums {
             return CachedRead::Miss;
@@ -92,7 +92,8 @@ impl ChunkReader {
             Some(_) => return CachedRead::Unavailable,
             None => return CachedRead::Miss,
         };
-        // Even a read that does not wait makes the kernel fetch the range into the page cache.
+        // Skips a range that is not admitted to the page cache, because even a non-blocking read makes the kernel fetch
+        // it.
         if !self.admission.is_admitted(&location, range.from) {
             return CachedRead::Miss;
         }
@@ -123,14 +124,16 @@ impl ChunkReader {
             })
     }
 
-    /// Reads a range past the page cache, unless it is admitted to it. `None`: it is, or the read failed.
+    /// Reads a range past the page cache. Returns `None` if the range is empty or admitted to the cache, or if the read
+    /// failed.
     fn read_direct(&self, location: &ChunkLocation, range: PieceRange) -> Option<Bytes> {
         let PieceRange { from, length, .. } = range;
         if length == 0 || self.admission.is_admitted(location, from) {
             return None;
         }
-        // Repairs and handovers read whole pieces, which makes none of them popular. A whole fragment
-        // may be as short as a download's range, but a download needs no checksums.
+        // Counts only the reads of downloads towards cache admission, because a repair or handover makes no piece
+        // popular. Those read whole pieces, which are longer than a download's range or, as fragments, come with their
+        // checksums.
         if length <= RANGE_BYTES && !range.with_checksums {
             self.admission.count_direct_read(location, from);
         }
@@ -152,7 +155,8 @@ impl ChunkReader {
             Ok(slice) => return Ok(Some(slice)),
             Err(error) => error,
         };
-        // A piece that is being removed, or was removed or replaced meanwhile, is not damaged.
+        // The read has failed, but a piece that is being removed, or was removed or replaced meanwhile, does not count
+        // as damaged.
         if self.files.being_removed.contains(range.id) {
             return Ok(None);
         }
@@ -163,8 +167,9 @@ impl ChunkReader {
         }
     }
 
-    /// Reads a range of a fragment together with the header of its record, which saves a seek. `None`: the range
-    /// lies far from the header, or the read failed. Separate reads then also report the error.
+    /// Reads a range of a fragment together with the header of its record, which saves a seek. Returns `None` if the
+    /// range lies far from the header, or the read failed. The caller then falls back to separate reads, which report
+    /// any error.
     fn read_with_header(&self, location: &ChunkLocation, range: PieceRange) -> Option<PieceSlice> {
         if !range.with_checksums || location.piece == Piece::Copy || range.length == 0 || range.from > RANGE_BYTES {
             return None;
@@ -220,7 +225,7 @@ pub(super) fn is_intact(files: &SegmentFiles, location: &ChunkLocation) -> bool 
     read_range(files, location, 0, u32::MAX).is_ok() && read_checksums(files, location).is_ok()
 }
 
-/// The index has all checksums of a copy. Those of a fragment are in the header of its record.
+/// The block checksums of a piece: from the index for a copy, and from the header of its record for a fragment.
 fn read_checksums(files: &SegmentFiles, location: &ChunkLocation) -> Result<PieceChecksums, ReadError> {
     if location.piece == Piece::Copy {
         return Ok(checksums_of_copy(&location.blocks));
@@ -239,7 +244,7 @@ fn read_checksums(files: &SegmentFiles, location: &ChunkLocation) -> Result<Piec
 fn read_failed(files: &SegmentFiles, location: &ChunkLocation, place: u64, error: &io::Error) -> ReadError {
     error!(segment = location.segment.0, place, %error, "a chunk cannot be read");
     match error.kind() {
-        // The index proves that these bytes were durable, so a missing or short file is damage.
+        // A missing or short segment file counts as corruption, because the index proves that these bytes were durable.
         io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => ReadError::Corrupt,
         _ if files.suspects.lock().contains(&(location.segment, location.offset)) => ReadError::Io,
         _ => {
@@ -251,7 +256,8 @@ fn read_failed(files: &SegmentFiles, location: &ChunkLocation, place: u64, error
     }
 }
 
-/// Like [`locate`], without waiting for the disk. `None`: that part of the index is not in memory.
+/// Finds a piece in the chunk index without waiting for the disk. Returns `None` if that part of the index is not
+/// cached.
 pub(super) fn locate_cached(rows: &RowStore, id: PieceId) -> Option<Result<Option<ChunkLocation>, ReadError>> {
     if_cached(|| locate(rows, id))
 }
@@ -264,7 +270,7 @@ pub(super) fn locate(rows: &RowStore, id: PieceId) -> Result<Option<ChunkLocatio
     index::decode_entry(&key, &value).map(Some).ok_or(ReadError::Corrupt)
 }
 
-/// Reads and checks a range of a piece, up to its end.
+/// Reads a range of a piece, and verifies its checksums. The range is clipped to the piece's end.
 pub(super) fn read_range(
     files: &SegmentFiles,
     location: &ChunkLocation,
@@ -292,14 +298,14 @@ fn read_buffered(file: &File, place: u64, bytes: usize) -> io::Result<BodyBuffer
     Ok(buffer)
 }
 
-/// The whole blocks that cover a range, because only whole blocks can be checked.
+/// The whole blocks that cover a range of a piece. Reads need them, because each checksum covers a whole block.
 struct Blocks<'a> {
     bytes: usize,
     /// Offset of the first block in the segment.
     place: u64,
-    /// Checksums from the first block on.
+    /// The piece's block checksums, starting with the first block that the range touches.
     checksums: &'a [u64],
-    /// The range within the blocks.
+    /// The requested range, relative to the start of the first block.
     wanted: Range<usize>,
 }
 
@@ -318,7 +324,7 @@ impl<'a> Blocks<'a> {
         }
     }
 
-    /// The range within the bytes of the blocks. `None`: a block is damaged.
+    /// Verifies the blocks in `bytes`, and returns the requested range of them. Returns `None` if a block is damaged.
     fn verify(&self, bytes: &Bytes) -> Option<Bytes> {
         let mut expected = self.checksums.iter();
         let is_intact = bytes

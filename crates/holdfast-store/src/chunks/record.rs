@@ -21,21 +21,22 @@ const RECORD_MAGIC: &[u8; 4] = b"HFCK";
 const SEGMENT_FORMAT: u8 = 1;
 
 pub(super) const SEGMENT_HEADER_BYTES: u64 = ALIGNMENT;
-/// Length of that header without padding.
+/// Length of a segment's header without its padding.
 const SEGMENT_HEADER_USED_BYTES: usize = 28;
-/// Length of a record's header up to the owner's key.
+/// Length of the fixed part of a record's header, which precedes the key of the chunk's object.
 const FIXED_BYTES: usize = 80;
 const SALT_OFFSET: usize = 8;
 const CHECK_BYTES: usize = 8;
-/// The list of a parity fragment is at most as long as that of its chunk.
+/// The longest possible header of a record. A parity fragment has a second list of checksums, which is at most as long
+/// as that of its chunk.
 const HEADER_BYTES_MAX: usize =
     FIXED_BYTES + OWNER_KEY_BYTES_MAX + 2 * BODY_BYTES_MAX.div_ceil(BLOCK_BYTES as usize) * 8 + CHECK_BYTES;
 
-/// What every record of a segment repeats.
+/// A segment's number and salt, which every record in the segment repeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SegmentIdentity {
     pub number: SegmentNumber,
-    /// Random, so that no body can contain a record of this segment.
+    /// A random number, so that an uploaded body cannot contain a forged record of this segment.
     pub salt: u64,
 }
 
@@ -50,7 +51,7 @@ pub(super) fn encode_segment_header(identity: SegmentIdentity) -> Vec<u8> {
     bytes
 }
 
-/// `None`: the header is damaged, or was never written.
+/// Decodes a segment's header. Returns `None` if it is damaged, or was never written.
 fn decode_segment_header(bytes: &[u8]) -> Option<SegmentIdentity> {
     let bytes = bytes.get(..SEGMENT_HEADER_USED_BYTES)?;
     let (fields, check) = bytes.split_last_chunk::<CHECK_BYTES>()?;
@@ -65,7 +66,8 @@ fn decode_segment_header(bytes: &[u8]) -> Option<SegmentIdentity> {
     })
 }
 
-/// Copies keep the first format, so that earlier releases read a store without fragments.
+/// The format number in a piece's record. Copies keep format 1, so that earlier releases can read a store without
+/// fragments.
 const fn record_format(piece: Piece) -> u8 {
     match piece {
         Piece::Copy => 1,
@@ -81,14 +83,14 @@ fn parity_block_count(piece: Piece, chunk_length: u32) -> usize {
     }
 }
 
-/// Where a copy of this length begins in its record. If the address of a body in memory is the same
-/// modulo [`ALIGNMENT_BYTES`](crate::ALIGNMENT_BYTES), the body is written without a copy.
+/// The offset of the body in the record of a chunk's copy that has `length` bytes. If the body's address in memory
+/// equals this offset modulo [`ALIGNMENT_BYTES`](crate::ALIGNMENT_BYTES), the store writes it without copying.
 #[must_use]
 pub fn body_offset(owner: &ObjectKey, length: usize) -> usize {
     FIXED_BYTES + owner.key.len() + length.div_ceil(BLOCK_BYTES as usize) * 8 + CHECK_BYTES
 }
 
-/// Like [`body_offset`], for any piece of a chunk of this length.
+/// The offset of the body in the record of any piece, copy or fragment. See [`body_offset`].
 #[must_use]
 pub fn piece_body_offset(owner: &ObjectKey, piece: Piece, chunk_length: u32) -> usize {
     body_offset(owner, chunk_length as usize) + parity_block_count(piece, chunk_length) * 8
@@ -100,7 +102,7 @@ pub(super) fn encode_header(salt: u64, location: &ChunkLocation, checksums: &Pie
     let mut bytes = Vec::with_capacity(location.header_bytes as usize);
     bytes.extend_from_slice(RECORD_MAGIC);
     bytes.extend_from_slice(&[record_format(location.piece), 0]);
-    // Callers refuse longer keys.
+    // The conversion cannot fail, because callers refuse longer object keys.
     let key_bytes = u16::try_from(header.owner.key.len()).unwrap_or(u16::MAX);
     bytes.extend_from_slice(&key_bytes.to_le_bytes());
     bytes.extend_from_slice(&salt.to_le_bytes());
@@ -125,8 +127,8 @@ pub(super) fn encode_header(salt: u64, location: &ChunkLocation, checksums: &Pie
     bytes
 }
 
-/// The header length in a record that begins with `bytes`, if these look like a record. The
-/// checksum is not verified yet.
+/// The header length that the record at the start of `bytes` claims, or `None` if the bytes do not look like a record.
+/// The checksum is not verified yet.
 pub(super) fn claimed_header_bytes(bytes: &[u8]) -> Option<usize> {
     let mut fields = Fields(bytes);
     (fields.take::<4>()? == *RECORD_MAGIC).then_some(())?;
@@ -137,7 +139,8 @@ pub(super) fn claimed_header_bytes(bytes: &[u8]) -> Option<usize> {
         .then_some(claimed)
 }
 
-/// The record with this header at `offset`. `None`: it is damaged, or no record.
+/// Decodes the header of the record at `offset` in a segment. Returns `None` if it is damaged, or no record of that
+/// segment.
 fn decode_header(identity: SegmentIdentity, offset: u64, bytes: &[u8]) -> Option<(ChunkLocation, PieceChecksums)> {
     let (checked, check) = bytes.split_last_chunk::<CHECK_BYTES>()?;
     if block_checksum(checked) != u64::from_le_bytes(*check) {
@@ -188,12 +191,13 @@ fn decode_header(identity: SegmentIdentity, offset: u64, bytes: &[u8]) -> Option
     Some((location, checksums))
 }
 
-/// `None`: the segment's header is damaged.
+/// Reads a segment's number and salt from its header. Returns `None` if the header is damaged.
 pub(super) fn segment_identity(file: &File) -> io::Result<Option<SegmentIdentity>> {
     Ok(decode_segment_header(&read_up_to(file, 0, 64)?))
 }
 
-/// The identity by the segment's first record, for a segment whose header is damaged. No body can lie there.
+/// Recovers a segment's salt from its first record, if the segment's header is damaged. No uploaded body can lie at
+/// that offset, so the record cannot be forged.
 pub(super) fn identity_of_first_record(file: &File, number: SegmentNumber) -> io::Result<Option<SegmentIdentity>> {
     let bytes = read_up_to(file, SEGMENT_HEADER_BYTES + SALT_OFFSET as u64, size_of::<u64>())?;
     let Some(salt) = Fields(&bytes).u64() else {
@@ -209,7 +213,7 @@ pub(super) fn read_record(
     offset: u64,
     identity: SegmentIdentity,
 ) -> io::Result<Option<(ChunkLocation, PieceChecksums)>> {
-    // One read is enough for almost every header.
+    // Reads one page first, which holds almost every header completely.
     let mut bytes = read_up_to(file, offset, ALIGNMENT as usize)?;
     let Some(claimed) = claimed_header_bytes(&bytes) else {
         return Ok(None);
@@ -223,7 +227,8 @@ pub(super) fn read_record(
         .and_then(|header| decode_header(identity, offset, header)))
 }
 
-/// Reads the header of the record that an index entry names. `None`: it is damaged, or not this piece's.
+/// Reads the header of the record to which an index entry points. Returns `None` if it is damaged, or belongs to
+/// another piece.
 pub(super) fn read_record_of(
     file: &File,
     entry: &ChunkLocation,
@@ -243,13 +248,14 @@ pub(super) fn read_checksums(file: &File, entry: &ChunkLocation) -> io::Result<O
     Ok(checksums_in(&bytes, entry))
 }
 
-/// Like [`read_checksums`], for a header that was read already.
+/// The block checksums in a record's header that was read already. See [`read_checksums`].
 pub(super) fn checksums_in(header: &[u8], entry: &ChunkLocation) -> Option<PieceChecksums> {
     let (record, checksums) = decode_unsalted(entry.segment, entry.offset, header)?;
     (record == *entry).then_some(checksums)
 }
 
-/// Decodes a header with any salt. A body may contain such a header, so the index must vouch for the result.
+/// Decodes a record's header without checking its salt. An uploaded body may contain such a header, so the index must
+/// vouch for the result.
 pub(super) fn decode_unsalted(
     number: SegmentNumber,
     offset: u64,

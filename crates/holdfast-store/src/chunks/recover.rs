@@ -30,11 +30,12 @@ use crate::open_error::OpenError;
 use crate::rows::{KeyspaceId, RowStore};
 use crate::watchdog::is_disk_fault;
 
-/// Unreadable pages that the scan of a full segment skips, so that a bad sector does not prevent the rebuild of an
-/// index. With more, the disk has probably failed, and a seal would hide sound records.
+/// Most unreadable pages that the scan of a full segment skips, so that a bad sector does not prevent the rebuild of an
+/// index. With more, the disk has probably failed, and sealing the segment would hide intact records.
 const UNREADABLE_PAGES_MAX: u32 = 64;
 
-/// Makes index and segments agree, and returns where appending continues.
+/// Reconciles the chunk index with the unsealed segments at a start, and returns the position at which appending
+/// continues.
 pub(crate) fn recover(
     disk: &Disk,
     files: &SegmentFiles,
@@ -49,10 +50,11 @@ pub(crate) fn recover(
         let recovered = recover_segment(disk, files, rows, number, &mut is_full)?;
         let Some((identity, end)) = recovered else { continue };
         let extent = stock.extents.get(&number).copied();
-        // The file may lack the padding of its last record.
+        // Caps `end` at the file's length, because the file may lack the padding of its last record.
         let needed = extent.unwrap_or(0).max(end.min(length));
         let mut changes = Vec::from_iter((extent != Some(needed)).then(|| index::extent(number, needed)));
-        // The index may name records whose headers are damaged, and their bodies can still be read.
+        // Never truncates below the segment's recorded extent: the index may point to records with damaged headers,
+        // whose bodies can still be read.
         let end = end.max(needed.next_multiple_of(ALIGNMENT));
         let may_grow = !is_full && end < segment_bytes_max && drops != Drops::Unfinished;
         if let (true, Some(identity)) = (may_grow, identity) {
@@ -67,8 +69,9 @@ pub(crate) fn recover(
     Ok(Tail::new(open, SegmentNumber(last + 1)))
 }
 
-/// Scans a segment. `None`: it had no record and was removed. The identity is `None` if the
-/// segment's header is damaged. A segment with unreadable pages counts as full, so that nothing in it is cut off.
+/// Scans an unsealed segment, indexes its missing records, and returns its identity and end. Returns `None` if it had
+/// no record and was removed. The identity is `None` if the segment's header is damaged. A segment with unreadable
+/// pages counts as full, so that nothing in it is cut off.
 fn recover_segment(
     disk: &Disk,
     files: &SegmentFiles,
@@ -81,11 +84,11 @@ fn recover_segment(
     let file = files.get(number).map_err(failed)?;
     let length = file.metadata().map_err(failed)?.len();
     if length <= SEGMENT_HEADER_BYTES {
-        // The segment was created, but no record was written.
+        // Removes a segment that was created but never got a record.
         return fs::remove_file(&path).map(|()| None).map_err(failed);
     }
-    // Complete records may be in the page cache only, after a killed process or a write that
-    // the disk refused.
+    // Syncs the segment and evicts it from the page cache before the scan. After a killed process or a write that the
+    // disk refused, complete records may exist only in the cache.
     (disk.drop_page_cache(WhichSync::RecoveredSegment, &path, &file)).map_err(failed)?;
     let scan = |is_full| {
         let identity = match segment_identity(&file) {
@@ -118,7 +121,7 @@ fn recover_segment(
     Ok(Some((Some(identity), end)))
 }
 
-/// Finds the end of the last record that counts, and the records that the index lacks.
+/// Scans a segment for the end of its last valid record, and for the records that the index lacks.
 fn scan(
     file: &File,
     length: u64,
@@ -133,7 +136,8 @@ fn scan(
     let mut offset = SEGMENT_HEADER_BYTES;
     while offset < length {
         let record = match read_record(file, offset, identity) {
-            // The last segment is cut off after its last record, so no record may be overlooked there.
+            // Skips unreadable pages only in a full segment. The last segment is truncated after its last record, so no
+            // record may be overlooked there.
             Err(error) if is_full && is_disk_fault(&error) && unreadable_pages < UNREADABLE_PAGES_MAX => {
                 warn!(%error, segment = identity.number.0, offset, "an unreadable page of a segment is skipped");
                 unreadable_pages += 1;
@@ -165,16 +169,18 @@ fn scan(
     Ok((end, missing))
 }
 
-/// Whether a drop marker names the record, which stays if the disk has refused its hole. An unreadable marker counts as
-/// none, because a damaged index must not hide live records. `finish_drops` then spares the restored piece.
+/// Whether a drop marker points to this record, which remains in its segment if the disk has refused to punch its hole.
+/// An unreadable marker counts as none, because a damaged index must not hide live records. `finish_drops` then spares
+/// the restored piece.
 fn is_dropped(rows: &RowStore, record: &ChunkLocation) -> bool {
     let key = index::marker_key(record.id());
     let marker = rows.get(KeyspaceId::Chunks, &key).ok().flatten();
     marker.is_some_and(|value| index::decode_marker(&key, &value).as_ref() == Some(record))
 }
 
-/// Whether the index names a later record of the same piece. An interrupted removal leaves an entry without a
-/// record, and a start may have cut off the hole, so that the piece was then written again further in front.
+/// Whether the index points to a later record of the same piece. A higher offset alone is no proof: an interrupted
+/// removal leaves an entry without a record, a start may truncate that hole, and the piece is then rewritten at a lower
+/// offset.
 fn is_replaced(file: &File, record: &ChunkLocation, known: &ChunkLocation) -> io::Result<bool> {
     if known.segment != record.segment {
         return Ok(known.segment > record.segment);

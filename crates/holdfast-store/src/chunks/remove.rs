@@ -48,7 +48,7 @@ use crate::rows::{Change, KeyspaceId};
 #[derive(Debug)]
 pub(crate) struct RemoveJob {
     pub token: ChunkToken,
-    /// Either chunks or single pieces.
+    /// What to remove: either only whole chunks, or only single pieces.
     pub targets: Vec<RemovalTarget>,
 }
 
@@ -69,12 +69,12 @@ pub(crate) enum RemovalTarget {
     Piece(PieceId),
 }
 
-/// The outcome of steps 1 and 2.
+/// The outcome of erasing a removal's records from their segments (steps 1 and 2).
 #[derive(Debug)]
 pub(super) enum Removal {
-    /// The records are durably gone. These are the rows to remove from the index.
+    /// The records are durably erased. Holds the changes that remove their rows from the index.
     Done(Vec<Change>),
-    /// Some records may be gone, and the caller tries again.
+    /// The removal failed, perhaps after erasing some records. The caller retries it.
     Refused(ChunkWriteError),
     Failed(StoreFailure),
 }
@@ -82,7 +82,8 @@ pub(super) enum Removal {
 /// A piece that has an index entry.
 pub(super) struct FoundPiece {
     id: PieceId,
-    /// `None`: the entry is damaged. Without an entry, nothing can reach the record.
+    /// Where the piece's record lies, or `None` if its index entry is damaged. Removing the entry is then enough to
+    /// make the record unreachable.
     pub(super) location: Option<ChunkLocation>,
 }
 
@@ -92,11 +93,11 @@ impl FoundPiece {
     }
 }
 
-/// Chunks and pieces whose records are removed and whose index entries will be.
+/// Chunks and pieces whose records are being erased, and whose index entries are not removed yet.
 #[derive(Debug, Default)]
 pub(crate) struct ChunksBeingRemoved {
     targets: Mutex<BTreeSet<RemovalTarget>>,
-    /// The warning about a file system without holes was logged.
+    /// Whether the warning that the file system cannot punch holes has been logged.
     warned: AtomicBool,
 }
 
@@ -108,7 +109,8 @@ impl ChunksBeingRemoved {
 }
 
 impl ChunkAppender {
-    /// Steps 1 and 2, on a thread that may wait for reads. A missing chunk is no error.
+    /// Durably erases the records of chunks or pieces (steps 1 and 2), on a thread that may wait for reads. A missing
+    /// chunk is no error.
     pub(super) fn remove_records(&self, token: ChunkToken, targets: &[RemovalTarget]) -> Removal {
         self.files.being_removed.targets.lock().extend(targets);
         let find = || self.find(targets);
@@ -117,7 +119,7 @@ impl ChunkAppender {
             let locations: Option<Vec<_>> = found.iter().map(|piece| piece.location.clone()).collect();
             let removal = self.remove_found(targets, found)?;
             if let (Removal::Done(_), Some(mut locations)) = (&removal, locations) {
-                // A chunk may be named twice.
+                // Removes duplicates, because a removal may name a chunk twice.
                 locations.sort_by_key(ChunkLocation::id);
                 locations.dedup();
                 self.changes.record(token, &locations);
@@ -142,7 +144,7 @@ impl ChunkAppender {
         })
     }
 
-    /// Step 3, on the appender's thread.
+    /// Finishes a removal on the appender's thread, by deleting the index rows of the erased records (step 3).
     pub(super) fn finish_removal(
         &self,
         targets: &[RemovalTarget],
@@ -157,7 +159,7 @@ impl ChunkAppender {
         outcome
     }
 
-    /// The pieces that a removal may find.
+    /// Expands a removal's targets into the pieces that the index may have for them.
     fn pieces_of(&self, targets: &[RemovalTarget]) -> io::Result<Vec<PieceId>> {
         let may_have_fragments = self.syncer.format.get() >= StoreFormat::Fragments;
         let mut pieces = Vec::with_capacity(targets.len());
@@ -169,7 +171,8 @@ impl ChunkAppender {
                 }
                 RemovalTarget::Chunk((partition, id)) => match index::pieces_of(&self.rows, partition, id) {
                     Ok(found) => pieces.extend(found),
-                    // A damaged block of the index hides its keys, and only that of the copy is known.
+                    // A damaged block of the index hides which fragments exist, so this falls back to the copy, whose
+                    // key is known.
                     Err(ReadError::Corrupt) => pieces.push(piece_id(partition, id, Piece::Copy)),
                     Err(ReadError::Io | ReadError::Overloaded) => return Err(unreadable_index()),
                 },
@@ -210,7 +213,7 @@ impl ChunkAppender {
     }
 }
 
-/// Step 1. Returns the segments with holes, which are not synced yet.
+/// Punches a hole in place of each record (step 1). Returns the changed segments, which are not synced yet.
 pub(super) fn make_holes<'a>(
     disk: &Disk,
     files: &SegmentFiles,
@@ -226,13 +229,13 @@ pub(super) fn make_holes<'a>(
         let file = match touched.remove(&location.segment) {
             Some(file) => file,
             None => match open_for_holes(&files.path(location.segment)) {
-                // The whole segment is missing, and the chunk with it.
+                // The segment file is missing, so the chunk is gone already.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 opened => opened?,
             },
         };
-        // Another chunk may be there by now: a start cuts off a hole at the end of a segment,
-        // and new records follow.
+        // Checks the record before it punches the hole, because another chunk may lie there by now: a start truncates a
+        // hole at the end of a segment, and new records follow.
         if read_record_of(&file, location)?.is_some() {
             // The loop continues after ENOSPC, because punching the other records may free the space for a retry.
             outcome = outcome.and(make_hole(files, &file, location));
@@ -248,7 +251,8 @@ fn make_hole(files: &SegmentFiles, file: &File, location: &ChunkLocation) -> io:
     let Err(error) = rustix::fs::fallocate(file, flags, location.offset, length) else {
         return Ok(());
     };
-    // A hole can split an extent, which a full file system may refuse. Without a retry, the space would never return.
+    // Reports a full disk, so that the removal is retried and the space is not lost for good. Punching a hole can split
+    // an extent, which a full file system may refuse.
     if matches!(error, Errno::NOSPC | Errno::DQUOT) {
         return Err(error.into());
     }
@@ -261,7 +265,8 @@ fn make_hole(files: &SegmentFiles, file: &File, location: &ChunkLocation) -> io:
     file.write_all_at(&[0; ALIGNMENT as usize], location.offset)
 }
 
-/// Step 2. A second sync after a failed one would prove nothing, because the kernel may consider the lost pages clean.
+/// Syncs the segments in which holes were punched (step 2). A failure stops the store: a second sync would prove
+/// nothing, because the kernel may consider the lost pages clean.
 pub(super) fn sync_holes(
     disk: &Disk,
     files: &SegmentFiles,
@@ -276,7 +281,8 @@ pub(super) fn sync_holes(
     Ok(())
 }
 
-/// Only headers are read. The kernel's read-ahead would also fetch the bodies that are about to be removed.
+/// Opens a segment for punching holes, with read-ahead off. A removal reads only headers, and read-ahead would also
+/// fetch the bodies that are about to be removed.
 fn open_for_holes(path: &Path) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let _ = rustix::fs::fadvise(&file, 0, None, Advice::Random);

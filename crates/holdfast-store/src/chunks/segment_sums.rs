@@ -1,7 +1,8 @@
-//! The sum of the index entries of each segment, while a scrub is under way. The scrub compares it with the sum of
+//! The sum of the hashes of each segment's index entries, while a scrub runs. The scrub compares it with the sum for
 //! the segment's records, and so finds missing records without a lookup for each.
 //!
-//! A scrub takes days, so removals subtract their entries. A sum that is wrong only makes its segment doubtful.
+//! A scrub takes days, so removals subtract their entries. A wrong sum only makes the scrub read that segment's pieces
+//! one by one.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -14,13 +15,13 @@ use super::{ChunkLocation, SegmentNumber, index};
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SegmentSum {
     pub sum: u64,
-    /// The end of the last record. Later ones were written after the scrub began.
+    /// The end of the segment's last indexed record. Records beyond it were written after the scrub began.
     pub end: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SegmentSums {
-    /// Random, so that no upload can forge a record that makes up for a missing one.
+    /// A randomly seeded hasher, so that no upload can forge a record that makes up for a missing one in a sum.
     hasher: RandomState,
     state: Mutex<State>,
 }
@@ -28,7 +29,7 @@ pub(super) struct SegmentSums {
 #[derive(Debug, Default)]
 struct State {
     sums: BTreeMap<SegmentNumber, SegmentSum>,
-    /// Entries are added in the order of their ids.
+    /// The last index entry that was added to the sums. Entries are added in the order of their ids.
     last_added: Option<PieceId>,
 }
 
@@ -49,7 +50,7 @@ impl SegmentSums {
         (segment.sum, segment.end) = (segment.sum.wrapping_add(hash), segment.end.max(entry.end()));
     }
 
-    /// Subtracts an entry that is about to be removed, if it was added.
+    /// Subtracts an index entry that is about to be removed from its segment's sum, if the sum includes it.
     pub(super) fn subtract(&self, entry: &ChunkLocation) {
         let mut state = self.state.lock();
         if Some(entry.id()) <= state.last_added
@@ -64,7 +65,7 @@ impl SegmentSums {
         self.state.lock().sums.get(&number).copied().unwrap_or_default()
     }
 
-    /// The first segment from this one on that had entries.
+    /// The first segment at or after `from` that had index entries when the scrub summed them.
     pub(super) fn first_from(&self, from: SegmentNumber) -> Option<SegmentNumber> {
         self.state.lock().sums.range(from..).next().map(|(number, _)| *number)
     }

@@ -18,17 +18,18 @@ use super::{SegmentFiles, SegmentNumber, index};
 use crate::open_error::{OpenError, read_twice};
 use crate::rows::{Change, KeyspaceId, RowStore};
 
-/// Entries that are read before the lost ones among them are removed, which bounds the memory.
+/// Index entries that a start reads at once before it removes those of lost pieces. The limit bounds the memory.
 const ENTRIES_AT_ONCE: usize = 16_384;
 
-/// The segments as a start has found them.
+/// The inventory of the segments that the store takes at a start.
 pub(crate) struct Stock {
-    /// The length of each file.
+    /// The length of each segment file in bytes.
     pub(super) files: BTreeMap<SegmentNumber, u64>,
     pub(super) sealed: BTreeSet<SegmentNumber>,
-    /// Where the last record of each segment ends. It also keeps the number of a missing segment in use.
+    /// Where the last record of each segment ends. An entry here also keeps a missing segment's number from being
+    /// reused.
     pub(super) extents: BTreeMap<SegmentNumber, u64>,
-    /// The segments that have lost pieces.
+    /// The segments whose files are missing or too short, so that pieces are lost.
     pub(super) short: BTreeSet<SegmentNumber>,
 }
 
@@ -44,7 +45,8 @@ impl Stock {
             (stock.sealed.iter().chain(stock.files.keys())).any(|number| !stock.extents.contains_key(number));
         if is_short || is_unmeasured || stock.extents.is_empty() {
             let scanned = stock.read_entries(files, rows, has_peers)?;
-            // Otherwise this member would go on confirming pieces that it lacks.
+            // An unreadable index fails the start, because this member would go on confirming lost pieces whose entries
+            // remain.
             if is_short && has_peers {
                 scanned.map_err(|error| unreadable_index(files, error))?;
             }
@@ -61,7 +63,7 @@ impl Stock {
             let path = files.path(number);
             match read_twice(&path, || fs::metadata(&path)) {
                 Ok(found) => lengths.insert(number, found.len()),
-                // A segment with a damaged inode counts as missing, but its name is taken.
+                // A segment with a damaged inode counts as missing, but its number must not be reused.
                 Err(OpenError::Damaged { .. }) => extents.insert(number, 0),
                 Err(error) => return Err(error),
             };
@@ -82,7 +84,8 @@ impl Stock {
         })
     }
 
-    /// Finds the lost pieces, and computes the extents. An inner error means that some entries could not be read.
+    /// Scans the whole chunk index to find the lost pieces, and to compute where each segment ends. An inner error
+    /// means that some entries could not be read.
     fn read_entries(
         &mut self,
         files: &SegmentFiles,
@@ -114,7 +117,8 @@ impl Stock {
                 if next.is_some() { Visit::Stop } else { Visit::Next }
             });
             if !removals.is_empty() {
-                // Without its seal, a file that the operator puts back is scanned by the next start.
+                // Unseals the segments that have lost pieces, so that the next start scans a file that the operator
+                // puts back.
                 let seals = lost_counts.keys().filter(|number| self.sealed.remove(number));
                 removals.extend(seals.map(|number| (KeyspaceId::Chunks, index::seal_key(*number), None)));
                 removals.push(meta_row(REFILLING_KEY));
@@ -156,13 +160,13 @@ fn unreadable_index(files: &SegmentFiles, error: ReadError) -> OpenError {
     }
 }
 
-/// An empty row by which the store reports to the core.
+/// An empty row in `Space::Meta`, which serves as a flag from the store to the core.
 pub(crate) fn meta_row(key: &[u8]) -> Change {
     (KeyspaceId::Space(Space::Meta), key.to_vec(), Some(Bytes::new()))
 }
 
 pub(super) fn commit(files: &SegmentFiles, rows: &RowStore, changes: Vec<Change>) -> Result<(), OpenError> {
-    // A rebuilt index can be larger than memory.
+    // Flushes full memtables and waits for room first, because a rebuilt index can be larger than memory.
     rows.rotate_full();
     rows.wait_for_room()
         .and_then(|()| rows.commit(changes))

@@ -1,8 +1,8 @@
-//! Decides what a write of a piece has to do: whether its bytes are right, and whether the disk holds it already.
+//! Decides what a write of a piece has to do: checks its bytes, and whether the disk holds the piece already.
 //!
-//! Wrong parity is removed before its replacement is appended. Its record passes all its own checksums, so a
-//! start would restore it from an unsealed segment once the replacement has been removed. A damaged record
-//! cannot come back, and stays until its replacement is durable.
+//! A wrong parity fragment is removed before its replacement is appended. Its record passes all its own checksums, so a
+//! start would restore it from an unsealed segment once the replacement has been removed. A damaged record cannot come
+//! back, and stays until its replacement is durable.
 
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ChunkWriteError};
@@ -43,17 +43,18 @@ impl WriteJob {
 /// What is left to do for a write after the stored piece was checked.
 #[derive(Debug)]
 pub(super) enum WriteStep {
-    /// The piece is absent or damaged.
+    /// Append the piece, because it is absent from the disk or damaged.
     Append,
-    /// The record of wrong parity was removed. Its index entry goes next, and then the new one is appended.
+    /// The stored parity fragment was wrong, and its record was erased. Finish that removal, and then append the new
+    /// piece.
     Replace(Removal),
-    /// The write ends with this result.
+    /// Append nothing, and complete the write with this result.
     Report(Result<(), ChunkWriteError>),
 }
 
 impl ChunkAppender {
-    /// Reads and checks the stored piece, on a thread that may wait for the disk. A piece is rarely written
-    /// again, but that is how a damaged one is repaired.
+    /// Reads the stored piece, if any, and compares it with the new one, on a thread that may wait for the disk. A
+    /// piece is rarely written twice, but that is how a damaged one is repaired.
     pub(super) fn check_stored(&self, token: ChunkToken, new: &VerifiedPiece) -> WriteStep {
         let id = new.id();
         let (disk, class) = (&self.disk, token.class());

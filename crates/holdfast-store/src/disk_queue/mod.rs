@@ -1,8 +1,9 @@
-//! The queue of a disk, with two classes. While clients wait for the disk, all background work together gets a
-//! fifth of its time, and otherwise all of it. `share.rs` decides; this file makes threads wait (decision 74).
+//! The I/O scheduler of a disk, with two classes: clients and background work. While clients wait for the disk, all
+//! background work together gets a fifth of the disk's time; when none wait, it gets all. `share.rs` decides; this file
+//! makes threads wait (decision 74).
 //!
-//! **Invariants.** An access for a client never waits here, so the kernel can still sort or parallelise all of them.
-//! A thread waits before it registers a call with the watchdog, so the wait never counts as a hung disk.
+//! **Invariants.** An access for a client never waits here, so the kernel can still sort or parallelise all of them. A
+//! thread waits before it registers a call with the watchdog, so the wait never counts as a hung disk.
 //!
 //! **Weak**: the flushes and merges of rows bypass the queue. Every sync of the journal counts as a client's.
 
@@ -19,26 +20,27 @@ use parking_lot::{Condvar, FairMutex, Mutex};
 pub(crate) use share::Lane;
 use share::{AccessId, DiskShare, TURN_TIME_MAX};
 
-/// The share grows with time and not by an event, so the first waiter of each lane polls.
+/// How often the first waiter of each lane asks again for the disk. It must poll, because background work earns disk
+/// time as time passes, without any event.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 #[derive(Debug)]
 pub(crate) struct DiskQueue {
     opened: Instant,
     share: Mutex<DiskShare>,
-    /// The first waiter of a lane holds its lock, and the others line up for it.
+    /// One fair lock for each kind of background work. The first waiter holds it, and later waiters queue for it.
     lanes: [FairMutex<()>; Lane::COUNT],
-    /// Signals that background work has begun or ended.
+    /// Signals that a background access to the disk has begun or ended.
     changed: Condvar,
 }
 
-/// The use of the disk, until this is dropped.
+/// A turn at the disk: a guard that counts as one running access until it is dropped.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct DiskTurn {
     queue: Arc<DiskQueue>,
     id: AccessId,
-    /// `None`: the turn is a client's.
+    /// The kind of background work that holds this turn, or `None` for a client.
     lane: Option<Lane>,
     begun: Duration,
 }
@@ -53,7 +55,8 @@ impl DiskQueue {
         })
     }
 
-    /// Returns at once for a client. Background work blocks until its turn has come.
+    /// Begins a turn at the disk. Returns at once for a client, and blocks background work until the scheduler admits
+    /// it.
     pub(crate) fn enter(self: &Arc<Self>, class: DiskClass, lane: Lane) -> DiskTurn {
         let lane = (class == DiskClass::Background).then_some(lane);
         let _first = lane.map(|lane| self.lanes[lane as usize].lock());
@@ -73,13 +76,13 @@ impl DiskQueue {
         DiskTurn { queue, id, lane, begun }
     }
 
-    /// Runs a job in one turn.
+    /// Waits for a turn at the disk, and runs `job` during it.
     pub(crate) fn run<T>(self: &Arc<Self>, class: DiskClass, lane: Lane, job: impl FnOnce() -> T) -> T {
         let _turn = self.enter(class, lane);
         job()
     }
 
-    /// Lets all work pass from now on, so that the threads of a closing store can end.
+    /// Stops throttling background work, so that the threads of a closing store can end.
     pub(crate) fn stop(&self) {
         self.share.lock().is_stopped = true;
     }
@@ -97,7 +100,8 @@ impl DiskQueue {
 }
 
 impl DiskTurn {
-    /// Lets others go first if background work has had this turn for long. Call this between two accesses.
+    /// Gives up the disk and queues again, if background work has held this turn for `TURN_TIME_MAX`. Call it between
+    /// two accesses.
     pub(crate) fn yield_if_long(&mut self) {
         if let Some(lane) = self.lane
             && self.queue.opened.elapsed() >= self.begun + TURN_TIME_MAX

@@ -14,22 +14,28 @@ use std::time::Duration;
 
 use holdfast_core::types::disk_class::CLIENT_WEIGHT;
 
-/// A client waits once its access has taken this long: half a rotation at 7,200 rpm. A faster disk limits nothing.
+/// A client counts as waiting for the disk once its access has taken this long: half a rotation at 7,200 rpm. On a
+/// faster disk, background work is not throttled.
 const WAITING_FROM: Duration = Duration::from_millis(4);
-/// A client still counts as waiting for this long, because its next request needs a round trip to arrive.
+/// After a slow access, a client still counts as waiting for this long, because its next request needs a round trip to
+/// arrive.
 const ANTICIPATION: Duration = Duration::from_millis(10);
-/// While no client waits, accesses begin until they add up to this. A client that arrives waits behind them.
+/// While no client waits, further background accesses begin until their estimated disk time adds up to this. It bounds
+/// the backlog that an arriving client finds.
 const BACKLOG_MAX: Duration = Duration::from_millis(25);
-/// Limits the burst after a time without background work, in microseconds.
+/// Most disk time that background work can save up, in microseconds. It limits the burst after a time without such
+/// work.
 const CREDIT_US_MAX: i64 = 25_000;
-/// Limits the pause after a long job to 2.5 s, which the members that wait for an answer tolerate. In microseconds.
+/// Most disk time that background work can owe, in microseconds. It limits the pause after a long job to 2.5 s, which
+/// the members that wait for an answer tolerate.
 const DEBT_US_MAX: i64 = 500_000;
 /// The time slice after which a removal of chunks yields the disk. It also caps what one turn costs its lane.
 pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
-/// The latest cost makes up one part in this many of the estimate.
+/// The smoothing factor of a lane's estimated cost: the latest measured cost has a weight of one in this many.
 const SMOOTHING: u32 = 4;
 
-/// A kind of background work. The lanes take turns, so that one load does not wait behind fifty reads of a rebuild.
+/// A kind of background work on the disk. The lanes take turns, so that one load of rows does not wait behind fifty
+/// reads of a rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lane {
     Read,
@@ -49,10 +55,10 @@ pub(super) struct AccessId(u64);
 #[derive(Debug)]
 struct Access {
     id: AccessId,
-    /// `None`: the access is a client's.
+    /// The kind of background work to which this access belongs, or `None` for a client.
     lane: Option<Lane>,
     begun: Duration,
-    /// The value of [`DiskShare::equal_part`] at that time.
+    /// The value of [`DiskShare::equal_part`] when the access began.
     equal_part: Duration,
     prepaid: Duration,
 }
@@ -62,14 +68,14 @@ struct LaneState {
     is_waiting: bool,
     running_count: usize,
     estimate: Duration,
-    /// When its next turn is due in [`DiskShare::virtual_time`].
+    /// When this lane's next turn is due, in [`DiskShare::virtual_time`].
     due: Duration,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct DiskShare {
     now: Duration,
-    /// Oldest first.
+    /// The running accesses to the disk, oldest first.
     running: VecDeque<Access>,
     last_id: AccessId,
     lanes: [LaneState; Lane::COUNT],
@@ -77,11 +83,12 @@ pub(super) struct DiskShare {
     virtual_time: Duration,
     /// The disk time that background work has earned and not spent, in microseconds.
     balance_us: i64,
-    /// The sum of the estimates of all running background accesses.
+    /// The sum of the estimated disk times of all running background accesses.
     prepaid: Duration,
-    /// Grows by the time that passes, divided by the number of running accesses.
+    /// A clock that measures each access's equal part of the disk's time. It advances by the elapsed time divided by
+    /// the number of running accesses.
     equal_part: Duration,
-    /// Busy time that no completed access has claimed.
+    /// The disk's busy time that has not been charged to a completed access yet.
     unclaimed: Duration,
     anticipated_until: Duration,
     pub(super) yielded: Duration,
@@ -89,7 +96,8 @@ pub(super) struct DiskShare {
 }
 
 impl DiskShare {
-    /// Begins an access of a lane or, without one, of a client. `None`: the caller must ask again until it succeeds.
+    /// Tries to begin a disk access for a background lane, or for a client if `lane` is `None`. On `None` the caller
+    /// must retry until it succeeds.
     pub(super) fn try_begin(&mut self, now: Duration, lane: Option<Lane>) -> Option<AccessId> {
         self.advance(now);
         let (id, mut prepaid) = (AccessId(self.last_id.0 + 1), Duration::ZERO);
@@ -117,7 +125,7 @@ impl DiskShare {
         Some(id)
     }
 
-    /// Ends an access, unless it has ended already.
+    /// Ends a disk access and charges its cost, unless it has ended already.
     pub(super) fn end(&mut self, now: Duration, id: AccessId) {
         self.advance(now);
         let index = self.running.binary_search_by_key(&id, |access| access.id);
@@ -125,7 +133,8 @@ impl DiskShare {
             return;
         };
         let took = now.saturating_sub(access.begun);
-        // A read from the cache must not claim the time of the access that occupies the arm.
+        // Charges an access at most its own duration, so that a cached read does not pay for the access that occupies
+        // the disk's arm.
         let claimed = self.unclaimed.min(took);
         self.unclaimed -= claimed;
         let Some(lane) = access.lane else {
@@ -171,15 +180,16 @@ impl DiskShare {
         self.now < self.anticipated_until || oldest.is_some_and(|access| access.begun + WAITING_FROM <= self.now)
     }
 
-    /// The index of the lane that may begin now: of those that wait, the one that is due first.
+    /// The index of the lane that may use the disk now: the one that is due first among the waiting lanes within their
+    /// limits.
     fn next_lane(&self) -> Option<usize> {
         let do_clients_wait = self.do_clients_wait();
         let may_begin = |index: &usize| match self.lanes[*index].running_count {
             _ if do_clients_wait && self.balance_us < 0 => false,
             0 => true,
-            // Writes gather meanwhile, and share the next sync.
+            // Allows only one background write access at a time, so that waiting writes gather and share the next sync.
             _ if *index == Lane::Write as usize => false,
-            // A second access keeps the disk busy, and lets the lane pass one that hangs.
+            // Allows a lane a second access, which keeps the disk busy and lets the lane get past an access that hangs.
             1 => true,
             _ => do_clients_wait || self.prepaid < BACKLOG_MAX,
         };

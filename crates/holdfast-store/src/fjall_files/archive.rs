@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::fields::Fields;
 
-/// The magic, the version, and xxh3 as the kind of checksum.
+/// The first bytes of the trailer of fjall's files: the magic, the version, and xxh3 as the kind of checksum.
 const TRAILER_START: [u8; 6] = *b"SFA!\x01\0";
 const TRAILER_BYTES: usize = 38;
 const CONTENTS_START: [u8; 4] = *b"TOC!";
@@ -24,7 +24,7 @@ pub(super) fn contents(tail: &[u8], file_bytes: u64) -> Option<&[u8]> {
     (xxh3_128(contents) == checksum).then_some(contents)
 }
 
-/// Where a section lies in a whole file. `None`: the file is damaged.
+/// The byte range of a named section in one of fjall's files, or `None` if the file is damaged.
 pub(crate) fn section(file: &[u8], name: &str) -> Option<Range<usize>> {
     let mut fields = Fields(contents(file, file.len() as u64)?);
     (fields.take()? == CONTENTS_START).then_some(())?;

@@ -16,7 +16,8 @@ use crate::open_error::{OpenError, read_twice};
 
 /// The file that fjall creates last in a keyspace.
 pub(super) const CURRENT_FILE: &str = "current";
-/// How much of a file's end is read. That covers the table of contents and the trailer of any table.
+/// Bytes that the check at a start reads from the end of each file. They cover the table of contents and the trailer of
+/// any table.
 const TAIL_BYTES: u64 = 4096;
 const VERIFY_STEP_BYTES: usize = 1 << 20;
 
@@ -28,12 +29,13 @@ pub(crate) struct Manifest {
 
 pub(crate) struct ListedFile {
     pub path: PathBuf,
-    /// xxh3 of the whole file.
+    /// The xxh3 checksum of the whole file.
     pub checksum: u128,
 }
 
 impl Manifest {
-    /// The version in force. `None`: the keyspace has no file `current`.
+    /// Reads the list of a keyspace's files from its current version file. Returns `None` if the keyspace has no file
+    /// `current`.
     pub(crate) fn read(keyspace: &Path) -> Result<Option<Self>, OpenError> {
         let pointer = keyspace.join(CURRENT_FILE);
         if !read_twice(&pointer, || pointer.try_exists())? {
@@ -51,10 +53,11 @@ impl Manifest {
         manifest.map(Some).ok_or_else(mismatch)
     }
 
-    /// Like [`Self::read`], but first puts a complete later version in force.
+    /// Reads a keyspace's list of files like [`Self::read`], but first points `current` at a complete later version
+    /// file, if one exists.
     ///
-    /// A crash can leave one, and so can an outdated file `current`. fjall would remove the tables of that version,
-    /// although in the second case the journal may no longer have their rows.
+    /// A crash can leave such a version, and so can an outdated file `current`. fjall would remove the tables of that
+    /// version, although in the second case the journal may no longer have their rows.
     pub(super) fn read_newest(disk: &Disk, keyspace: &Path) -> Result<Option<Self>, OpenError> {
         let Some(manifest) = Self::read(keyspace)? else {
             return Ok(None);
@@ -76,7 +79,8 @@ impl Manifest {
         let put_in_force = || {
             disk.sync_data(WhichSync::FormatData, &path, &File::open(&path)?)?;
             disk.sync_dir(WhichSync::Root, keyspace)?;
-            // A write in place needs no room on a full disk, and one sector is written atomically.
+            // Overwrites `current` in place, which needs no room on a full disk, and is atomic because it is one
+            // sector.
             let file = File::options().write(true).open(&pointer)?;
             file.write_all_at(&current, 0)?;
             disk.sync_data(WhichSync::FormatData, &pointer, &file)
@@ -95,7 +99,7 @@ impl Manifest {
         self.tables.iter().chain(&self.blobs)
     }
 
-    /// Requires that every listed file exists, and ends in a sound table of contents.
+    /// Checks that every table and blob file of the keyspace exists, and ends in an intact table of contents.
     pub(super) fn check_ends(&self) -> Result<(), OpenError> {
         for ListedFile { path, .. } in self.files() {
             let has_contents = read_twice(path, || {
@@ -116,7 +120,7 @@ impl Manifest {
         let listed = |fields: &mut Fields<'_>, folder: &str| {
             let (id, [_kind], checksum) = (fields.u64()?, fields.take()?, fields.u128()?);
             let path = keyspace.join(folder).join(id.to_string());
-            // No checksum is zero, unless a power cut has lost a page of this version file.
+            // Treats a zero checksum as damage: it occurs only if a power cut has lost a page of this version file.
             (checksum != 0).then_some(ListedFile { path, checksum })
         };
         let (mut tables, mut fields) = (Vec::new(), Fields(&bytes[section(bytes, "tables")?]));
@@ -161,7 +165,7 @@ fn version_file(keyspace: &Path, version: u64) -> PathBuf {
     keyspace.join(format!("v{version}"))
 }
 
-/// The keyspaces of a database by their numbers. Number 0 is the list of the others.
+/// The directories of a database's keyspaces, with their numbers. Keyspace 0 holds fjall's list of all other keyspaces.
 pub(crate) fn keyspace_directories(database: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     numbered_files(&database.join("keyspaces"), "")
 }

@@ -57,7 +57,7 @@ pub(crate) fn check(disk: &Disk, directory: &Path, is_new: bool, loss: &LossMark
         return Err(OpenError::damaged(&path, "it is missing"));
     }
     journal::repair(disk, directory, mark.as_ref(), loss)?;
-    // The lock file is empty, but fjall refuses a database without it.
+    // Recreates a missing lock file. It is empty, but fjall refuses a database without it.
     match fs::File::create_new(directory.join("lock")) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(failed(error)),
         _ => Ok(()),

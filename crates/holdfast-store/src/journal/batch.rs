@@ -15,15 +15,15 @@ const TAG_ITEM: u8 = 2;
 const TAG_END: u8 = 3;
 const KIND_VALUE: u8 = 0;
 const TRAILER: [u8; 4] = *b"FJL\x03";
-/// The tag, the count and the sequence number.
+/// Length of a journal batch's header: the tag, the count of items and the sequence number.
 pub(crate) const START_BYTES: usize = 13;
 
-/// The length of a batch with items that have so many bytes of keys and values in all.
+/// The length in the journal of a batch of `item_count` items, whose keys and values have `payload_bytes` in all.
 pub(crate) const fn length_of(item_count: usize, payload_bytes: usize) -> u64 {
     const ITEM_HEADER_BYTES: usize = 21;
     const END_BYTES: usize = 13;
     match item_count {
-        // fjall writes no empty batch.
+        // An empty batch takes no space, because fjall does not write it.
         0 => 0,
         _ => (START_BYTES + item_count * ITEM_HEADER_BYTES + payload_bytes + END_BYTES) as u64,
     }
@@ -31,10 +31,10 @@ pub(crate) const fn length_of(item_count: usize, payload_bytes: usize) -> u64 {
 
 /// A change of one row. The ranges are positions in the bytes of its batch.
 pub(crate) struct Item {
-    /// fjall's number for the keyspace.
+    /// fjall's number for the keyspace of the changed row.
     pub keyspace: u64,
     pub key: Range<usize>,
-    /// `None`: the row is removed.
+    /// The position of the row's new value, or `None` if the row is removed.
     pub value: Option<Range<usize>>,
 }
 
@@ -44,11 +44,11 @@ pub(crate) enum Parsed {
         seqno: u64,
         length: usize,
     },
-    /// The structure is complete, but the checksum does not match.
+    /// The batch is structurally complete, but its checksum does not match.
     Mismatch {
         length: usize,
     },
-    /// These bytes begin no batch.
+    /// The bytes are not the start of a well-formed batch.
     Broken,
     /// The bytes end before the batch does.
     Truncated,
@@ -61,7 +61,7 @@ pub(crate) fn seqno_of(bytes: &[u8]) -> Option<u64> {
     fields.u64().filter(|_| tag == TAG_START)
 }
 
-/// The length of the whole batch that begins with these bytes.
+/// The length of the batch at the start of `bytes`, or `None` unless it is complete and intact.
 pub(crate) fn whole_length(bytes: &[u8]) -> Option<usize> {
     match parse(bytes, |_| {}) {
         Parsed::Whole { length, .. } => Some(length),
@@ -102,7 +102,7 @@ pub(crate) fn parse(bytes: &[u8], mut visit: impl FnMut(Item)) -> Parsed {
     parse().unwrap_or(Parsed::Truncated)
 }
 
-/// A batch as fjall writes it.
+/// Encodes a journal batch as fjall writes it, for tests.
 #[cfg(test)]
 pub(crate) fn encode(seqno: u64, items: &[(&[u8], &[u8])]) -> Vec<u8> {
     let mut bytes = vec![TAG_START];

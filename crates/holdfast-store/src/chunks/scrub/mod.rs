@@ -26,17 +26,18 @@ use crate::read_pool::unless_panicked;
 use crate::rows::{KeyspaceId, RowStore};
 use scan::SegmentScan;
 
-/// Index entries in one step, which are about 3 MiB.
+/// Most index entries that one step of the scrub reads, which is about 3 MiB.
 const ENTRIES_AT_ONCE: usize = 16_384;
-/// A step of the last pass ends with this many suspects.
+/// Most suspect pieces that one step of the scrub reports.
 const SUSPECTS_AT_ONCE: usize = 256;
-/// The last pass runs early with this many doubtful segments, so that the stored position stays small.
+/// Most doubtful segments that the scrub collects before it reports their pieces, so that its stored position stays
+/// small.
 const DOUBTFUL_COUNT_MAX: usize = 1_024;
 
 pub(crate) struct Scrubber {
     files: Arc<SegmentFiles>,
     rows: Arc<RowStore>,
-    /// `None`: no scrub is under way.
+    /// The stage of the running scrub, or `None` if no scrub is running.
     stage: Mutex<Option<Stage>>,
 }
 
@@ -52,7 +53,7 @@ impl Scrubber {
         Self { files, rows, stage }
     }
 
-    /// Takes one step, and waits for the disk meanwhile. A panic ends the scrub.
+    /// Runs one step of the scrub, and blocks on the disk meanwhile. A panic ends the scrub.
     pub(crate) fn step(&self, request: ScrubRequest) -> ScrubFindings {
         let mut stage = self.stage.lock();
         self.files.suspects.lock().clear();
@@ -143,13 +144,13 @@ impl Scrubber {
     }
 }
 
-/// A pass over all index entries.
+/// The scrub's cursor in a pass over all entries of the chunk index.
 struct IndexPass {
-    /// The next page begins with this key, which lies in this partition.
+    /// The index key at which the next page begins. It lies in `partition`.
     from: Vec<u8>,
     partition: Partition,
     partition_count: usize,
-    /// No entry was read since the last error, so another error belongs to the same damage.
+    /// Whether no index entry was read since the last error, so that another error counts as the same damage.
     is_in_damage: bool,
 }
 
@@ -163,7 +164,7 @@ impl IndexPass {
         }
     }
 
-    /// Visits the next entries, and returns whether the pass is over.
+    /// Visits the next page of index entries, and returns whether the pass is over.
     fn read_page(
         &mut self,
         rows: &RowStore,
@@ -191,7 +192,7 @@ impl IndexPass {
         if scanned.is_ok() {
             return is_over;
         }
-        // Damage hides the keys behind it, so the pass continues with the next partition.
+        // A damaged block of the index hides the keys after it, so the pass continues with the next partition.
         found.unreadable_ranges += u64::from(!std::mem::replace(&mut self.is_in_damage, true));
         if usize::from(self.partition.0) + 1 >= self.partition_count {
             return true;

@@ -18,17 +18,18 @@ use crate::chunks::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, read}
 use crate::piece::block_checksums;
 use crate::rows::RowStore;
 
-/// Bytes of one read. A hard disk takes about five seeks' time for them, which a client may have to wait.
+/// Bytes that the scrub reads at once. A hard disk needs the time of about five seeks for them, and a client may have
+/// to wait that long.
 const READ_BYTES: u64 = 8 << 20;
 
 pub(super) struct SegmentScan {
     pub(super) number: SegmentNumber,
-    /// What the index said when the scan began.
+    /// The segment's sum of hashes and its end according to the index, when the scan began.
     expected: SegmentSum,
-    /// The sum of the records before `offset`.
+    /// The sum of the hashes of the records before `offset`.
     sum: u64,
     offset: u64,
-    /// The bytes from `offset` on that were read already: whole pages of a record that the next read completes.
+    /// Bytes from `offset` on that are read but not verified: whole pages of a record that the next read completes.
     unchecked: Bytes,
 }
 
@@ -43,12 +44,14 @@ impl SegmentScan {
         }
     }
 
-    /// Whether every entry has its record. Removals during the scan may have come before or after the reads.
+    /// Whether the scan found a record for every index entry of the segment. Accepts the old or the current sum,
+    /// because a concurrent removal may have come before or after the reads.
     pub(super) fn matches_index(&self, files: &SegmentFiles) -> bool {
         self.sum == self.expected.sum || self.sum == files.sums.of(self.number).sum
     }
 
-    /// Reads once and checks the records that are complete. Returns whether the scan is over.
+    /// Reads the next part of the segment, and verifies the records that are complete. Returns whether the scan is
+    /// over.
     pub(super) fn read_next(
         &mut self,
         files: &SegmentFiles,
@@ -67,11 +70,11 @@ impl SegmentScan {
     }
 
     fn read(&mut self, files: &SegmentFiles, found: &mut ScrubFindings) -> io::Result<bool> {
-        // The shared set of open segments is for those that clients read.
+        // Opens the segment separately, so that the scrub does not evict the open segments that clients read.
         let path = files.path(self.number);
         let file = File::open(&path)?;
         let (kept, end) = (self.unchecked.len(), self.expected.end);
-        // A hole within a record is a run of zeros in its body, and must be read.
+        // Skips holes only between records. A hole within a record is a run of zeros in its body, and must be read.
         if kept == 0 {
             self.offset = next_data(&file, self.offset..end).start;
         }
@@ -88,7 +91,7 @@ impl SegmentScan {
         buffer.extend_from_slice(&self.unchecked);
         let direct = rustix::fs::open(&path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty());
         let count = match direct.and_then(|direct| rustix::io::pread(direct, buffer.spare(wanted), from)) {
-            // The file system does not support direct reads.
+            // Falls back to the page cache if the file system does not support direct reads.
             Err(Errno::INVAL) => file.read_at(buffer.spare(wanted), from)?,
             read => read?,
         };
@@ -97,7 +100,8 @@ impl SegmentScan {
         Ok(count < wanted || to == end)
     }
 
-    /// Checks what lies at `offset`, and returns where the next record may begin. `None`: more must be read first.
+    /// Verifies the record at `offset`, if any, and returns where the next record may begin. Returns `None` if more
+    /// bytes must be read first.
     fn check_record(&mut self, files: &SegmentFiles, rows: &RowStore, found: &mut ScrubFindings) -> Option<u64> {
         let header = self
             .unchecked
@@ -108,7 +112,8 @@ impl SegmentScan {
         };
         let body = self.unchecked[header.len()..].get(..record.body_bytes() as usize)?;
         let (is_intact, next) = (block_checksums(body, BLOCK_BYTES) == record.blocks, record.end());
-        // A damaged record stays in its segment after its repair, without an entry.
+        // Ignores a damaged record without an index entry, because such a record stays in its segment after its piece
+        // was repaired.
         if is_intact || is_indexed(rows, &record) {
             self.sum = self.sum.wrapping_add(files.sums.hash(&record));
             found.pieces += 1;
@@ -125,7 +130,8 @@ fn is_indexed(rows: &RowStore, record: &ChunkLocation) -> bool {
     read::locate(rows, record.id()).is_ok_and(|entry| entry.as_ref() == Some(record))
 }
 
-/// The first run of pages within a range that is no hole (lseek(2)). If there is none, the empty range at its end.
+/// The first run of pages in a range of a file that is not a hole (lseek(2)). If there is none, the empty range at the
+/// end of `within`.
 fn next_data(file: &File, within: Range<u64>) -> Range<u64> {
     let start = match seek(file, SeekFrom::Data(within.start)) {
         Ok(start) if start < within.end => start,
