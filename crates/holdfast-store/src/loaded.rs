@@ -1,33 +1,34 @@
-//! The rows that a load has read from a disk, kept for the step of the core that waits for them.
+//! The rows that a load has read from the disk, kept for the step of the core that waits for them.
 //!
-//! They are as the disk had them when they were read. The module `buffered` lays newer writes over them.
+//! They are a snapshot from the time of the read. The module `buffered` overlays newer writes.
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ReadError, Space, Storage, StoredChunk, Visit};
 use holdfast_core::wire::load::{Load, RowLoader};
 
-/// A range with more rows is probably a shard of a listing. It gets room for [`LISTED_BYTES`] at once, because a buffer
-/// that grows by doubling copies each row once more.
+/// A loaded range with more rows than this is probably a shard of a listing. It gets room for [`LISTED_BYTES`] at once,
+/// because a buffer that grows by doubling copies each row once more.
 const FEW_ROWS: usize = 4;
 const LISTED_BYTES: usize = 24 << 10;
 
-/// A row, or the knowledge that there is none.
+/// The result of loading one row, which may be that the row does not exist.
 struct LoadedRow {
     space: Space,
     key: Vec<u8>,
-    /// A failed read is kept, too, because it may take long to fail again.
+    /// The row's value, its absence, or the read error. Errors are kept because a repeated read may take long to fail
+    /// again.
     value: Result<Option<Bytes>, ReadError>,
 }
 
-/// All rows with `from <= key < to`.
+/// A loaded range, which holds all rows with `from <= key < to`.
 pub(crate) struct LoadedRange {
     space: Space,
     from: Vec<u8>,
     pub(crate) to: Vec<u8>,
-    /// Keys and values, one after the other. One buffer costs less than two allocations for each row.
+    /// The keys and values of the loaded rows, concatenated. One buffer costs less than two allocations for each row.
     bytes: Vec<u8>,
-    /// For each row: where its key begins, where its value begins, and where that ends.
+    /// Three offsets in `bytes` for each row: the start of its key, the start of its value, and the end of its value.
     rows: Vec<[usize; 3]>,
 }
 
@@ -52,14 +53,14 @@ impl LoadedRange {
         self.rows.push([key_at, key_at + key.len(), self.bytes.len()]);
     }
 
-    /// Lets the range end right behind its last row.
+    /// Ends the loaded range directly after its last row.
     fn end_at_last_row(&mut self) {
         if let Some(&[key_at, value_at, _]) = self.rows.last() {
             self.to = [&self.bytes[key_at..value_at], &[0]].concat();
         }
     }
 
-    /// The rows at or after a key, in order.
+    /// The range's rows with a key at or after `from`, in order.
     pub(crate) fn rows_from(&self, from: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
         let row = |&[key_at, value_at, end]: &[usize; 3]| (&self.bytes[key_at..value_at], &self.bytes[value_at..end]);
         let first = self.rows.partition_point(|at| row(at).0 < from);
@@ -67,14 +68,15 @@ impl LoadedRange {
     }
 }
 
-/// The result of a [`Load`].
+/// The rows that a [`Load`] has read in advance for a step of the core.
 #[derive(Default)]
 pub struct LoadedRows {
-    /// Sorted by keyspace and key.
+    /// The rows that were loaded singly, sorted by keyspace and key.
     rows: Vec<LoadedRow>,
-    /// Sorted by keyspace and first key. None lies within another.
+    /// The loaded ranges, sorted by keyspace and first key. No range lies within another.
     ranges: Vec<LoadedRange>,
-    /// Where scans have met an error of the disk. It may take long to fail again.
+    /// The keys at which scans have met an I/O error. They are kept because a repeated scan may take long to fail
+    /// again.
     failed_at: Vec<(Space, Vec<u8>)>,
     /// The ids between which a partition's chunk headers were read, both inclusive. The headers only
     /// stay in the engine's caches, because chunks change without the core's batches.
@@ -103,7 +105,7 @@ impl LoadedRows {
         loader.loaded
     }
 
-    /// What the disk has answered for a row. `None`: the row was not loaded.
+    /// The loaded result for a row, or `None` if the row was not loaded.
     #[must_use]
     pub fn get(&self, space: Space, key: &[u8]) -> Option<Result<Option<Bytes>, ReadError>> {
         if let Ok(at) = self
@@ -118,7 +120,7 @@ impl LoadedRows {
             .map(|(_, value)| Bytes::copy_from_slice(value))))
     }
 
-    /// Where the rows end that were loaded without a gap from this key on. `None`: the key was not loaded.
+    /// The key up to which rows were loaded without a gap, starting at `key`. `None` if `key` is in no loaded range.
     #[must_use]
     pub fn end_of_range(&self, space: Space, key: &[u8]) -> Option<&[u8]> {
         let first = self.range_at(space, key)?;
@@ -126,8 +128,8 @@ impl LoadedRows {
         Some(&last.to)
     }
 
-    /// Whether the headers of a partition's chunks were loaded from one id to another. `None` is the
-    /// partition's beginning, or its end.
+    /// Whether the headers of a partition's chunks were loaded from `after` to `last`. `None` stands for the
+    /// partition's beginning in `after`, and for its end in `last`.
     #[must_use]
     pub fn has_chunks(&self, partition: Partition, after: Option<ChunkId>, last: Option<ChunkId>) -> bool {
         let reach = |from_here: Option<ChunkId>| {
@@ -162,7 +164,7 @@ impl LoadedRows {
         self.ranges.clear();
     }
 
-    /// The loaded range that holds a key and reaches furthest.
+    /// The loaded range that contains `key`, or the one that reaches furthest if several do.
     pub(crate) fn range_at(&self, space: Space, key: &[u8]) -> Option<&LoadedRange> {
         let after = self
             .ranges
@@ -173,7 +175,7 @@ impl LoadedRows {
     }
 }
 
-/// Reads from a disk, and keeps what it has read.
+/// A `RowLoader` that reads from the disk, and records the results as [`LoadedRows`].
 struct Recorder<'a> {
     disk: &'a dyn Storage,
     loaded: LoadedRows,
@@ -203,7 +205,8 @@ impl RowLoader for Recorder<'_> {
             }
             next
         });
-        // After damage the step reads on from the engine, and meets the damage itself.
+        // After an error the loaded range ends at its last good row, so that the step continues from the engine and
+        // meets the damage itself.
         if has_stopped || scanned.is_err() {
             range.end_at_last_row();
         } else {

@@ -25,12 +25,12 @@ use crate::disk::Disk;
 pub(crate) struct LossMarker {
     disk: Disk,
     path: PathBuf,
-    /// Also true if the file could not be created.
+    /// Whether the loss marker is set. It is true even if the marker's file could not be created.
     is_set: AtomicBool,
 }
 
 impl LossMarker {
-    /// Looks for the marker in the data directory.
+    /// Checks whether the data directory has the loss marker.
     pub(crate) fn open(disk: &Disk, root: &Path) -> io::Result<Self> {
         let path = root.join("LOSS");
         Ok(Self {
@@ -44,7 +44,7 @@ impl LossMarker {
         self.is_set.load(Ordering::Relaxed)
     }
 
-    /// Sets the marker for this run, and for later ones until it is cleared.
+    /// Sets the loss marker for this run, and for later runs until it is cleared.
     pub(crate) fn set(&self) {
         self.is_set.store(true, Ordering::Relaxed);
         match self.disk.create_new(&self.path) {
@@ -55,7 +55,7 @@ impl LossMarker {
         }
     }
 
-    /// Removes the marker.
+    /// Clears the loss marker, and removes its file.
     pub(crate) fn clear(&self) {
         if !self.is_set.swap(false, Ordering::Relaxed) {
             return;

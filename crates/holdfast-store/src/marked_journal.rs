@@ -1,9 +1,9 @@
-//! Syncs the journal, and then notes in the [`SyncMark`] how far the sync has reached (rule R1).
+//! Syncs the journal, and then records in the [`SyncMark`] how far the sync has reached (rule R1).
 //!
-//! The note is one unsynced write of a sector, before the sync is reported. So a killed process leaves an exact mark,
-//! and a power cut one that is as old as the kernel's writeback.
+//! The mark is one unsynced write of a sector, made before the sync is reported. So a killed process leaves an exact
+//! mark, and a power cut leaves one that is as old as the kernel's writeback.
 //!
-//! **Invariant**: the mark claims only what is certain. A claim that a crash could falsify would make a sound member
+//! **Invariant**: the mark claims only what is certain. A claim that a crash could falsify would make a healthy member
 //! give up its rows, and a power cut hits many members at once.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,8 @@ use crate::disk::{Disk, WhichSync};
 use crate::journal::{self, JOURNALS_MAX, Journal, MARK_FILE, SyncMark, SyncedKeyspace};
 use crate::rows::{KeyspaceState, RowStore};
 
-/// How often the state of the keyspaces is read. Each sync could do that, but it takes some microseconds.
+/// How often the sync mark refreshes the state of the keyspaces. Doing so at every sync would cost some microseconds
+/// each time.
 const SURVEY_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy)]
@@ -33,18 +34,20 @@ pub(crate) struct MarkedJournal {
     directory: PathBuf,
     file: File,
     mark: SyncMark,
-    /// With `unsafe_no_sync` nothing is certain, so the mark stays empty.
+    /// Whether the sync mark stays empty, because with `unsafe_no_sync` nothing is known to be durable.
     claims_nothing: bool,
-    /// What the present file held at one moment. Later batches are counted, not measured, so that a file which loses
-    /// some of them while the store runs is still found short. `None`: fjall has moved on to that file since.
+    /// The used length of the current journal file at one moment, or `None` if fjall has just switched files. Later
+    /// batches are added by counting their bytes, so that a file which loses some while the store runs is still found
+    /// to be short.
     baseline: Option<Baseline>,
-    /// The memtable of each keyspace, and the journal that was present when it was first seen with a row.
+    /// For each keyspace: its memtable, and the journal file that was current when that memtable was first seen with a
+    /// row.
     memtables: BTreeMap<u64, (u64, u64)>,
     next_survey: Instant,
 }
 
 impl MarkedJournal {
-    /// Syncs the journal in fjall's directory, and gives it a durable mark.
+    /// Syncs the journal in fjall's directory, and writes a durable sync mark for it.
     pub(crate) fn open(disk: &Disk, directory: &Path, rows: &RowStore) -> io::Result<Self> {
         let path = directory.join(MARK_FILE);
         let mut options = File::options();
@@ -53,7 +56,8 @@ impl MarkedJournal {
             directory: directory.to_owned(),
             file: options.write(true).create(true).truncate(false).open(&path)?,
             mark: SyncMark {
-                // What the last run has noted of a version of a keyspace holds for as long as that version does.
+                // Keeps the previous run's entries for the keyspaces, because each stays true as long as its keyspace
+                // has the same version.
                 keyspaces: SyncMark::read(directory).unwrap_or_default().keyspaces,
                 ..SyncMark::default()
             },
@@ -69,7 +73,8 @@ impl MarkedJournal {
             .retain(|id, _| existing.iter().any(|state| state.id == *id));
         marked.sync(rows).map_err(StoreFailure::into_io)?;
         marked.file.write_all_at(&marked.mark.encode(), 0)?;
-        // Without a mark, the next start could not tell a power cut from damage.
+        // Syncs the mark once at the start, because without a mark the next start could not distinguish a power cut
+        // from damage.
         disk.sync_data(WhichSync::FormatData, &path, &marked.file)?;
         disk.sync_dir(WhichSync::Root, directory)?;
         Ok(marked)
@@ -79,7 +84,8 @@ impl MarkedJournal {
     pub(crate) fn sync(&mut self, rows: &RowStore) -> Result<(), StoreFailure> {
         let failed = |error| StoreFailure::of_io("syncing the journal", &error);
         let (now, mut is_new_file) = (Instant::now(), self.baseline.is_none());
-        // The claims are about the present file, so they are read again if fjall has moved on meanwhile.
+        // Measures again if fjall has switched to a new journal file meanwhile, because the mark's claims refer to the
+        // current file.
         let ((synced_bytes, last_seqno), keyspaces) = loop {
             let keyspaces = (now >= self.next_survey).then(|| rows.keyspace_states());
             let end = self.present_end(rows).map_err(failed)?;
@@ -90,8 +96,8 @@ impl MarkedJournal {
         };
         self.journal.sync_file().map_err(failed)?;
         if is_new_file {
-            // Linux reports an error once, to those who had the file open. If fjall's own write or sync of a new
-            // file failed before we opened it, only fjall knows.
+            // Asks fjall for errors in the new journal file. Linux reports an error only once, to those who had the
+            // file open, so only fjall knows of a failure before we opened it.
             rows.check_health()?;
         }
         if self.claims_nothing {
@@ -113,7 +119,8 @@ impl MarkedJournal {
         self.file.write_all_at(&self.mark.encode(), 0).map_err(failed)
     }
 
-    /// Where the last batch ends in the present file, unless fjall has moved on, and its sequence number.
+    /// The end offset and sequence number of the last batch in the current journal file. The offset is valid unless
+    /// fjall has switched files.
     fn present_end(&mut self, rows: &RowStore) -> io::Result<(u64, Option<u64>)> {
         let written = rows.written();
         let baseline = match self.baseline {
@@ -138,7 +145,8 @@ impl MarkedJournal {
             self.memtables.insert(id, (memtable, journal));
             journal
         });
-        // An earlier memtable may be waiting for its flush, which would raise the version.
+        // Keeps the older required journal while the keyspace's version is unchanged, because an earlier memtable may
+        // still wait for its flush, which would raise the version.
         let known = self.mark.keyspaces.get(&id).filter(|known| known.version == version);
         let needed_journal = known.and_then(|known| known.needed_journal).or(of_memtable);
         let keyspace = SyncedKeyspace {
@@ -148,7 +156,7 @@ impl MarkedJournal {
         self.mark.keyspaces.insert(id, keyspace);
     }
 
-    /// Describes the files before the present one, which fjall has synced completely.
+    /// Records the journal files before the current one as sealed in the sync mark. fjall has synced them completely.
     fn note_sealed_files(&mut self) -> io::Result<()> {
         let present = self.journal.number();
         let described = present.saturating_sub(JOURNALS_MAX as u64 - 1)..present;
@@ -161,7 +169,8 @@ impl MarkedJournal {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
             };
-            // What was claimed of the growing file stays, in case it has lost some of that meanwhile.
+            // Never lowers what the mark claimed while the file was growing, in case the file has lost some of those
+            // batches meanwhile.
             let sealed = self.mark.journals.entry(number).or_default();
             sealed.first_seqno = sealed.first_seqno.or(journal::first_seqno(&file)?);
             sealed.synced_bytes = sealed.synced_bytes.max(journal::used_bytes(&file)?);
@@ -171,7 +180,7 @@ impl MarkedJournal {
     }
 }
 
-/// Makes the mark in fjall's directory durable, so that it is exact also after a power cut.
+/// Syncs the journal's mark file, so that it is exact even after a power cut.
 pub(crate) fn sync_mark(disk: &Disk, directory: &Path) -> io::Result<()> {
     let path = directory.join(MARK_FILE);
     disk.sync_data(WhichSync::FormatData, &path, &File::open(&path)?)

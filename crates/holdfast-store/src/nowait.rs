@@ -19,7 +19,7 @@ use std::cell::Cell;
 enum ReadMode {
     MayWait,
     CachedOnly,
-    /// As `CachedOnly`, and a read would have had to wait.
+    /// Reads must not wait, as with `CachedOnly`, and one of them has already missed the cache.
     Missed,
 }
 
@@ -27,7 +27,7 @@ thread_local! {
     static MODE: Cell<ReadMode> = const { Cell::new(ReadMode::MayWait) };
 }
 
-/// Restores the thread's mode, also after a panic.
+/// Restores the thread's read mode when it is dropped, also after a panic.
 struct Restore(ReadMode);
 
 impl Drop for Restore {
@@ -36,7 +36,7 @@ impl Drop for Restore {
     }
 }
 
-/// Runs `read` without waiting for the disk. `None`: something that it read is not in memory.
+/// Runs `read` without waiting for the disk. Returns `None` if something that it needed was not cached.
 pub(crate) fn if_cached<T>(read: impl FnOnce() -> T) -> Option<T> {
     let _restore = Restore(MODE.replace(ReadMode::CachedOnly));
     let result = read();
@@ -49,12 +49,13 @@ pub(crate) fn may_wait<T>(read: impl FnOnce() -> T) -> T {
     read()
 }
 
-/// Whether this thread is within [`if_cached`].
+/// Whether this thread runs within [`if_cached`], and so must not wait for the disk.
 pub(crate) fn is_cached_only() -> bool {
     MODE.get() != ReadMode::MayWait
 }
 
-/// Whether a read within the present call of [`if_cached`] has missed. Its error means nothing.
+/// Whether a read within the current call of [`if_cached`] has missed the cache. The error of such a read means
+/// nothing.
 pub(crate) fn has_missed() -> bool {
     MODE.get() == ReadMode::Missed
 }
@@ -81,7 +82,8 @@ unsafe extern "C" fn pread(fd: libc::c_int, buffer: *mut libc::c_void, count: us
     }
     // SAFETY: the vector describes the caller's buffer.
     let read = unsafe { libc::preadv2(fd, &raw const vector, 1, offset, libc::RWF_NOWAIT) };
-    // A range that is only partly cached gives a short read. A real error comes again when the read may wait.
+    // Counts any short or failed read as a cache miss. A partly cached range gives a short read, and a real error
+    // recurs when the read is repeated in blocking mode.
     if usize::try_from(read) != Ok(count) {
         MODE.set(ReadMode::Missed);
     }

@@ -32,14 +32,16 @@ use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::rows_home;
 
 pub(crate) const OLD_COPY_PREFIX: &str = "old-copy-";
-/// A row has some tens of kilobytes at most, so a batch stays below a memtable.
+/// Rows in one batch when rows are copied or removed in bulk. A row has some tens of kilobytes at most, so a batch
+/// stays smaller than a memtable.
 pub(crate) const ROWS_PER_BATCH: usize = 256;
 
-/// Has the next open of this store put its rows aside.
+/// Marks a store so that its next open sets its rows aside.
 pub fn condemn_rows(root: &Path) -> io::Result<()> {
     let (disk, home) = (Options::default().disk(), rows_home(root)?);
     if !home.join(NEXT_ROWS).try_exists()? {
-        // Missing rows beside `rows.next` would mean that only step 4 is left.
+        // Creates `rows` if it is missing, because the next open would take `rows.next` without `rows` as finished, and
+        // only rename it (step 4).
         ensure_dir(&disk, &home.join("rows"))?;
         disk.sync_dir(WhichSync::Root, &home)?;
     }
@@ -58,7 +60,8 @@ pub(crate) fn damage_in_tables(root: &Path) -> Option<OpenError> {
     matches!(error, OpenError::Damaged { .. }).then_some(error)
 }
 
-/// The rows that a store has put aside, each with its number, the latest first. `OldStore` reads them.
+/// The directories `old-copy-N` of rows that a store has set aside, each with its number, the latest first. `OldStore`
+/// reads them.
 pub fn old_copies(root: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     let mut copies = Vec::new();
     for entry in fs::read_dir(rows_home(root)?)? {
@@ -74,7 +77,7 @@ pub fn old_copies(root: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     Ok(copies)
 }
 
-/// Carries out the steps that remain, if the rows are condemned.
+/// Sets the rows aside, or finishes doing so after a crash, if [`condemn_rows`] has marked them.
 pub(crate) fn set_rows_aside(
     disk: &Disk,
     data_dir: &DataDir,
@@ -96,7 +99,7 @@ pub(crate) fn set_rows_aside(
         drop((old, new));
         move_rows(disk, &data_dir.rows_home, data_dir.format_file(disk).get()).map_err(failed)?;
     }
-    // The caller syncs the home of the rows before it uses them.
+    // Needs no sync here, because the caller syncs the parent directory before it uses the rows.
     disk.rename(&next, &rows).map_err(failed)
 }
 
@@ -105,7 +108,8 @@ fn copy_kept_rows(old: &OldStore, new: &RowStore) -> io::Result<()> {
     for space in KeptData::of_old_copy(None).spaces {
         copy_rows(new, KeyspaceId::Space(*space), old.rows(*space, &[]))?;
     }
-    // Damaged rows may have lost the removal of an entry, which only a scrub notices.
+    // Marks the rows as rolled back, and requests a scrub: a damaged index may have lost the removal of an entry, which
+    // only a scrub notices.
     let marks = [ROLLED_BACK_KEY, SCRUB_DUE_KEY].map(meta_row);
     new.commit(marks).map_err(StoreFailure::into_io)
 }
@@ -144,7 +148,7 @@ pub(crate) fn ensure_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// The directory itself stays, because it marks the rows as condemned.
+/// Removes the contents of a directory, but keeps the directory, because `rows.next` marks the rows as condemned.
 fn empty_dir(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;

@@ -7,19 +7,19 @@ use rustix::io::Errno;
 
 use crate::completions::StoreFailure;
 
-/// Why opening failed. Nothing that was stored has changed.
+/// Why a data directory could not be opened. Nothing that was stored has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// This process may not read and write there.
+    /// This process lacks permission to read and write the path.
     #[error("no permission to read and write {}", .path.display())]
     PermissionDenied { path: PathBuf },
-    /// The path, or something on the way to it, is no directory.
+    /// The path, or one of its ancestors, is not a directory.
     #[error("{} is not a directory", .path.display())]
     NotADirectory { path: PathBuf },
-    /// Another process uses it.
+    /// Another process has locked the directory.
     #[error("{} is in use by another Holdfast process", .path.display())]
     Locked { path: PathBuf },
-    /// A later version of Holdfast wrote it.
+    /// A later version of Holdfast has written the store, in a format that this version cannot read.
     #[error("{} was written by a newer Holdfast (format {found}, this version reads up to {supported})", .path.display())]
     NewerFormat {
         path: PathBuf,
@@ -27,21 +27,21 @@ pub enum OpenError {
         /// The newest format that this version reads.
         supported: u32,
     },
-    /// Something is missing or wrong that no crash explains.
+    /// A file of the store is missing or corrupt in a way that no crash explains.
     #[error("{} is damaged: {what}", .path.display())]
     Damaged {
         path: PathBuf,
         what: String,
-        /// The directory of the whole store, which the advice names.
+        /// The directory of the whole store, for the advice to the operator.
         store: PathBuf,
     },
-    /// The rows cannot be used from a metadata device, or moved.
+    /// The rows on a metadata device cannot be used, or the rows cannot be moved between devices.
     #[error("the metadata in {} {fault}", .path.display())]
     Metadata { path: PathBuf, fault: MetadataFault },
     /// There is no room for the few files that an open needs.
     #[error("the disk of {} is full", .path.display())]
     DiskFull { path: PathBuf },
-    /// Another error of the operating system.
+    /// Any other error of the operating system while the store is opened.
     #[error("cannot use {}: {error}", .path.display())]
     Io {
         path: PathBuf,
@@ -59,8 +59,9 @@ pub enum MetadataFault {
     Missing,
     #[error("belong to another disk")]
     Foreign,
-    /// A member with peers rewrites the lost file at its start, because the peers would detect rows from an old
-    /// snapshot (rule S1). A single node needs `--disk-lost`.
+    /// The rows' age is unknown, because the file `OWNER` or `METADATA` is lost or damaged. A member with peers
+    /// rewrites the file at its start, because the peers would detect rows from an old snapshot (rule S1). A single
+    /// node needs `--disk-lost`.
     #[error("are of unknown age, because the file OWNER or METADATA is lost or damaged")]
     Undated,
     #[error("lie on a metadata device, but the file METADATA that names their directory is lost or damaged")]
@@ -130,7 +131,8 @@ impl OpenError {
         }
     }
 
-    /// Sets the directory of the whole store, which the place of the error may not have known.
+    /// Adds the directory of the whole store to a `Damaged` error, because the code that raised it may know only one
+    /// file.
     pub(crate) fn of_store(self, directory: &Path) -> Self {
         match self {
             Self::Damaged { path, what, .. } => Self::Damaged {
@@ -142,8 +144,9 @@ impl OpenError {
         }
     }
 
-    /// fjall reports a failed flush or merge without its cause, so a full device is taken for the cause. Other errors
-    /// name their own cause, and must stay as they are, or a disk that is both full and dead would never be retired.
+    /// Reports a failed flush or merge as `DiskFull` if a device is full, because fjall does not pass on the cause.
+    /// Other errors name their own cause, and must stay as they are, or a disk that is both full and dead would never
+    /// be retired.
     pub(crate) fn or_disk_full(self, full_device: impl FnOnce() -> Option<PathBuf>) -> Self {
         let Self::Io { error, .. } = &self else { return self };
         let failure = error.get_ref().and_then(|inner| inner.downcast_ref::<StoreFailure>());
@@ -192,7 +195,7 @@ pub(crate) fn read_twice<T>(path: &Path, read: impl Fn() -> io::Result<T>) -> Re
 }
 
 impl OpenError {
-    /// What the operator should do.
+    /// Advice for the operator on how to make the store open.
     #[must_use]
     pub fn advice(&self) -> String {
         match self {

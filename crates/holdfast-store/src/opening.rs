@@ -1,4 +1,5 @@
-//! The steps with which an engine takes its directories into use.
+//! The steps of opening the engine: locking its directories, guarding its devices, and recovering from crashes and
+//! damage.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,7 +27,8 @@ pub(crate) fn open_despite_damage<T>(
     options: &Options,
     open: impl Fn() -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
-    // An I/O error may be a shortage or a loose cable. It is damage only if one of the tables keeps failing.
+    // Counts an I/O error as damage only if one of the tables keeps failing, because it may also come from a lack of
+    // resources or a loose cable.
     let open = || match open() {
         Err(error @ OpenError::Io { .. }) => Err(damage_in_tables(directory).unwrap_or(error)),
         opened => opened,
@@ -48,7 +50,7 @@ pub(crate) fn open_despite_damage<T>(
     opened
 }
 
-/// Makes the index and the segments agree, and returns where appending continues.
+/// Reconciles the chunk index with the segments at a start, and returns the position at which appending continues.
 pub(crate) fn recover_chunks(
     disk: &Disk,
     files: &SegmentFiles,
@@ -65,8 +67,8 @@ pub(crate) fn recover_chunks(
     recover(disk, files, rows, &stock, options.segment_bytes_max, drops)
 }
 
-/// Locks the data directory, with the watchdog running. Recovery may rightly take longer than one operation may, so
-/// it is not watched as a whole: the probe runs beside it.
+/// Starts the watchdog and the disk probe, and locks the data directory. Recovery may rightly exceed the timeout of one
+/// operation, so it is not watched as a whole; the probe runs concurrently instead.
 pub(crate) fn open_watched(
     directory: &Path,
     options: &Options,
@@ -107,7 +109,7 @@ pub(crate) fn require_empty(data_dir: &DataDir, rows: &RowStore, files: &Segment
     ))
 }
 
-/// Gives a metadata device a probe and a ballast of its own.
+/// Starts a separate disk probe for the metadata device, if there is one, and returns its own ballast file.
 pub(crate) fn guard_metadata(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<Option<Ballast>, OpenError> {
     let home = &data_dir.rows_home;
     if home == data_dir.root() {

@@ -10,15 +10,16 @@ use crate::disk::Disk;
 use crate::disk_queue::DiskQueue;
 use crate::watchdog::Watchdog;
 
-/// A test of a row's space, key and value.
+/// A predicate on a row's space, key and value.
 pub(crate) type RowTest = fn(Space, &[u8], &[u8]) -> bool;
 
-/// Where the rows belong (rule K7).
+/// The device on which a store should keep its rows (rule K7).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MetadataPlace {
-    /// Beside the segments.
+    /// The rows lie on the data disk, with the segments.
     WithData,
-    /// Below this directory, which must exist. Its path is absolute, and one line of UTF-8.
+    /// The rows lie on a metadata device, below this directory. It must exist, and its path must be absolute and one
+    /// line of UTF-8.
     Device(PathBuf),
 }
 
@@ -27,36 +28,37 @@ pub enum MetadataPlace {
 pub enum MetadataRepair {
     /// If the segments are older than the rows, a member with peers sets its rows aside and refills them (rule T7).
     Refill,
-    /// It keeps its rows.
+    /// The member keeps its rows, even if the segments are older.
     KeepRows,
 }
 
 #[derive(Clone, Default, Debug)]
 pub struct MetadataOptions {
-    /// An open moves the rows there. With `None` it refuses rows on a metadata device.
+    /// Where the rows should lie; opening the store moves them there. With `None`, a store whose rows are on a metadata
+    /// device is refused.
     pub place: Option<MetadataPlace>,
-    /// Begins the name of a new directory on the device.
+    /// The member's name, which is the prefix of its directory on the metadata device.
     pub member: String,
-    /// How many other stores use the device.
+    /// How many other stores share the metadata device.
     pub neighbour_count: u64,
     pub repair: Option<MetadataRepair>,
 }
 
-/// The defaults suit a node with some GiB of memory.
+/// The settings of the storage engine. The defaults suit a node with some GiB of memory.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Bytes of the disk that new data must leave free, because deletes, compaction and repair need
     /// room before they free any. `None`: 512 MiB or 1 % of the disk, whichever is more.
     pub reserve_bytes: Option<u64>,
-    /// Keeps a file of up to 32 MiB, which makes room for deletions when the disk is full.
+    /// Whether to keep a ballast file of up to 32 MiB, whose removal makes room for deletions when the disk is full.
     pub ballast: bool,
     /// Size at which a segment is sealed. 256 MiB mean few files on a full disk, and a short scan
     /// after a crash, which reads at most one of them.
     pub segment_bytes_max: u64,
     /// Memory for caches: half for rows that are read often, half for fjall's blocks. The page cache is behind both.
     pub cache_bytes: u64,
-    /// Files of rows and small bodies that stay open, at least 10. A read of any other file must open
-    /// it first, which may wait for the disk.
+    /// Most files of rows and small bodies that stay open; at least 10. A read of any other file must open it first,
+    /// which may wait for the disk.
     pub table_files_max: usize,
     /// Size at which the largest keyspaces (rows and bodies) flush their newest writes from memory
     /// to disk.
@@ -86,17 +88,17 @@ pub struct Options {
     /// Whether the store keeps running when reads keep failing. If false, such reads stop a store that has an
     /// `operation_time_max`.
     pub tolerates_failed_reads: bool,
-    /// Takes every unclean end for a power cut (rule K3), because a disk that was mounted again has lost its
-    /// unsynced writes although the kernel is the same.
+    /// Whether every unclean stop counts as a power cut (rule K3). A disk that was remounted has lost its unsynced
+    /// writes, although the kernel is the same.
     pub distrusts_page_cache: bool,
-    /// Other members hold what this store holds. An open that finds damage then gives up what it cannot trust, for
-    /// them to refill (rule R3). Without peers it refuses, or serves what it can (rule R4).
+    /// Whether other members replicate this store's data. If so, an open that finds damage gives up what it cannot
+    /// trust, for them to refill (rule R3). Without peers it refuses, or serves what it can (rule R4).
     pub has_peers: bool,
     pub metadata: MetadataOptions,
     /// Omits one sync, to show that the power-cut test notices it.
     #[cfg(feature = "planted")]
     pub skip_sync: Option<crate::disk::WhichSync>,
-    /// Learns of every new file and every sync.
+    /// A test's observer, which is notified of every new file and every sync.
     #[cfg(feature = "planted")]
     pub observer: Option<crate::disk::SharedObserver>,
 }
@@ -131,7 +133,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Access to files, with the syncs that these options ask for.
+    /// Creates the handle for file access, with the syncs and I/O queues that these options ask for.
     pub(crate) fn disk(&self) -> Disk {
         let queue = DiskQueue::new();
         Disk {

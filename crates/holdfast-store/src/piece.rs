@@ -6,7 +6,7 @@ use holdfast_core::types::erasure::{Checksums, ChecksumsDigest, Piece, PieceBody
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ChunkHeader, ChunkWriteError, StoredChunk, StoredPiece};
 
-/// What a writer has handed to the store.
+/// The unverified body of a copy or fragment that a writer has handed to the store.
 #[derive(Clone, Debug)]
 pub(crate) enum NewBody {
     /// A copy, whose checksums the store computes.
@@ -21,7 +21,8 @@ impl NewBody {
         }
     }
 
-    /// Computes the checksums, in one pass over the bytes, and compares them with those that came along.
+    /// Computes the piece's block checksums in one pass, and compares them with those that the writer has supplied, if
+    /// any.
     pub(crate) fn verify(self, header: ChunkHeader, block_bytes: u32) -> Result<VerifiedPiece, ChunkWriteError> {
         let blocks = block_checksums(self.bytes(), block_bytes);
         let came_with_checksums = matches!(self, Self::Piece(_));
@@ -55,19 +56,21 @@ impl NewBody {
 pub(crate) struct VerifiedPiece {
     pub header: ChunkHeader,
     pub body: PieceBody,
-    /// The checksums of its own blocks.
+    /// The checksums of this piece's own blocks.
     pub blocks: Vec<u64>,
     came_with_checksums: bool,
 }
 
-/// How a new piece relates to an undamaged one of the same name.
+/// How a new piece compares with an undamaged stored piece that has the same id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Comparison {
-    /// The write succeeds and changes nothing.
+    /// The new piece counts as equal to the stored one, so the write succeeds and changes nothing.
     Same,
-    /// The write is refused, because the store cannot tell which list is right.
+    /// The two pieces have different lists of the chunk's checksums. The write is refused, because the store cannot
+    /// tell which list is right.
     OtherList,
-    /// The new parity replaces the old, because its maker has tested it against the list.
+    /// The two parity fragments differ. The new one replaces the old, because its writer has tested it against the
+    /// chunk's checksums.
     OtherParity,
 }
 
@@ -76,7 +79,8 @@ impl VerifiedPiece {
         piece_id(self.header.partition, self.header.id, self.body.piece)
     }
 
-    /// Compares with a stored piece, given the digest of its list and the checksums of its own blocks.
+    /// Compares this new piece with a stored one, given the stored digest of the chunk's checksums and the stored
+    /// piece's own block checksums.
     pub(crate) fn compare(&self, digest: ChecksumsDigest, blocks: &[u64]) -> Comparison {
         if !self.came_with_checksums {
             Comparison::Same

@@ -1,8 +1,8 @@
-//! Writes, syncs and reads one page now and then, so that an idle store notices a disk that was pulled or
-//! unmounted, has become read-only, or hangs (rule K3). It runs only beside the watchdog.
+//! The disk probe: periodically writes, syncs and reads one page, so that an idle store notices a disk that was pulled
+//! or unmounted, has become read-only, or hangs (rule K3). It runs only if the watchdog does.
 //!
-//! The file `PROBE` is opened by its path each time, because an open file outlives a lazy unmount. Its content
-//! means nothing, so its sync is not among those that the module `disk` names.
+//! The file `PROBE` is opened by its path each time, because an open file outlives a lazy unmount. Its content means
+//! nothing, so its sync is not among those that the module `disk` names.
 //!
 //! **Weak**: a hard disk that is probed never spins down.
 
@@ -18,12 +18,12 @@ use rustix::fs::Advice;
 use crate::completions::StoreFailure;
 use crate::watchdog::{Watchdog, is_disk_fault};
 
-/// Probes within the time that an operation may take: one every 10 s under rule K3.
+/// The number of disk probes within the timeout of one disk operation, which gives one every 10 s under rule K3.
 const PROBES_PER_TIME_MAX: u32 = 6;
-/// A whole page, so that the write need not read it first.
+/// The probe writes a whole page, so that the kernel need not read the page first.
 const PAGE_BYTES: usize = 4096;
 
-/// Starts the thread. Nobody waits for its end, because it may hang.
+/// Starts the thread that probes the disk. Nobody joins the thread, because it may hang.
 pub(crate) fn start(directory: &Path, doing: &'static str, watchdog: &Watchdog, time_max: Duration) -> io::Result<()> {
     let (directory, watchdog) = (directory.to_owned(), watchdog.clone());
     let device = watchdog.watch("opening the store", || fs::metadata(&directory))?.dev();
@@ -40,7 +40,7 @@ pub(crate) fn start(directory: &Path, doing: &'static str, watchdog: &Watchdog, 
     thread::Builder::new().name("store-probe".into()).spawn(run).map(drop)
 }
 
-/// Returns false if the directory is no longer on this device.
+/// Writes, syncs and reads one page. Returns false if the directory is no longer on `device`.
 fn probe(directory: &Path, device: u64) -> io::Result<bool> {
     if fs::metadata(directory)?.dev() != device {
         return Ok(false);
@@ -50,7 +50,7 @@ fn probe(directory: &Path, device: u64) -> io::Result<bool> {
     let (file, mut page) = (options.open(directory.join("PROBE"))?, [0; PAGE_BYTES]);
     file.write_all_at(&page, 0)?;
     file.sync_data()?;
-    // The read must reach the disk. If the kernel keeps the page, only the write is tested.
+    // Evicts the page, so that the read reaches the disk. If the kernel keeps it, only the write is tested.
     let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
     file.read_exact_at(&mut page, 0).map(|()| true)
 }

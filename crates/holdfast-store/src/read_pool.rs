@@ -20,25 +20,26 @@ use tracing::{error, warn};
 
 use crate::options::Options;
 
-/// A thread without a job ends after this long. Starting another one takes some ten microseconds.
+/// A pool thread without a job exits after this long. Starting another one takes only tens of microseconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most threads for background work. That many reads get a fifth of a disk for which 64 clients wait.
+/// Most threads of a pool for background work. That many reads get a fifth of a disk for which 64 clients wait.
 const BACKGROUND_THREADS_MAX: usize = 16;
 
 /// Runs jobs that wait for the disk. Its owner must call [`ReadPool::stop`].
 pub(crate) struct ReadPool {
     readers: Arc<Workers>,
-    /// Background work waits for its turn on these threads, so it takes neither threads nor room from clients.
+    /// Separate threads on which background work waits for the disk, so that it takes neither threads nor queue space
+    /// from clients.
     background: Arc<Workers>,
-    /// Reports refusals, because all readers wait for the disk when a job is refused.
+    /// A separate thread that reports refused jobs, because all readers are blocked on the disk when a job is refused.
     refusals: Arc<Workers>,
     queue_count_max: usize,
     refused: AtomicU64,
 }
 
 impl ReadPool {
-    /// A pool without threads. They will have this name.
+    /// Creates a pool whose threads start on demand, and are called `name`.
     pub(crate) fn new(name: &'static str, options: &Options) -> Self {
         Self {
             readers: Workers::new(name, options.read_threads.max(1), options.on_idle),
@@ -63,7 +64,7 @@ impl ReadPool {
         if workers.state.lock().jobs.len() < self.queue_count_max {
             return workers.push(Box::new(move || job(Ok(()))));
         }
-        // Logged each time that the number has doubled, so that clients cannot fill the log.
+        // Logs refusals only when their count has doubled, so that clients cannot fill the log.
         let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
         if refused.is_power_of_two() {
             warn!(
@@ -85,14 +86,14 @@ impl ReadPool {
             .map_or(Duration::ZERO, |(_, begun)| begun.elapsed())
     }
 
-    /// The engine has become idle: threads without a job return their memory and end.
+    /// Makes the threads without a job release their memory and exit, because the engine has become idle.
     pub(crate) fn enter_idle(&self) {
         self.readers.dismiss();
         self.background.dismiss();
         self.refusals.dismiss();
     }
 
-    /// Drops the jobs that have not begun, as a crash would, and waits for the others.
+    /// Drops the queued jobs, as a crash would, and waits for the running ones.
     pub(crate) fn stop(&self) {
         self.readers.stop();
         self.background.stop();
@@ -118,14 +119,14 @@ struct Workers {
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Job>,
-    /// Wakes each idle thread. The last one became idle most recently.
+    /// The condition variable of each idle thread. The last one became idle most recently.
     idle: Vec<Arc<Condvar>>,
     /// The start time of each running job, oldest first. A thread is identified by its condition variable.
     running: Vec<(Arc<Condvar>, Instant)>,
-    /// Threads that still take jobs.
+    /// The number of threads that still accept jobs.
     thread_count: usize,
     handles: Vec<JoinHandle<()>>,
-    /// Threads end as soon as the queue is empty. The next job resets this.
+    /// Whether threads exit as soon as the queue is empty. The next job resets the flag.
     dismissed: bool,
     stopping: bool,
 }
@@ -161,7 +162,7 @@ impl Workers {
                     state.handles.retain(|handle| !handle.is_finished());
                     state.handles.push(handle);
                 }
-                // A running thread takes the job later.
+                // Ignores a failure to start a thread while another one runs, which will execute the job later.
                 Err(_) if state.thread_count > 0 => {}
                 Err(error) => {
                     error!(%error, "no thread can be started, so a read waits until the next one starts a thread")
@@ -178,7 +179,7 @@ impl Workers {
         (self.on_idle)();
     }
 
-    /// Waits for a job. `None`: this thread must end.
+    /// Waits for the next job. Returns `None` if this thread must exit.
     fn take(&self, wake: &Arc<Condvar>) -> Option<Job> {
         let mut state = self.state.lock();
         state.running.retain(|(running, _)| !Arc::ptr_eq(running, wake));
@@ -214,10 +215,10 @@ impl Workers {
         };
         drop(jobs);
         self.dismiss();
-        // A job may have dropped the engine, and its thread cannot wait for itself.
+        // Does not join the current thread, on which a job may have dropped the engine.
         let own = thread::current().id();
         for handle in handles.into_iter().filter(|handle| handle.thread().id() != own) {
-            // Nothing can be learned from a thread that panicked.
+            // Ignores a panic of the joined thread, because the pool is stopping and can learn nothing from it.
             let _ = handle.join();
         }
     }

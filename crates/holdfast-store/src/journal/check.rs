@@ -28,9 +28,11 @@ use crate::disk::{Disk, WhichSync};
 use crate::loss::LossMarker;
 use crate::open_error::{OpenError, read_twice};
 
-/// A journal is read in steps of this size, because the members of a machine all start at once.
+/// Bytes of a journal that the check at a start reads at once. Small steps save memory, because all members of a
+/// machine start together.
 const STEP_BYTES: usize = 1 << 20;
-/// lsm-tree panics at sequence numbers with the highest bit, and no store writes half as many batches.
+/// The bound above which a sequence number counts as damaged. lsm-tree panics at numbers with the highest bit set, and
+/// no store writes half as many batches.
 pub(crate) const SEQNO_MAX: u64 = 1 << 62;
 
 /// Cuts a torn tail off the journal in fjall's directory, and refuses other damage.
@@ -42,8 +44,8 @@ pub(crate) fn repair(
 ) -> Result<(), OpenError> {
     let numbers = numbers(directory).map_err(|error| OpenError::from_io(directory, error))?;
     let (mut torn, mut next_seqno) = (Vec::new(), SEQNO_MAX);
-    // Backwards to the last file with data. If fjall could not sync a new file, that one is empty,
-    // and the file before it continued to grow.
+    // Goes through the files newest first, because only the last file with data may be torn. That need not be the
+    // newest file: if fjall could not sync a new file, it stays empty, and its predecessor keeps growing.
     let mut is_last = true;
     for number in numbers.into_iter().rev() {
         let path = file_path(directory, number);
@@ -74,23 +76,27 @@ pub(crate) fn repair(
     for (path, found) in torn {
         let torn_bytes = found.used_bytes - found.whole_bytes;
         warn!(path = %path.display(), torn_bytes, "the journal ended in an incomplete batch, which was cut off");
-        // Before the cut: afterwards nothing would show the loss if this start ended early.
+        // Sets the loss marker before the truncation, because afterwards nothing would show the loss if this start
+        // ended early.
         loss.set();
         cut(disk, &path, found.whole_bytes).map_err(|error| OpenError::from_io(&path, error))?;
     }
     Ok(())
 }
 
-/// fjall orders the changes of a row by sequence number, so a damaged one would bring back an older value.
+/// Describes a damaged sequence number. fjall orders the changes of a row by that number, so the damage would bring
+/// back an older value.
 pub(crate) const OUT_OF_ORDER: &str = "the sequence number of a batch is out of order";
 
-/// Reads a journal file from the disk. If the kernel had more of it in memory, sets the marker.
+/// Reads a journal file from the disk, past the page cache. If the cache held more batches than the disk, sets the loss
+/// marker.
 fn look_at_disk(disk: &Disk, path: &Path, is_last: bool, loss: &LossMarker) -> Result<JournalContents, OpenError> {
     let read = || read_twice(path, || read_contents(path));
     let remembered_bytes = if is_last { read()?.whole_bytes } else { 0 };
     let file = File::open(path).map_err(|error| OpenError::from_io(path, error))?;
     if let Err(error) = disk.drop_page_cache(WhichSync::Journal, path, &file) {
-        // Linux reports a failed write only once, so the next start would not learn of it.
+        // Sets the loss marker now, because Linux reports a failed write only once, and the next start would not learn
+        // of it.
         loss.set();
         return Err(OpenError::from_io(path, error));
     }
@@ -102,7 +108,7 @@ fn look_at_disk(disk: &Disk, path: &Path, is_last: bool, loss: &LossMarker) -> R
     Ok(found)
 }
 
-/// With a sync, because fjall only syncs the file that it continues.
+/// Truncates a journal file and syncs it, because fjall syncs only the file to which it appends.
 fn cut(disk: &Disk, path: &Path, whole_bytes: u64) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     file.set_len(whole_bytes)?;
@@ -112,9 +118,10 @@ fn cut(disk: &Disk, path: &Path, whole_bytes: u64) -> io::Result<()> {
 /// What a journal file holds up to its first incomplete batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct JournalContents {
-    /// The end of the last whole batch.
+    /// The offset at which the last complete batch ends.
     whole_bytes: u64,
-    /// The end of the last byte that is not zero. fjall creates its files with their full length.
+    /// The offset after the last non-zero byte. The file's length says nothing, because fjall creates its files at full
+    /// length.
     used_bytes: u64,
     first_seqno: Option<u64>,
     last_seqno: Option<u64>,

@@ -1,5 +1,5 @@
-//! The file `SYNCED` beside the journal, which says what the disk has confirmed (rule R1). Its bytes are described in
-//! docs/internals/format-store.md.
+//! The sync mark: the file `SYNCED` in the journal's directory, which records how far the journal is durable (rule R1).
+//! Its bytes are described in docs/internals/format-store.md.
 //!
 //! **Invariant**: the mark is written only after the sync that it describes. So every earlier content of the file is
 //! true as well, and the file itself needs no sync. It fits into one sector, so a power cut does not tear it.
@@ -16,13 +16,13 @@ pub(crate) const MARK_FILE: &str = "SYNCED";
 const MAGIC: [u8; 5] = *b"HFSY\x01";
 const MARK_BYTES: usize = 512;
 const CHECKSUM_BYTES: usize = 8;
-/// The mark describes at most this many journal files, the newest ones. fjall usually keeps three or four.
+/// Most journal files that the sync mark describes, which are the newest ones. fjall usually keeps three or four.
 pub(crate) const JOURNALS_MAX: usize = 8;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SyncMark {
-    /// A sequence number that only the last synced batch reaches. It tells a salvage whether a short journal has lost
-    /// its end or its middle.
+    /// A sequence number that the last synced batch reaches, and no earlier one. With it, a salvage can decide whether
+    /// a short journal has lost its end or its middle.
     pub last_seqno: Option<u64>,
     /// The synced state of each journal file, by the number of the file.
     pub journals: BTreeMap<u64, SyncedJournal>,
@@ -32,11 +32,11 @@ pub(crate) struct SyncMark {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SyncedJournal {
-    /// The sequence number of the file's first batch. A start checks each later one against its predecessor.
+    /// The sequence number of the journal file's first batch. A start checks each later batch against its predecessor.
     pub first_seqno: Option<u64>,
     /// The offset at which the file's last synced batch ends.
     pub synced_bytes: u64,
-    /// Whether fjall has moved on, so that the file has no other batch.
+    /// Whether fjall has switched to a later journal file, so that this one has no further batches.
     pub is_sealed: bool,
 }
 
@@ -50,12 +50,12 @@ pub(crate) struct SyncedKeyspace {
 }
 
 impl SyncMark {
-    /// Reads the mark. Returns `None` if its file is missing, as in stores of release 0.4.0, or cannot be read.
+    /// Reads the sync mark. Returns `None` if its file is missing, as in stores of release 0.4.0, or cannot be read.
     pub(crate) fn read(directory: &Path) -> Option<Self> {
         Self::decode(&fs::read(directory.join(MARK_FILE)).ok()?)
     }
 
-    /// Whether a journal file lacks synced batches, if its whole batches end at this offset.
+    /// Whether a journal file whose complete batches end at `whole_bytes` has lost batches that were synced.
     pub(crate) fn is_short(&self, number: u64, whole_bytes: u64) -> bool {
         (self.journals.get(&number)).is_some_and(|journal| whole_bytes < journal.synced_bytes)
     }
@@ -64,7 +64,7 @@ impl SyncMark {
         self.journals.get(&number).is_some_and(|journal| journal.is_sealed)
     }
 
-    /// Whether this is not the sequence number with which the journal file began.
+    /// Whether the sync mark records another sequence number than `seqno` for the first batch of this journal file.
     pub(crate) fn contradicts_first(&self, number: u64, seqno: u64) -> bool {
         let first = self.journals.get(&number).and_then(|journal| journal.first_seqno);
         first.is_some_and(|first| first != seqno)
@@ -75,16 +75,17 @@ impl SyncMark {
     pub(crate) fn missing_journals(&self, present: &[u64], versions: &BTreeMap<u64, u64>) -> Vec<u64> {
         let unflushed = (self.keyspaces.iter()).filter(|(id, keyspace)| versions.get(id) == Some(&keyspace.version));
         let needed = unflushed.filter_map(|(_, keyspace)| keyspace.needed_journal);
-        // fjall removes its journals oldest first, and never the newest.
+        // The required journal files form a range up to the newest, because fjall removes them oldest first, and never
+        // the newest.
         let newest = self.journals.keys().last().max(present.last()).copied().unwrap_or(0);
         let oldest = needed.chain(present.first().copied()).min().unwrap_or(newest);
-        // A stray file with a huge number must not make this list long.
+        // Caps the list of missing journals, because a foreign file with a huge number would make it very long.
         let absent = (oldest..=newest).filter(|number| !present.contains(number));
         absent.take(JOURNALS_MAX).collect()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        // 0 stands for `None`.
+        // Encodes an optional number as itself plus one, and `None` as 0.
         let optional = |number: Option<u64>| number.map_or(0, |number| number + 1);
         let mut bytes = Vec::with_capacity(MARK_BYTES);
         bytes.extend(MAGIC);

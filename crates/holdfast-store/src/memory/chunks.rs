@@ -17,7 +17,7 @@ use crate::piece::{Comparison, NewBody, block_checksums, piece_id, push_piece};
 pub struct MemoryPiece {
     pub header: ChunkHeader,
     pub body: PieceBody,
-    /// Reads return [`ReadError::Corrupt`]. The bytes are still those that were written.
+    /// Whether reads of the piece return [`ReadError::Corrupt`]. Its bytes are still those that were written.
     pub is_damaged: bool,
 }
 
@@ -40,7 +40,7 @@ pub(super) enum Operation {
     ReadPiece(PieceRange),
     RemoveChunks(Vec<(Partition, ChunkId)>),
     RemovePieces(Vec<PieceId>),
-    /// From this segment on.
+    /// One step of a scrub, starting at the segment with this number.
     Scrub(u32),
 }
 
@@ -48,7 +48,7 @@ pub(super) enum Operation {
 pub enum ChunkFault {
     #[default]
     None,
-    /// The disk refuses: nothing is stored or read.
+    /// The operation fails with an I/O error, and nothing is stored or read.
     Io,
 }
 
@@ -61,7 +61,7 @@ pub enum ChunkAccess {
 }
 
 impl MemoryStore {
-    /// The waiting chunk operations with a higher token, oldest first.
+    /// The pending chunk operations with a token above `last`, oldest first.
     pub fn chunk_accesses_after(&self, last: ChunkToken) -> impl Iterator<Item = (ChunkToken, ChunkAccess)> {
         let later = self.operations.iter().filter(move |(token, _)| *token > last);
         later.map(|(token, operation)| (*token, self.access_of(operation)))
@@ -134,8 +134,8 @@ impl MemoryStore {
         self.has_piece(piece_id(partition, id, Piece::Copy))
     }
 
-    /// Damages a piece: reads return [`ReadError::Corrupt`] until it is written again. Returns
-    /// false if there is none.
+    /// Damages a piece: reads return [`ReadError::Corrupt`] until it is written again. Returns false if the piece does
+    /// not exist.
     pub fn corrupt_piece(&mut self, id: PieceId) -> bool {
         let Some(stored) = self.pieces.get_mut(&id) else {
             return false;
@@ -149,8 +149,8 @@ impl MemoryStore {
         self.corrupt_piece(piece_id(partition, id, Piece::Copy))
     }
 
-    /// Replaces the bytes of a piece and makes its checksums match, so that reads notice nothing. Parity
-    /// keeps the chunk's list; any other piece then has a list of its own. Returns false if there is no such
+    /// Replaces the bytes of a piece and makes its checksums match, so that reads notice nothing. A parity fragment
+    /// keeps the chunk's list of checksums; any other piece gets a changed list. Returns false if there is no such
     /// piece of this length.
     pub fn forge_piece(&mut self, id: PieceId, bytes: Bytes) -> bool {
         let block_bytes = self.block_bytes();
@@ -214,7 +214,8 @@ impl MemoryStore {
         }))
     }
 
-    /// Each partition stands for a segment. A step reads the next one that has pieces.
+    /// Simulates one step of a scrub. Each partition stands for a segment, and the step reads the next one that has
+    /// pieces.
     fn scrub(&self, from_segment: u32, fault: ChunkFault) -> Box<ScrubFindings> {
         let mut found = Box::<ScrubFindings>::default();
         let Ok(from) = u16::try_from(from_segment) else {
@@ -242,7 +243,7 @@ impl MemoryStore {
         found
     }
 
-    /// Returns the added index entries. `None`: a piece was replaced.
+    /// Verifies and stores a piece. Returns the added index entries, or `None` if the piece has replaced another.
     pub(super) fn store(
         &mut self,
         header: ChunkHeader,

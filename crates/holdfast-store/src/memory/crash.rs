@@ -32,13 +32,13 @@ impl MemoryStore {
         self.synced = 0;
 
         let operations = std::mem::take(&mut self.operations);
-        // Waiting removals have not happened. The caller requests them again.
+        // Drops the pending removals, which the caller requests again after the crash.
         let writes = operations.into_iter().filter_map(|(_, operation)| match operation {
             Operation::Write(header, body) => Some((header, body)),
             _ => None,
         });
         for (header, body) in writes.take(chunk_writes_kept) {
-            // Nobody is left to learn of a refusal.
+            // Ignores a refused write, because the crashed node cannot receive the result.
             let _ = self.store(header, body);
         }
     }

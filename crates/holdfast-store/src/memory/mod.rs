@@ -42,19 +42,20 @@ use crate::piece::NewBody;
 use chunks::Operation;
 pub use chunks::{ChunkAccess, ChunkFault, MemoryPiece};
 
-/// What the engine would report from one of its threads.
+/// A completion of the in-memory store, as the real engine would report it from one of its threads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreEvent {
-    /// Every batch up to this one is durable.
+    /// Every batch up to this sequence number is durable.
     Synced(WriteSeq),
-    /// `Ok`: the chunk is durable.
+    /// A chunk write has ended. With `Ok`, the chunk is durable.
     ChunkWritten(ChunkToken, Result<(), ChunkWriteError>),
-    /// `Ok`: none of the chunks is left.
+    /// A removal has ended. With `Ok`, none of its chunks is left.
     ChunksRemoved(ChunkToken, Result<(), ChunkWriteError>),
     ChunksScrubbed(ChunkToken, Box<ScrubFindings>),
-    /// `None`: there is no such chunk. Empty: the range is beyond the chunk's end.
+    /// A chunk read has ended. `None` means that there is no such chunk, and empty bytes that the range is beyond its
+    /// end.
     ChunkRead(ChunkToken, Result<Option<Bytes>, ReadError>),
-    /// `None`: there is no such piece.
+    /// The read of a piece has ended. `None` means that there is no such piece.
     PieceRead(ChunkToken, Result<Option<Box<PieceSlice>>, ReadError>),
 }
 
@@ -76,28 +77,29 @@ struct ReadCounts {
     chunks: AtomicU64,
 }
 
-/// See the module's documentation.
+/// The simulator's in-memory `Storage`. Its owner decides when writes become durable, and when chunk operations
+/// complete.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     spaces: [BTreeMap<Vec<u8>, Row>; Space::ALL.len()],
-    /// Keys that no scan can pass, however often their rows are written again.
+    /// The key range of a simulated damaged block. Scans over it fail, however often its rows are written again.
     damaged_block: Option<(Space, Range<Vec<u8>>)>,
-    /// An entry for each batch that is not synced. The first one belongs to batch `synced + 1`.
+    /// The undo log, with an entry for each unsynced batch. The first entry belongs to batch `synced + 1`.
     undo: VecDeque<Undo>,
-    /// The last batch of this run.
+    /// The sequence number of the last batch written since the last crash.
     written: u64,
     /// The last durable batch of this run. `written - synced` equals `undo.len()`.
     synced: u64,
     pieces: BTreeMap<PieceId, MemoryPiece>,
     operations: VecDeque<(ChunkToken, Operation)>,
     changed_entries: BTreeMap<ChunkToken, Vec<IndexEntry>>,
-    /// A chunk whose index entry cannot be read, and the error of each list that meets it.
+    /// An injected fault: a chunk whose index entry cannot be read, and the error of each listing that includes it.
     pub unreadable_entry: Option<(ChunkId, ReadError)>,
-    /// The answer of [`Storage::has_lasting_damage`].
+    /// Whether the store reports a damaged table through [`Storage::has_lasting_damage`].
     pub has_damaged_table: bool,
-    /// Clones share the counts.
+    /// Counts the rows and chunk entries that were read. Clones of the store share the counts.
     reads: Arc<ReadCounts>,
-    /// `None`: [`BLOCK_BYTES`].
+    /// The length of a checksummed block, or `None` for the default [`BLOCK_BYTES`].
     block_bytes: Option<u32>,
     full: bool,
     exhausted: bool,
@@ -120,7 +122,8 @@ impl MemoryStore {
         self.block_bytes.unwrap_or(BLOCK_BYTES)
     }
 
-    /// Does what the engine does to an old copy between two runs (rule T7), and returns what went aside.
+    /// Simulates how the engine sets the rows of an outdated disk aside between two runs (rule T7). Returns the data
+    /// that was set aside.
     pub fn set_rows_aside(&mut self, kept: KeptData) -> Self {
         self.crash_keeping(usize::MAX, 0);
         let mut aside = std::mem::take(self);
@@ -147,7 +150,7 @@ impl MemoryStore {
         [&self.reads.rows, &self.reads.chunks].map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// Uses up half of the reserve, so that only deletions find room.
+    /// Simulates a disk that has used up half of its reserve, so that only deletions find room.
     pub const fn exhaust(&mut self) {
         (self.full, self.exhausted) = (true, true);
     }

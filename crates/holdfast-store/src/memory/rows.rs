@@ -25,7 +25,7 @@ impl MemoryStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
-        // `BTreeMap::range` panics on an inverted range.
+        // Returns early for an empty or inverted range, because `BTreeMap::range` panics on an inverted one.
         if from >= to {
             return Ok(());
         }
@@ -75,7 +75,7 @@ impl MemoryStore {
         }
         let range = (Bound::Included(from), Bound::Excluded(to));
         let (key, row) = self.space(space).range::<[u8], _>(range).next()?;
-        // A damaged block hides its keys.
+        // Reports no row inside a damaged block, because such a block hides its keys.
         let is_hidden = self.damaged_block_in(space, from, &after_key(key)).is_some();
         (row.corrupt && !is_hidden).then(|| key.clone())
     }
@@ -127,8 +127,8 @@ impl MemoryStore {
         self.undo.len()
     }
 
-    /// Damages a row: reads return [`ReadError::Corrupt`] until it is written again. Returns false
-    /// if there is none.
+    /// Damages a row: reads return [`ReadError::Corrupt`] until it is written again. Returns false if the row does not
+    /// exist.
     pub fn corrupt(&mut self, space: Space, key: &[u8]) -> bool {
         match self.space_mut(space).get_mut(key) {
             None => false,

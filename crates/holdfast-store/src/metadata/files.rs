@@ -1,4 +1,4 @@
-//! Copies and removes the files of closed rows, together with those that were put aside (rule T7).
+//! Copies and removes the files of a closed row store, including old rows that were set aside (rule T7).
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -12,7 +12,7 @@ use crate::old_copy::OLD_COPY_PREFIX;
 use crate::rows_link::OWNER_FILE;
 use crate::space::DiskBytes;
 
-/// Large enough that a hard disk spends its time reading, not seeking.
+/// Bytes that a move of the rows copies at once: enough that a hard disk spends its time reading, not seeking.
 const STEP_BYTES: usize = 1 << 20;
 
 fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -26,7 +26,8 @@ fn row_directories(home: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The copies are durable when this returns. It fails with `StorageFull` rather than use the target's reserve.
+/// Durably copies all directories of rows from `from` to `to`. Fails with `StorageFull` rather than use the target's
+/// reserve.
 pub(super) fn copy_rows(disk: &Disk, from: &Path, to: &Path) -> io::Result<()> {
     let sources = row_directories(from)?;
     require_room(to, stored_bytes(&sources)?)?;
@@ -74,9 +75,10 @@ fn copy_file(disk: &Disk, from: &Path, to: &Path) -> io::Result<()> {
             target.set_len(offset)?;
             return disk.sync_data(WhichSync::FormatData, to, &target);
         }
-        // A journal is a large sparse file.
+        // Skips runs of zeros, because a journal is a large sparse file.
         if !buffer[..length].chunks(ZEROS.len()).all(|page| ZEROS.starts_with(page)) {
-            // The other workers of the machine copy at the same time.
+            // Checks the free space before every write, because the machine's other workers copy to the same device
+            // concurrently.
             require_room(to, length as u64)?;
             target.write_all_at(&buffer[..length], offset)?;
         }
@@ -84,7 +86,8 @@ fn copy_file(disk: &Disk, from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes the rows in `home` durably. A directory on a metadata device goes too, unless it holds foreign files.
+/// Durably removes the rows in the directory `home`. On a metadata device the directory is removed too, unless it holds
+/// foreign files.
 pub(super) fn remove_rows(disk: &Disk, root: &Path, home: &Path) -> io::Result<()> {
     if !disk.watchdog.watch("moving the metadata", || home.try_exists())? {
         return Ok(());

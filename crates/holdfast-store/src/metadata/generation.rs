@@ -1,11 +1,12 @@
-//! A counter on both devices of a store, which shows whether one of them was rolled back alone.
+//! The generation: a counter on both the data disk and the metadata device, which shows whether one of them was rolled
+//! back alone.
 //!
 //! It rises at each start and clean stop, and soon after the segments have changed. The rows get the next odd number,
-//! then the segments the even one after it, and then the rows that one. So no crash leaves a difference above one.
-//! Each write overwrites part of one sector, and needs no free space.
+//! then the segments get the following even number, and then the rows get that too. So no crash leaves a difference
+//! above one. Each write overwrites part of one sector, and needs no free space.
 //!
-//! **Weak**: a snapshot from the last seconds before a crash passes. The start finds old segments too short (rule R2),
-//! but only peers can expose old rows (rule S1).
+//! **Weak**: a snapshot from the last seconds before a crash goes unnoticed. The start finds old segments too short
+//! (rule R2), but only peers can expose old rows (rule S1).
 
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
@@ -24,19 +25,21 @@ use crate::disk::{Disk, WhichSync};
 use crate::open_error::{MetadataFault, OpenError, read_twice};
 use crate::rows_link::{LINK_FILE, OWNER_FILE, generation_line, split_generation};
 
-/// Each rise costs the hard disk a sync. Rule S1 does not notice a younger copy either.
+/// How often the generation counter rises while the segments change. Each rise costs the hard disk a sync, and rule S1
+/// does not notice a more recent snapshot either.
 const RISE_EVERY: Duration = Duration::from_secs(10);
 
 /// The directory of one store on a metadata device, which this process has locked.
 pub(super) struct MetadataDir {
     pub path: PathBuf,
-    /// As it was at the open.
+    /// The generation counter in the file `OWNER` when the directory was opened.
     pub generation: u64,
     owner: File,
 }
 
 impl MetadataDir {
-    /// `None`: it is missing or was never completed, or its file `OWNER` is damaged.
+    /// Locks a store's directory on a metadata device. Returns `None` if the directory is missing or was never
+    /// completed, or its file `OWNER` is damaged.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
         let (failed, path) = (|error| OpenError::from_io(path, error), path.to_owned());
         let owner = match File::options().read(true).write(true).open(path.join(OWNER_FILE)) {
@@ -65,7 +68,8 @@ impl MetadataDir {
         }
     }
 
-    /// Marks a directory as complete. Its rows must be durable.
+    /// Marks a directory on a metadata device as complete, by writing its file `OWNER`. Its rows must be durable
+    /// already.
     pub(super) fn complete(disk: &Disk, path: &Path, generation: u64) -> io::Result<()> {
         let name = path.file_name().unwrap_or_default().display();
         disk.sync_dir(WhichSync::Root, path)?;
@@ -73,7 +77,7 @@ impl MetadataDir {
             &path.join(OWNER_FILE),
             &format!("{}{name}\n", generation_line(generation)),
         )?;
-        // The operator may have created the directory of `--metadata` a moment ago.
+        // Syncs the ancestors too, because the operator may have created the directory of `--metadata` a moment ago.
         disk.sync_dir(WhichSync::Root, path)?;
         disk.sync_ancestors(path)
     }
@@ -86,7 +90,8 @@ fn is_misspelled(one: &OsStr, other: &OsStr) -> bool {
     one.len() == other.len() && pairs.filter(|(one, other)| one != other).count() == 1
 }
 
-/// The counter of an open store. It writes through open files, which stay on their devices after a lazy unmount.
+/// The generation counter of an open store. It writes through open files, which stay on their devices after a lazy
+/// unmount.
 pub(crate) struct Generation {
     disk: Disk,
     of_rows: (PathBuf, File),
@@ -95,7 +100,8 @@ pub(crate) struct Generation {
 }
 
 impl Generation {
-    /// Raises the counter, and starts a thread that ends some seconds after the result is dropped.
+    /// Raises the generation counter, and starts the thread that keeps raising it. The thread ends some seconds after
+    /// the result is dropped.
     pub(super) fn start(disk: &Disk, root: &Path, rows: MetadataDir, number: u64) -> io::Result<Arc<Self>> {
         let link = File::options().write(true).open(root.join(LINK_FILE))?;
         let generation = Arc::new(Self {
@@ -104,7 +110,7 @@ impl Generation {
             of_segments: (root.join(LINK_FILE), link),
             number: Mutex::new(number),
         });
-        // A killed process may have left this number in the page cache only.
+        // Writes and syncs the current number again, because a killed process may have left it only in the page cache.
         generation.write(&generation.of_segments, number)?;
         generation.raise()?;
         let weak = Arc::downgrade(&generation);
@@ -124,7 +130,8 @@ impl Generation {
         }
     }
 
-    /// A failure loses no data, and the store meets a broken disk by itself.
+    /// Raises the generation counter, and only logs a failure: no data is lost by it, and the store detects a broken
+    /// disk by itself.
     pub(crate) fn raise_or_warn(&self) {
         if let Err(error) = self.raise() {
             self.disk.have_segments_changed.store(true, Ordering::Relaxed);

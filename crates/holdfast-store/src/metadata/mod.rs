@@ -37,10 +37,11 @@ use crate::rows_link::{RowsLink, is_link_lost};
 pub(crate) use generation::Generation;
 use generation::MetadataDir;
 
-/// Sorts above every key of the index.
+/// A key that sorts above every key of the chunk index.
 const END: &[u8] = &[u8::MAX; 32];
 
-/// Brings the rows to where the options want them, and points `data_dir` there. `None`: they lie beside the segments.
+/// Moves the rows to the device that the options name, and points `data_dir` there. Returns the generation counter, or
+/// `None` if the rows lie on the data disk.
 pub(crate) fn place_rows(
     disk: &Disk,
     data_dir: &mut DataDir,
@@ -76,7 +77,8 @@ pub(crate) fn place_rows(
     placer.locked.map(start).transpose().map_err(failed)
 }
 
-/// Reads where the rows lie. A link that is lost or damaged is written again from their file `OWNER`.
+/// Reads the file `METADATA`, which links the data directory to its rows. A lost or damaged link is rebuilt from the
+/// rows' file `OWNER`.
 fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsLink, OpenError> {
     let root = data_dir.root();
     let failed = |error| OpenError::from_io(root, error);
@@ -96,7 +98,7 @@ fn read_link(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<RowsL
     link.write(disk, root).map(|()| link).map_err(failed)
 }
 
-/// Locks the member's directory on the device, if it has exactly one that is complete.
+/// Locks the member's directory on the metadata device, if it has exactly one complete directory there.
 fn only_home_on_device(options: &Options) -> Result<Option<MetadataDir>, OpenError> {
     let Some(MetadataPlace::Device(device)) = &options.metadata.place else {
         return Ok(None);
@@ -119,12 +121,13 @@ struct RowsPlacer<'a> {
     loss: &'a LossMarker,
     root: &'a Path,
     link: RowsLink,
-    /// The home of the rows, if that is on a metadata device.
+    /// The locked directory of the rows, if they lie on a metadata device.
     locked: Option<MetadataDir>,
 }
 
 impl RowsPlacer<'_> {
-    /// Finds and checks rows that the link places on a metadata device.
+    /// Finds the rows on the metadata device that the file `METADATA` names, and checks that they are as old as the
+    /// segments.
     fn attach(&mut self) -> Result<(), OpenError> {
         let linked = self.link.home.clone();
         let wanted = match &self.options.metadata.place {
@@ -132,7 +135,8 @@ impl RowsPlacer<'_> {
             Some(MetadataPlace::WithData) => self.root.to_owned(),
             Some(MetadataPlace::Device(directory)) => directory.join(linked.file_name().unwrap_or_default()),
         };
-        // The device may be mounted elsewhere by now.
+        // Tries the configured place before the recorded one, because the metadata device may be mounted elsewhere by
+        // now.
         let homes = [wanted.as_path(), &linked];
         self.locked = self.find_rows(homes)?;
         // Rows that have lost their file `OWNER` are of unknown age. They are kept, and only their index is rebuilt.
@@ -158,14 +162,14 @@ impl RowsPlacer<'_> {
         }
         warn!(%error, "the index of large objects is rebuilt, which reads the whole disk before this member starts");
         self.repair(fault, &home)?;
-        // Only now may the generations agree, or a crash would leave the wrong index in use.
+        // Makes the generations agree only after the repair, or a crash would leave the wrong index in use.
         self.link.generation = of_segments.max(of_rows.unwrap_or(0).next_multiple_of(2));
         self.complete(&home)?;
         self.save_link(&home, self.link.discard.clone())
     }
 
-    /// Locks the first of these directories that is complete. Failing that, it takes the member's only directory on the
-    /// device if that is of the link's age, because the name in the link may be damaged.
+    /// Locks the first complete directory among `homes`. If none is, uses the member's only directory on the device,
+    /// provided that its generation matches, because the name in the file `METADATA` may be damaged.
     fn find_rows(&self, homes: [&Path; 2]) -> Result<Option<MetadataDir>, OpenError> {
         for home in homes {
             if let Some(found) = self.lock(home)? {
@@ -188,7 +192,8 @@ impl RowsPlacer<'_> {
             .watch("opening the metadata", || MetadataDir::open(home))
     }
 
-    /// Leaves durable rows without an index, so that recovery scans all segments.
+    /// Repairs rows that are missing or do not match the segments. Leaves durable rows without a chunk index, so that
+    /// recovery scans all segments.
     fn repair(&mut self, fault: MetadataFault, home: &Path) -> Result<(), OpenError> {
         let (disk, rows) = (self.disk, self.data_dir.rows());
         let failed = |error| OpenError::from_io(home, error);
@@ -206,22 +211,24 @@ impl RowsPlacer<'_> {
                 .map_err(failed)?;
             remove_empty_journal(&rows).map_err(failed)?;
         }
-        // The other members notice old rows (rule S1), but not missing pieces, which must count as a loss too (rule T1).
-        // A node without peers has no other source of rows, so it keeps them.
+        // Sets the rows aside if the data disk is older than they are. Peers notice old rows (rule S1), but not missing
+        // pieces, which must count as a loss too (rule T1). A node without peers has no other source of rows, so it
+        // keeps them.
         let wants_refill = self.options.metadata.repair == Some(MetadataRepair::Refill);
         if fault == MetadataFault::Newer && wants_refill && self.options.has_peers {
             ensure_dir(disk, &home.join(NEXT_ROWS)).map_err(failed)?;
         }
         set_rows_aside(disk, self.data_dir, self.options, self.loss)?;
         let store = RowStore::open(disk, &rows, is_missing, self.options, self.loss)?;
-        // The segments may be older than the rows, and lack pieces. `has_peers` cannot decide whether that matters, because
-        // it is read from the same old disk.
+        // Marks the member as refilling, because its segments may be older than the rows and lack pieces. `has_peers`
+        // cannot decide whether that matters, because it is read from the same old disk.
         if fault == MetadataFault::Undated || fault == MetadataFault::Newer && wants_refill {
             let marked = store.commit([meta_row(REFILLING_KEY)]);
             marked.map_err(|failure| failed(failure.into_io()))?;
         }
         clear_index(&store, &rows)?;
-        // The rows may lack writes although their last run has ended on this kernel (rule D2).
+        // Sets the loss marker, because the repaired rows may lack writes although their last run ended on this kernel
+        // (rule D2).
         self.loss.set();
         Journal::open(disk, &rows)
             .and_then(|mut journal| journal.sync())
@@ -229,7 +236,7 @@ impl RowsPlacer<'_> {
         disk.sync_dir(WhichSync::Root, home).map_err(failed)
     }
 
-    /// `None`: the rows are where they belong.
+    /// The directory to which the rows must move, or `None` if they are already where the options want them.
     fn target(&self) -> Option<PathBuf> {
         let (metadata, is_split) = (&self.options.metadata, self.locked.is_some());
         match metadata.place.as_ref()? {
@@ -258,7 +265,8 @@ impl RowsPlacer<'_> {
         }
         let _source_lock = self.locked.take();
         self.complete(target)?;
-        // An earlier release must refuse the store before its own rows are outdated.
+        // Marks `FORMAT` before it switches to the moved rows, so that an earlier release refuses the store instead of
+        // using the outdated ones.
         let marked = self.data_dir.set_split(disk, true);
         marked.map_err(|error| OpenError::from_io(self.root, error))?;
         self.save_link(target, Some(source))?;
@@ -266,7 +274,7 @@ impl RowsPlacer<'_> {
         self.discard()
     }
 
-    /// Gives a home on a metadata device the generation of the link, and locks it.
+    /// Writes the data disk's generation into the rows' directory on a metadata device, and locks that directory.
     fn complete(&mut self, home: &Path) -> Result<(), OpenError> {
         if home != self.root {
             let complete = || MetadataDir::complete(self.disk, home, self.link.generation);
@@ -281,13 +289,15 @@ impl RowsPlacer<'_> {
         let Some(garbage) = &self.link.discard else {
             return Ok(());
         };
-        // A killed process may not have synced the link that calls these rows garbage.
+        // Syncs the data directory before it removes the old rows, because a killed process may not have synced the
+        // link that marks them as garbage.
         let synced = self.disk.sync_dir(WhichSync::Root, self.root);
         synced.map_err(|error| OpenError::from_io(self.root, error))?;
         match files::remove_rows(self.disk, self.root, garbage) {
             Ok(()) => {}
             Err(error) if garbage == self.root => return Err(OpenError::from_io(garbage, error)),
-            // The rows may have left that device because it is failing.
+            // Only logs a failed removal on a metadata device, because the rows may have left that device because it is
+            // failing.
             Err(error) => {
                 warn!(%error, path = %garbage.display(), "this directory is no longer used, and could not be removed")
             }
@@ -302,7 +312,8 @@ impl RowsPlacer<'_> {
     }
 }
 
-/// The seals sort first, so even an index that is only partly cleared is rebuilt.
+/// Removes all rows of the chunk index, so that recovery rebuilds it. The seals sort first, so even a partly cleared
+/// index is rebuilt.
 fn clear_index(rows: &RowStore, path: &Path) -> Result<(), OpenError> {
     let mut from = Vec::new();
     loop {

@@ -14,7 +14,8 @@ use crate::fields::Fields;
 
 const HEADER_BYTES: usize = 38;
 
-/// The stored form of a row. `is_sound` verifies the row's own checksum.
+/// Reads a row's stored value from a blob file, and corrects a flipped bit if it can. `is_sound` verifies the row's own
+/// checksum.
 pub(super) fn read(
     keyspace: &Path,
     key: &[u8],
@@ -42,7 +43,7 @@ pub(super) fn read(
     value
 }
 
-/// The length of `blob`, if all of it is one sound blob.
+/// The length of `blob`, if it is exactly one blob with a matching checksum.
 fn blob_length(blob: &[u8]) -> Option<usize> {
     let mut fields = Fields(blob);
     let (_magic, checksum) = (fields.take::<4>()?, fields.u128()?);

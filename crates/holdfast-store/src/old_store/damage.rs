@@ -1,4 +1,4 @@
-//! What is wrong with a file of an old store, and what that costs.
+//! Describes damage in a file of an old store, and which rows are lost by it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,12 +19,12 @@ pub struct Damage {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RowLoss {
-    /// All rows were recovered.
+    /// The damage has cost no rows.
     None,
     /// Rows of any age may be lost.
     Rows,
-    /// The writes of one stretch of the journal may be lost. These are the values of the nearest rows of `Space::Rows`
-    /// around that stretch, from which the core can tell its time.
+    /// The writes in one part of the journal may be lost. `before` and `after` are the values of the nearest rows of
+    /// `Space::Rows` around that gap, from which the core can date it.
     Writes {
         before: Option<Bytes>,
         after: Option<Bytes>,
@@ -51,7 +51,8 @@ impl fmt::Display for Damage {
     }
 }
 
-/// Why the rows on a store's metadata device may lack writes, by their generation. It neither locks nor writes.
+/// Reports rows on a metadata device that may lack writes, because their generation is unknown or older than the data
+/// disk's. Neither locks nor writes.
 pub(crate) fn doubt_on_age(root: &Path) -> Option<Damage> {
     let link = RowsLink::read(root).ok().filter(|link| link.home != root)?;
     let what = match generation_of(&link.home) {

@@ -19,7 +19,7 @@ use crate::rows::KeyspaceId;
 
 pub(super) struct JournalRow {
     pub stored: StoredRow,
-    /// How many gaps precede this change.
+    /// How many unreadable gaps in the journal precede this change of the row.
     pub gaps_before: usize,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct JournalRow {
 pub(super) struct OldJournal {
     /// The last change of each row, by fjall's number for the keyspace and then by key.
     pub keyspaces: BTreeMap<u64, BTreeMap<Bytes, JournalRow>>,
-    /// Stretches whose batches are lost.
+    /// The number of gaps in the journal, whose batches are lost.
     pub gap_count: usize,
 }
 
@@ -36,14 +36,15 @@ struct Reader<'a> {
     corrector: &'a BitCorrector,
     findings: &'a Findings,
     last_seqno: Option<u64>,
-    /// The value of the last row of [`Space::Rows`] so far.
+    /// The value of the last row of [`Space::Rows`] that was read from the journal so far.
     last_record: Option<Bytes>,
-    /// The gaps since that row, each with its file and description.
+    /// The journal's gaps since `last_record`, each with its file and description.
     open_gaps: Vec<(Arc<Path>, String)>,
 }
 
 impl OldJournal {
-    /// `versions` has the version of each keyspace, by which the mark tells which files must exist.
+    /// Reads all journal files of an old store. `versions` has the version of each keyspace, from which the sync mark
+    /// determines the files that must exist.
     pub(super) fn read(
         directory: &Path,
         mark: Option<&SyncMark>,
@@ -98,7 +99,8 @@ impl Reader<'_> {
                 continue;
             }
             if !is_short(at) && mark.is_some_and(|mark| is_last || mark.is_sealed(number)) {
-                // A crash has torn this batch, and nothing from here on was acknowledged.
+                // Stops without a finding: this batch lies beyond the synced part, so a crash has torn it, and nothing
+                // from here on was acknowledged.
                 return;
             }
             let length = match parsed {
@@ -114,7 +116,8 @@ impl Reader<'_> {
                     StoredValue::Inline(corrected.slice(value))
                 });
             } else {
-                // Each value has a checksum of its own. A removal has none, so it is left out.
+                // Keeps those values of a damaged batch that match their own checksums. A removal has no checksum, so
+                // it is left out.
                 items.retain(|item| keyspace_of(rest, item).is_some());
                 let last_record = self.last_record.clone();
                 self.add(rest, items, self.last_seqno.map_or(0, |last| last + 1), &in_file);
@@ -128,7 +131,8 @@ impl Reader<'_> {
             if is_last && self.last_seqno < synced_seqno {
                 return self.open_gap(path, format!("its synced writes after byte {at} are missing"));
             }
-            // The file may have gone back while the store was appending to it, so the gap can lie anywhere.
+            // Dates the gap from the start of the file: the file may have been rolled back while the store was
+            // appending to it, so the gap can lie anywhere.
             self.last_record = before_file;
             self.open_gap(path, "some of its synced writes are missing".to_owned());
         }

@@ -24,7 +24,7 @@ use crate::rows::KeyspaceId;
 pub(super) struct Context {
     pub corrector: BitCorrector,
     pub findings: Findings,
-    /// Stretches of the journal whose batches are lost.
+    /// The number of gaps in the journal, whose batches are lost.
     pub gap_count: usize,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct OldKeyspace {
     /// The number of the keyspace's current version, or `None` if that is unknown.
     pub version: Option<u64>,
     tables: Vec<LazyTable>,
-    /// Whether all tables are known.
+    /// Whether the list of this keyspace's tables is known to be complete.
     is_listed: bool,
     /// Whether the value of a row has failed a read or its checksum.
     has_lost_value: AtomicBool,
@@ -49,7 +49,8 @@ struct LazyTable {
 type Changes<'a> = Box<dyn Iterator<Item = StoredRow> + Send + 'a>;
 
 impl OldKeyspace {
-    /// Finds the tables. `synced_version` is the version that the keyspace has had at least.
+    /// Finds the tables of a keyspace. `synced_version` is the version that the sync mark records, so an older one
+    /// means lost rows.
     pub(super) fn open(directory: &Path, synced_version: u64, findings: &Findings) -> Self {
         let manifest = Manifest::read(directory).unwrap_or_else(|error| {
             findings.add(Damage::of_error(directory, error, RowLoss::None));
@@ -67,8 +68,8 @@ impl OldKeyspace {
         let version = manifest.as_ref().map(|manifest| manifest.version);
         let tables: Vec<_> = match manifest {
             Some(manifest) => (manifest.tables.into_iter().map(|file| (file.path, Some(file.checksum)))).collect(),
-            // Tables that a merge has replaced only repeat older changes, so all files can be read. The newest comes
-            // first, because a merge may have moved its values to other blob files.
+            // Without a valid version file, reads all tables, because those that a merge has replaced only repeat older
+            // changes. The newest comes first, because a merge may have moved its values to other blob files.
             None => (numbered_files(&directory.join("tables"), "")
                 .unwrap_or_default()
                 .into_iter()
@@ -98,19 +99,19 @@ impl OldKeyspace {
         })
     }
 
-    /// Whether no table has lost rows. Reads all of them.
+    /// Whether all tables of the keyspace are present, and none has lost rows. Reads every table.
     fn has_whole_tables(&self, context: &Context) -> bool {
         self.tables(context).filter(|table| !table.is_whole()).count() == 0 && self.is_listed
     }
 
-    /// Reads all rows, and returns whether neither this read nor an earlier one has missed any.
+    /// Reads all rows of the keyspace, and returns whether no read, now or earlier, has lost one.
     pub(super) fn has_only_intact_rows(&self, id: KeyspaceId, context: &Context) -> bool {
         self.rows(id, &[], context).for_each(drop);
         self.has_whole_tables(context) && !self.has_lost_value.load(Ordering::Relaxed)
     }
 
-    /// Which of our keyspaces this is. The checksum of any row tells that, so fjall's list of names is not needed.
-    /// `None`: it has no readable row.
+    /// Identifies this keyspace by the checksum of any of its rows, so that fjall's list of names is not needed.
+    /// Returns `None` if it has no readable row.
     pub(super) fn identify(&self, context: &Context) -> Option<KeyspaceId> {
         let in_tables = (self.tables(context)).flat_map(|table| table.rows(Bytes::new(), &context.findings));
         let mut changes = self.journal.values().map(|row| row.stored.clone()).chain(in_tables);
@@ -125,7 +126,7 @@ impl OldKeyspace {
         })
     }
 
-    /// The intact rows from a key on.
+    /// The keyspace's intact rows with a key at or after `from`.
     pub(super) fn rows<'a>(
         &'a self,
         id: KeyspaceId,
@@ -148,7 +149,7 @@ impl OldKeyspace {
         Some((key, value))
     }
 
-    /// The stored form of a row, if `is_sound` accepts it.
+    /// Reads a row's stored value from its table, journal or blob file, and returns it if `is_sound` accepts it.
     fn read(
         &self,
         key: &[u8],
@@ -174,7 +175,7 @@ impl OldKeyspace {
         stored
     }
 
-    /// The last change of each row from a key on.
+    /// The newest change of each row with a key at or after `from`, merged from the journal and the tables.
     fn last_changes<'a>(&'a self, from: &[u8], context: &'a Context) -> impl Iterator<Item = StoredRow> + use<'a> {
         let from = Bytes::copy_from_slice(from);
         let flushed = (self.has_whole_tables(context))
@@ -182,14 +183,16 @@ impl OldKeyspace {
             .flatten();
         let in_journal = self.journal.range(from.clone()..).filter_map(move |(_, row)| {
             if row.gaps_before == context.gap_count {
-                // No later change is lost, so this is the last one, even if its sequence number is damaged.
+                // The journal has no gap after this change, so it is the row's newest, even if its sequence number is
+                // damaged.
                 let seqno = u64::MAX;
                 return Some(StoredRow {
                     seqno,
                     ..row.stored.clone()
                 });
             }
-            // A gap may have removed the row, and a merge may have forgotten that removal. So whole tables prevail.
+            // Prefers intact tables to a flushed change before a journal gap. The gap may hide a removal of the row,
+            // whose tombstone a merge has since dropped.
             (Some(row.stored.seqno) > flushed).then(|| row.stored.clone())
         });
         let mut sources: Vec<Changes<'a>> = vec![Box::new(in_journal)];

@@ -43,13 +43,13 @@ pub(crate) use damage::doubt_on_age;
 use journal::OldJournal;
 use keyspace::{Context, OldKeyspace};
 
-/// A store that is only read. All methods wait for the disk.
+/// A read-only view of a store that may be damaged. All methods block on the disk.
 pub struct OldStore {
     /// The keyspaces on the disk, each with its `KeyspaceId`, which is determined at the first use.
     keyspaces: Vec<(OldKeyspace, OnceLock<Option<KeyspaceId>>)>,
     context: Context,
     files: SegmentFiles,
-    /// The records in segments without a trusted seal that the index lacks.
+    /// The records that the chunk index lacks, found by scanning the segments without a trusted seal.
     unindexed: OnceLock<BTreeMap<PieceId, ChunkLocation>>,
 }
 
@@ -64,7 +64,7 @@ impl OldStore {
         {
             return Err(error);
         }
-        // Without the rows on a metadata device, the segments are still worth reading.
+        // Continues even if the rows' metadata device cannot be found, because the segments are still worth reading.
         let home = rows_home(store).unwrap_or_else(|_| store.to_owned());
         let opened = Self::of_directories(&home.join("rows"), store.join("segments"))?;
         if let Some(doubt) = doubt_on_age(store) {
@@ -85,7 +85,7 @@ impl OldStore {
             .map_err(failed)?
             .into_iter()
             .map(|(id, _)| id);
-        // Keyspace 0 is fjall's list of the others.
+        // Skips keyspace 0, which is fjall's list of keyspaces.
         let ids: BTreeSet<u64> = present.chain(synced.keys().copied()).filter(|id| *id != 0).collect();
         let mut keyspaces: BTreeMap<_, _> = ids.into_iter().map(|id| (id, open(id, &context))).collect();
         let versions = keyspaces
@@ -106,13 +106,13 @@ impl OldStore {
         })
     }
 
-    /// A row, if it is intact.
+    /// The value of a row, or `None` if the row is absent or damaged.
     #[must_use]
     pub fn get(&self, space: Space, key: &[u8]) -> Option<Bytes> {
         self.get_in(KeyspaceId::Space(space), key)
     }
 
-    /// The intact rows from a key on, in the order of their keys.
+    /// The intact rows of a space with a key at or after `from`, in key order.
     pub fn rows<'a>(&'a self, space: Space, from: &[u8]) -> impl Iterator<Item = (Bytes, Bytes)> + use<'a> {
         self.rows_in(KeyspaceId::Space(space), from)
     }

@@ -14,7 +14,7 @@ use crate::chunks::{ChunkLocation, SegmentNumber, index, read_whole, records_in}
 use crate::piece::piece_id;
 use crate::rows::KeyspaceId;
 
-/// A piece that an old store has had. Only a read shows whether it is still intact.
+/// A piece that was found in an old store's index or segments. Only a read shows whether it is still intact.
 #[derive(Clone, Debug)]
 pub struct OldPiece(ChunkLocation);
 
@@ -67,7 +67,7 @@ impl OldStore {
         read_whole(&self.files, &piece.0)
     }
 
-    /// The pieces of the index whose segment is missing or ends before them, each with the path of that file.
+    /// The indexed pieces whose segment file is missing or too short, each with the path of that file.
     pub(crate) fn cut_off_pieces(&self) -> impl Iterator<Item = (PathBuf, OldPiece)> {
         let mut lengths = BTreeMap::new();
         let entries = self.entries(&index::entry_range(Partition(0), None).0);
@@ -78,12 +78,12 @@ impl OldStore {
         })
     }
 
-    /// The rows for a new index over the same segments. The next start computes the extents, and scans the segments
-    /// whose seals are left out.
+    /// The rows for a new chunk index over the same segments. Extents and untrusted seals are left out, so the next
+    /// start computes the extents and scans the unsealed segments.
     pub(crate) fn index_rows(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
         let extents = index::extent_range().0;
         let entries = self.rows_in(KeyspaceId::Chunks, &index::seal_range().1);
-        // The seals come last, because a failing disk may lose entries while they are being copied.
+        // Decides last which seals to trust, because a failing disk may lose index entries while they are being copied.
         let seals = std::iter::once(()).flat_map(|()| self.trusted_seals());
         (entries.take_while(move |(key, _)| *key < extents))
             .chain(seals.map(|number| (index::seal_key(number).into(), Bytes::new())))
@@ -113,7 +113,7 @@ impl OldStore {
         rows.filter_map(|(key, value)| index::decode_entry(&key, &value))
     }
 
-    /// The segments of which the index surely has all entries.
+    /// The sealed segments whose index entries are certainly all readable.
     fn trusted_seals(&self) -> BTreeSet<SegmentNumber> {
         let Some(keyspace) = self.keyspace(KeyspaceId::Chunks) else {
             return BTreeSet::new();
@@ -123,7 +123,8 @@ impl OldStore {
         }
         let seals = self.rows_in(KeyspaceId::Chunks, &[]);
         let mut seals: BTreeSet<_> = seals.map_while(|(key, _)| index::sealed_segment(&key)).collect();
-        // Segments are filled in turn, so the entries in a gap of the journal belong to the next one that is sealed.
+        // Distrusts the first seal after each gap in the journal. Segments are filled one after another, so the entries
+        // lost in the gap belong to that segment.
         let mut gaps_seen = 0;
         for (number, row) in (keyspace.journal.iter()).map_while(|(key, row)| Some((index::sealed_segment(key)?, row)))
         {

@@ -13,16 +13,18 @@ use crate::journal::data_end;
 /// The unit in which disks fail reads.
 const PAGE_BYTES: usize = 4096;
 const STEP_BYTES: usize = 1 << 20;
-/// The length from which a chain of frames is trusted. It is twice the longest run of client bytes in a stored row.
+/// Length that a chain of intact frames must reach to be trusted after damage. It is twice the longest run of client
+/// bytes in a stored row, so a client cannot forge it.
 const CHAIN_BYTES_MIN: usize = 64 << 10;
 /// Bytes that one store may hash in search of flipped bits, which takes some tens of seconds. A frame of n bytes costs
 /// 8 n², so this covers a thousand blocks of a table, or a dozen batches with the largest small object.
 const FLIP_EFFORT_MAX: u64 = 1 << 37;
 
-/// The length of the sound frame that begins with these bytes.
+/// A function that returns the length of the frame at the start of the given bytes, or `None` unless that frame is
+/// intact.
 pub(super) type FrameLength = fn(&[u8]) -> Option<usize>;
 
-/// Fills the buffer from a file, with zeros for the pages that cannot be read. Returns whether all could.
+/// Fills the buffer from a file, with zeros for the pages that cannot be read. Returns whether every page was read.
 pub(crate) fn read_or_zero(file: &File, buffer: &mut [u8], offset: u64) -> bool {
     let mut is_whole = true;
     for (step, offset) in buffer.chunks_mut(STEP_BYTES).zip((offset..).step_by(STEP_BYTES)) {
@@ -39,7 +41,7 @@ pub(crate) fn read_or_zero(file: &File, buffer: &mut [u8], offset: u64) -> bool 
     is_whole
 }
 
-/// A file up to the hole at its end, with zeros for the pages that cannot be read.
+/// Reads a file up to the hole at its end, with zeros for the pages that cannot be read.
 pub(super) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let mut bytes = vec![0; data_end(&file)? as usize];
@@ -53,10 +55,10 @@ pub(super) fn read_range(path: &Path, offset: u64, length: usize) -> Option<Byte
     Some(bytes.into())
 }
 
-/// The length of the damage with which `bytes` begin: up to the next sound frame, or all of them.
+/// The length of the damaged run at the start of `bytes`, which ends at the next intact frame or with the bytes.
 ///
-/// A small object may itself contain frames, by chance or as a forgery. So a frame counts only if it begins a chain that
-/// is longer than any such object, or that reaches the end.
+/// A small object may itself contain frames, by chance or as a forgery. So a frame counts only if it begins a chain
+/// that is longer than any such object, or that reaches the end.
 pub(super) fn gap_length(bytes: &[u8], frame_length: FrameLength) -> usize {
     let begins_chain = |begin: &usize| {
         let mut at = *begin;
@@ -78,7 +80,7 @@ pub(super) struct BitCorrector {
 }
 
 impl BitCorrector {
-    /// The sound frame that differs from these bytes in one bit.
+    /// Searches for an intact frame that differs from `damaged` in one bit, within the store's budget of effort.
     pub(super) fn correct(&self, damaged: &[u8], frame_length: FrameLength) -> Option<Bytes> {
         let effort = (damaged.len() as u64).saturating_pow(2).saturating_mul(8);
         let spend = |spent: u64| Some(spent.saturating_add(effort)).filter(|sum| *sum <= FLIP_EFFORT_MAX);

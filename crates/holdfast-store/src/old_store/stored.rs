@@ -8,9 +8,9 @@ use bytes::Bytes;
 #[derive(Clone)]
 pub(super) struct StoredRow {
     pub key: Bytes,
-    /// Of two changes of a row, the one with the higher number counts.
+    /// The change's sequence number. Of two changes of a row, the one with the higher number wins.
     pub seqno: u64,
-    /// `None`: the row is removed.
+    /// The row's new value, or `None` if the change removes the row.
     pub value: Option<StoredValue>,
 }
 

@@ -35,12 +35,13 @@ struct BlockPlace {
     last_key: Box<[u8]>,
     offset: u64,
     length: usize,
-    /// The block, if the file has it with a flipped bit.
+    /// The corrected block, if its copy in the file has a flipped bit.
     corrected: Option<Bytes>,
 }
 
 impl OldTable {
-    /// Reads the whole file, and keeps the place of each block. `checksum` is that of the file, if it is known.
+    /// Reads a whole table file, and remembers the position of each block of rows. `checksum` is that of the file, if
+    /// it is known.
     pub(super) fn index(path: &Path, checksum: Option<u128>, corrector: &BitCorrector, findings: &Findings) -> Self {
         let mut table = Self {
             path: path.to_owned(),
@@ -57,7 +58,8 @@ impl OldTable {
         };
         let rows = section(&file, "data");
         let (bytes, mut at) = (&file[..rows.as_ref().map_or(file.len(), |rows| rows.end)], 0);
-        // Without a table of contents, only a block of another kind shows that the rows have ended.
+        // If the table of contents is damaged, only a block of another kind proves that the blocks of rows are
+        // complete.
         let mut has_ended = rows.is_some();
         while at < bytes.len() {
             let rest = &bytes[at..];
@@ -119,7 +121,7 @@ impl OldTable {
         }));
     }
 
-    /// The changes from a key on, in the order of their keys. A key can have several.
+    /// The table's changes with a key at or after `from`, in key order. A key can have several changes.
     pub(super) fn rows<'a>(&'a self, from: Bytes, findings: &'a Findings) -> impl Iterator<Item = StoredRow> + 'a {
         let first = self.blocks.partition_point(|block| *block.last_key < *from);
         let rows = self.blocks[first..].iter().flat_map(move |block| {
@@ -136,7 +138,7 @@ impl OldTable {
     }
 }
 
-/// Whether all blocks behind those of the rows are sound.
+/// Whether the table's remaining blocks, which follow the blocks of rows, are all intact.
 fn has_sound_index(file: &[u8], mut at: usize) -> bool {
     while let Some(length) = block_length(&file[at..]) {
         at += length;
