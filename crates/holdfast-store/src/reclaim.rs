@@ -1,7 +1,7 @@
-//! The thread that decides when the space of deleted rows is reclaimed. fjall itself merges only after new writes,
-//! which a full disk refuses.
+//! The reclaimer: the thread that decides when the space of deleted rows is reclaimed. fjall itself merges only after
+//! new writes, which a full disk refuses.
 //!
-//! Writes wake the thread, and so does a full disk. It runs no timer otherwise.
+//! Writes wake the thread, and so does a full disk. Without either, it runs no timer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,13 +14,15 @@ use tracing::{debug, error, warn};
 use crate::rows::{FullMerge, KeyspaceId, KeyspaceUsage, MergeError, RowStore};
 use crate::space::{DiskBytes, FreeSpace};
 
-/// Deletions come in bursts, and a measurement walks the memtables, so we wait this long before each one.
+/// The delay before each measurement of dead bytes, because deletions come in bursts, and a measurement walks the
+/// memtables.
 const DELAY: Duration = Duration::from_secs(3);
 /// After a merge, sleep this multiple of its duration, unless the disk is full.
 const PAUSE_FACTOR: u32 = 4;
-/// While a large disk has room, fewer dead bytes are not worth a merge.
+/// Fewest new dead bytes that justify a routine merge on a large disk that has room.
 const ROUTINE_BYTES_MIN: u64 = 32 << 20;
-/// Fewer bytes are never worth a merge or a flush, and are not reported.
+/// Fewest dead or unflushed bytes that ever justify a merge or a flush. Fewer dead bytes in a keyspace are not
+/// reported.
 const BYTES_MIN: u64 = 256 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +34,8 @@ enum Urgency {
 }
 
 impl Urgency {
-    /// `left_bytes` are the dead bytes that the last merge could not reclaim. They do not justify another one.
+    /// Whether a keyspace has enough dead bytes to merge at this urgency. `left_bytes` are those that the last merge
+    /// could not reclaim, which do not count.
     fn calls_for_merge(self, usage: KeyspaceUsage, left_bytes: u64, disk: DiskBytes) -> bool {
         let new_bytes = usage.dead_bytes.saturating_sub(left_bytes);
         match self {
@@ -41,12 +44,14 @@ impl Urgency {
                     && usage.dead_bytes > (usage.disk_bytes / 3).min(disk.usable())
             }
             Self::DiskFull => new_bytes >= BYTES_MIN && new_bytes > usage.disk_bytes / 100,
-            // The estimate may be far too low, so any deletion counts.
+            // At an operator's request any deletion justifies a merge, because the estimate of dead bytes may be far
+            // too low.
             Self::Requested => usage.disk_bytes >= BYTES_MIN && (usage.tombstones > 0 || usage.dead_bytes > 0),
         }
     }
 
-    /// Reclaiming a byte then costs at most three written bytes, or nine.
+    /// The share of dead bytes from which a blob file is rewritten. Reclaiming a byte then costs at most three written
+    /// bytes in routine work, and nine in urgent work.
     const fn dead_share_min(self) -> f32 {
         match self {
             Self::Routine => 0.25,
@@ -65,11 +70,11 @@ struct MergeOutcome {
 }
 
 impl MergeOutcome {
-    /// The dead bytes that another merge would leave, too.
+    /// The dead bytes that a repeated merge would again fail to reclaim.
     fn futile_bytes(self, urgency: Urgency, free_bytes: u64) -> u64 {
         let is_more_thorough = urgency.dead_share_min() < self.urgency.dead_share_min();
         if self.has_failed {
-            // A failed merge leaves its files until the next start, so retries would fill the disk.
+            // Never retries a failed merge: it leaves its files until the next start, so retries would fill the disk.
             u64::MAX
         } else if is_more_thorough || free_bytes / 3 > self.free_bytes / 2 {
             0
@@ -81,7 +86,7 @@ impl MergeOutcome {
 
 #[derive(Default)]
 pub(crate) struct Reclaimer {
-    /// Nothing has happened since the last measurement began.
+    /// Whether nothing has woken the reclaimer since its last measurement began.
     is_idle: AtomicBool,
     is_stopping: Arc<AtomicBool>,
     is_requested: Mutex<bool>,
@@ -90,7 +95,7 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    /// Schedules a measurement. It is cheap if one is scheduled already.
+    /// Schedules a measurement of dead bytes. The call is cheap if one is scheduled already.
     pub(crate) fn wake(&self) {
         if self.is_idle.swap(false, Ordering::SeqCst) {
             let _guard = self.is_requested.lock();
@@ -108,7 +113,7 @@ impl Reclaimer {
         self.request();
     }
 
-    /// As last measured.
+    /// The bytes of deleted rows on the disk, as last measured.
     pub(crate) fn dead_bytes(&self) -> u64 {
         self.dead_bytes.load(Ordering::Relaxed)
     }
@@ -124,13 +129,13 @@ impl Reclaimer {
                 self.measure(rows);
                 space.ask();
                 on_idle();
-                // The new room may suffice for a merge that did not fit.
+                // Schedules another round, because the freed space may suffice for a merge that did not fit before.
                 self.wake();
             }
         }
     }
 
-    /// `None`: the store closes.
+    /// Waits until a measurement is due, and returns its urgency. Returns `None` when the store closes.
     fn await_work(&self, space: &FreeSpace) -> Option<Urgency> {
         let mut guard = self.is_requested.lock();
         let is_asleep = |is_requested: &mut bool| !*is_requested && self.is_idle.load(Ordering::SeqCst);
@@ -151,7 +156,8 @@ impl Reclaimer {
         }
     }
 
-    /// Returns the keyspace with most dead bytes first, because its merge makes room for the others.
+    /// Measures the dead bytes of each keyspace. The keyspace with the most comes first, because its merge makes room
+    /// for the remaining merges.
     pub(crate) fn measure(&self, rows: &RowStore) -> Vec<(KeyspaceId, KeyspaceUsage)> {
         let mut usages = Vec::from_iter(rows.merged_keyspaces().map(|id| (id, rows.usage(id))));
         usages.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.dead_bytes));
@@ -161,7 +167,8 @@ impl Reclaimer {
         usages
     }
 
-    /// Returns whether it has done anything.
+    /// Merges the keyspaces that have enough dead bytes, and flushes memtables if that frees space. Returns whether it
+    /// has done either.
     fn reclaim(
         &self,
         rows: &RowStore,
@@ -171,9 +178,10 @@ impl Reclaimer {
         outcomes: &mut HashMap<KeyspaceId, MergeOutcome>,
     ) -> bool {
         let free_bytes = || {
-            // This removes the ballast if the disk is completely full.
+            // Measures the free space anew, which removes the ballast file if the disk is completely full.
             space.ask();
-            // All stores on a metadata device may merge at once.
+            // Counts only this store's share of the free space, because all stores on a metadata device may merge at
+            // once.
             space.disk_bytes().map_or(u64::MAX, DiskBytes::free) / space.store_count
         };
         let disk = space.disk_bytes().unwrap_or(DiskBytes {
@@ -183,7 +191,7 @@ impl Reclaimer {
         let merge = FullMerge {
             rows,
             free_bytes: &free_bytes,
-            // Even a full disk then has room to rewrite the resulting file.
+            // Keeps each new blob file within half the reserve, so that even a full disk has room to rewrite it later.
             batch_bytes: disk.reserve() / 2 / space.store_count,
             dead_share_min: urgency.dead_share_min(),
             is_stopping: Arc::clone(&self.is_stopping),
@@ -191,7 +199,8 @@ impl Reclaimer {
         let mut has_merged = false;
         for (id, usage) in usages {
             let futile_bytes = outcomes.get_mut(&id).map_or(0, |last| {
-                // fjall's own merges may have reclaimed the rest meanwhile.
+                // Lowers the count of unreclaimable bytes, because fjall's own merges may have reclaimed them
+                // meanwhile.
                 last.left_bytes = last.left_bytes.min(usage.dead_bytes);
                 last.futile_bytes(urgency, free_bytes())
             });
@@ -199,7 +208,8 @@ impl Reclaimer {
                 let merged = merge.merge_keyspace(id);
                 self.log(id, &merged);
                 let after = rows.usage(id);
-                // The bytes of deletions that arrived during the merge are still to be reclaimed.
+                // After a successful merge only the exactly counted dead bytes are unreclaimable. Deletions that
+                // arrived during the merge are still to be reclaimed.
                 let left_bytes = if merged.is_ok() {
                     after.known_dead_bytes
                 } else {
@@ -215,7 +225,8 @@ impl Reclaimer {
                 has_merged = true;
             }
         }
-        // Old journals hold deleted rows, too, and unflushed rows count against the free space.
+        // Flushes as well, because old journals also hold deleted rows, and unflushed rows count against the free
+        // space.
         let is_flush_due = match urgency {
             Urgency::Routine => has_merged && rows.has_old_journals(),
             Urgency::DiskFull | Urgency::Requested => rows.has_old_journals() || rows.unflushed_bytes() >= BYTES_MIN,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
 
 const FORMAT: u8 = 1;
-/// Format byte and checksum.
+/// Length of the header before each stored value: the format byte and the checksum.
 pub const HEADER_BYTES: usize = 5;
 
 #[must_use]
@@ -22,13 +22,13 @@ pub fn encode(space: u8, key: &[u8], value: &[u8]) -> Bytes {
     Bytes::from(stored)
 }
 
-/// The value in `stored`. `None`: it is damaged.
+/// Verifies a stored row, and returns its value. Returns `None` if the row is damaged.
 #[must_use]
 pub fn decode(space: u8, key: &[u8], stored: &Bytes) -> Option<Bytes> {
     check(space, key, stored).map(|_| stored.slice(HEADER_BYTES..))
 }
 
-/// Like [`decode`], but borrows the value. For scans, which look at many values briefly.
+/// Verifies a stored row like [`decode`], but borrows the value. Meant for scans, which use many values briefly.
 #[must_use]
 pub fn check<'a>(space: u8, key: &[u8], stored: &'a [u8]) -> Option<&'a [u8]> {
     let (header, value) = stored.split_first_chunk::<HEADER_BYTES>()?;

@@ -52,10 +52,9 @@ use hot::HotRows;
 pub(crate) use keyspace_id::KeyspaceId;
 pub(crate) use merge::{FullMerge, MergeError};
 
-/// A write that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
-/// shortest pause.
+/// A write that takes longer counts as stalled. Much longer than a sync, and much shorter than fjall's shortest pause.
 const STALL: Duration = Duration::from_millis(50);
-/// Rows that a scan skips before it seeks. Opening an iterator costs as much as some dozen steps.
+/// Most rows that a scan steps over instead of seeking. Opening an iterator costs as much as some dozen steps.
 const STEPS_BEFORE_SEEK: usize = 8;
 /// An I/O error that recurs in a keyspace after this long counts as a bad sector, which no write heals.
 const TRANSIENT_FAULT_MAX: Duration = Duration::from_secs(10);
@@ -64,54 +63,54 @@ const FAILURE_LOG_EVERY: Duration = Duration::from_secs(10);
 /// A row to set, or with `None` to remove.
 pub(crate) type Change = (KeyspaceId, Vec<u8>, Option<Bytes>);
 
-/// What the mark of the journal notes of a keyspace.
+/// The state of a keyspace that the journal's sync mark records.
 pub(crate) struct KeyspaceState {
     /// fjall's number for the keyspace.
     pub id: u64,
     pub version: u64,
-    /// The id of the active memtable, unless that is empty. Its rows are in no table of that version.
+    /// The id of the active memtable, or `None` if it is empty. Its rows are in no table of `version`.
     pub memtable: Option<u64>,
 }
 
-/// What this run has written to the journal.
+/// Totals of what the store has written to the journal since it was opened.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Written {
     pub bytes: u64,
-    /// A sequence number that only the last batch reaches.
+    /// A sequence number that the last written batch reaches, and no earlier one.
     pub last_seqno: Option<u64>,
 }
 
 pub(crate) struct RowStore {
     database: Database,
     keyspaces: keyspaces::Keyspaces,
-    /// Unset while a keyspace is known to be empty. Every request looks for a hint, and most nodes have none.
+    /// False while a keyspace is known to be empty. This saves each request's lookup of a hint on nodes without hints.
     may_have_rows: [AtomicBool; KeyspaceId::COUNT],
     hot: HotRows,
     memtable_bytes_max: [u64; KeyspaceId::COUNT],
-    /// A memtable has reached its size.
+    /// Whether a memtable has reached its size limit, and should be flushed.
     rotation_due: AtomicBool,
     merge_backlog: merge_backlog::MergeBacklog,
-    /// The number of journals when there were last too many.
+    /// The number of journal files at the last check, so that excess journals trigger a flush only when they increase.
     journals_seen: AtomicUsize,
-    /// The cache may hold blocks, because something was read since it was emptied.
+    /// Whether the cache may hold blocks, because something was read since it was emptied.
     cached: AtomicBool,
     stalls: AtomicU64,
-    /// Locked while a batch is written.
+    /// The totals written to the journal. The lock is held while a batch is written.
     written: Mutex<Written>,
     has_peers: bool,
     has_damaged_table: AtomicBool,
     /// When a failed read was last logged.
     failure_logged: Mutex<Option<Instant>>,
-    /// When a read first met an I/O error, by the number of the keyspace.
+    /// The time of each keyspace's first I/O error in a read, by the keyspace's number.
     first_faults: Mutex<HashMap<u8, Instant>>,
     watchdog: Watchdog,
-    /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
+    /// The data directory's lock. Dropped last, because fjall deletes files as it closes, and no start may overlap
+    /// that.
     directory_lock: Option<Arc<File>>,
 }
 
 impl RowStore {
-    /// Opens the database in `directory`, or creates it. If there is none, the directory is damaged
-    /// unless it is new.
+    /// Opens the database in `directory`. A missing database is created if `is_new`, and counts as damage if not.
     pub(crate) fn open(
         disk: &Disk,
         directory: &Path,
@@ -132,12 +131,12 @@ impl RowStore {
             }
             keyspaces::open(directory, options).map_err(|error| OpenError::from_fjall(directory, error))
         };
-        // fjall asserts some of what it reads from the parts of a table that have no checksum.
+        // Treats a panic as damage, because fjall asserts on parts of a table that have no checksum.
         let (database, keyspaces) = catch_unwind(AssertUnwindSafe(open))
             .unwrap_or_else(|_| Err(OpenError::damaged(directory, "the row store panicked over its files")))?;
         Ok(Self {
             database,
-            // The estimate is an upper bound, because it also counts removed rows.
+            // An estimate of zero proves that the keyspace is empty, because the estimate also counts removed rows.
             may_have_rows: keyspaces.each_ref().map(|keyspace| {
                 keyspace
                     .get()
@@ -200,7 +199,7 @@ impl RowStore {
         }
     }
 
-    /// Reads of cached rows are the most frequent and do not wait, so the watchdog does not register them.
+    /// Runs a read under the watchdog. Cache-only reads skip it, because they are the most frequent and never wait.
     fn watch_read<T>(&self, read: impl FnOnce() -> T) -> T {
         let _call: Option<WatchedCall<'_>> = if is_cached_only() {
             None
@@ -220,12 +219,12 @@ impl RowStore {
             && sorted == ReadError::Io
             && is_disk_fault(error)
         {
-            // One bad sector fails the reads of many keys, so a keyspace counts as one place.
+            // Counts all failed reads of a keyspace as one, because one bad sector fails the reads of many keys.
             self.watchdog.count_failed_read(id, error);
             let first = *self.first_faults.lock().entry(id.number()).or_insert_with(Instant::now);
             (self.has_damaged_table).fetch_or(first.elapsed() >= TRANSIENT_FAULT_MAX, Ordering::Relaxed);
         }
-        // A body is only ever read by its key, so a peer's copy hides the damage from all later reads.
+        // With peers, a damaged body is no lasting damage: bodies are read only by key, so a repair hides the bad one.
         let is_repairable = self.has_peers && matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies));
         if sorted == ReadError::Corrupt && !is_repairable {
             self.has_damaged_table.store(true, Ordering::Relaxed);
@@ -233,7 +232,7 @@ impl RowStore {
         sorted
     }
 
-    /// One damaged block can fail hundreds of reads a second, so most of them are not logged.
+    /// Logs a failed read at most once in `FAILURE_LOG_EVERY`, because one damaged block can fail hundreds a second.
     fn log_failed_read(&self, id: KeyspaceId, error: &fjall::Error) {
         let mut logged = self.failure_logged.lock();
         if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_EVERY) {
@@ -257,7 +256,7 @@ impl RowStore {
     ) -> Result<(), ReadError> {
         let scanned = self.scan_snapshot(id, from, to, visit);
         if scanned == Err(ReadError::Corrupt) && self.hot.bytes() > 0 {
-            // The repair that follows must meet the damage, and not a cached copy of the row.
+            // Empties the row cache, so that the repair that follows meets the damage and not a cached copy of the row.
             self.hot.empty();
         }
         scanned
@@ -277,11 +276,11 @@ impl RowStore {
         let keyspace = self.keyspace(id);
         let snapshot = self.database.snapshot();
         let mut rows = snapshot.range(keyspace, from..to);
-        // If set, rows before it are skipped.
+        // The key to which the visitor has asked to seek, if any. Rows before it are skipped.
         let mut target: Option<Vec<u8>> = None;
         let mut steps = 0;
-        // The watchdog does not time these steps. One of them may skip millions of deleted rows, which takes
-        // minutes on a sound but busy hard disk.
+        // The watchdog does not time a scan's steps. One step may skip millions of deleted rows, which takes minutes on
+        // a healthy but busy hard disk.
         while let Some(row) = rows.next() {
             let (key, stored) = row.into_inner().map_err(|error| self.read_failed(id, &error))?;
             if let Some(wanted) = &target
@@ -332,8 +331,8 @@ impl RowStore {
         (self.read(id, &key) == Err(ReadError::Corrupt)).then(|| key.to_vec())
     }
 
-    /// Makes the changes visible together and hands them to the kernel, without a sync. If a key
-    /// changes twice, the last change counts.
+    /// Applies a batch of changes atomically and writes it to the journal, without a sync. If a key changes twice, the
+    /// last change counts.
     pub(crate) fn commit<K: AsRef<[u8]> + Into<Slice>>(
         &self,
         changes: impl IntoIterator<Item = (KeyspaceId, K, Option<Bytes>)>,
@@ -398,7 +397,7 @@ impl RowStore {
 
     pub(crate) fn keyspace_states(&self) -> Vec<KeyspaceState> {
         let state = |keyspace: &Keyspace| {
-            // The version is read first, so that no flush of this memtable can precede it.
+            // Reads the version before the memtable, so that the version cannot include a flush of that memtable.
             let version = keyspace.tree.current_version().id();
             let memtable = keyspace.tree.active_memtable();
             KeyspaceState {
@@ -422,7 +421,7 @@ impl RowStore {
         }
     }
 
-    /// Whether fjall still works. It reports a failure of its threads only when it is called.
+    /// Fails if fjall has stopped working. fjall reports a failure of its threads only when it is called.
     pub(crate) fn check_health(&self) -> Result<(), StoreFailure> {
         let _call = self.watchdog.begin("writing the journal");
         let asked = self.database.persist(PersistMode::Buffer);
@@ -442,8 +441,8 @@ impl RowStore {
         self.existing().map(bytes).sum()
     }
 
-    /// Empties the caches. That takes milliseconds or more, and a node becomes idle after every
-    /// comparison, of which most read nothing. So this does nothing unless something was read.
+    /// Empties the caches, unless nothing was read since the last time. Emptying takes milliseconds or more, and a node
+    /// becomes idle after every anti-entropy comparison, most of which read nothing.
     pub(crate) fn empty_cache(&self) {
         if !self.cached.swap(false, Ordering::Relaxed) {
             return;
@@ -452,18 +451,18 @@ impl RowStore {
         cache::empty(self.block_cache());
     }
 
-    /// The bytes that both caches hold, and that they may hold.
+    /// The used bytes and the capacity of the row cache and the block cache together.
     pub(crate) fn cache_bytes(&self) -> (u64, u64) {
         let blocks = self.block_cache();
         (blocks.size() + self.hot.bytes(), 2 * blocks.capacity())
     }
 
-    /// All keyspaces share one cache of blocks.
+    /// The block cache, which all keyspaces share.
     fn block_cache(&self) -> &lsm_tree::Cache {
         &self.keyspace(KeyspaceId::Marks).tree.tree_config().cache
     }
 
-    /// Only reads fill the cache. Flushes and compactions do not use it.
+    /// Records that the cache may hold blocks now. Only reads fill it; flushes and compactions do not use it.
     fn note_read(&self) {
         if !self.cached.load(Ordering::Relaxed) {
             self.cached.store(true, Ordering::Relaxed);
@@ -496,8 +495,8 @@ impl RowStore {
     }
 }
 
-/// All changes of a batch have the same sequence number in fjall, so two changes of one key would
-/// be the same row written twice, in no defined order.
+/// Keeps only the last change of each key in a batch. fjall gives all changes of a batch one sequence number, so two
+/// changes of one key would have no defined order.
 fn keep_last_of_each_key<K: AsRef<[u8]>>(changes: &mut Vec<(KeyspaceId, K, Option<Bytes>)>) {
     if changes.len() < 2 {
         return;
@@ -515,8 +514,8 @@ fn keep_last_of_each_key<K: AsRef<[u8]>>(changes: &mut Vec<(KeyspaceId, K, Optio
     changes.retain(|_| keep.pop().unwrap_or(true));
 }
 
-/// A failure of fjall. It is *poisoned* after its own thread has failed, which flushes and merges.
-/// The cause is a full disk, or damage that each merge of that table meets again.
+/// Converts an error of fjall into a failure of the store. fjall is *poisoned* once its thread for flushes and merges
+/// has failed. The cause is a full disk, or damage that each merge of that table meets again.
 fn fatal(doing: &'static str, error: &fjall::Error) -> StoreFailure {
     match error {
         fjall::Error::Poisoned => StoreFailure {
@@ -527,7 +526,7 @@ fn fatal(doing: &'static str, error: &fjall::Error) -> StoreFailure {
             found_no_room: false,
             is_hung: false,
         },
-        // fjall would display these as a debug dump.
+        // Unwraps I/O errors, because fjall would display them as a debug dump.
         fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
             StoreFailure::of_io(doing, error)
         }

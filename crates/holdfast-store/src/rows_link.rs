@@ -1,5 +1,5 @@
-//! The file `METADATA`, which says where the rows of a store lie (rule K7). A store that keeps them beside its
-//! segments has that file only during a move.
+//! The file `METADATA`, which links a store to the directory of its rows (rule K7). A store that keeps its rows on the
+//! data disk has that file only during a move.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -7,14 +7,14 @@ use std::{fs, io};
 use crate::disk::{Disk, WhichSync};
 
 pub(crate) const LINK_FILE: &str = "METADATA";
-/// The file beside the rows on a metadata device that holds their generation and the name of their directory.
+/// The file in the rows' directory on a metadata device that holds their generation and the directory's name.
 pub(crate) const OWNER_FILE: &str = "OWNER";
-/// Stands for the store's own directory, whose path may change.
+/// Stands for the store's own directory in the file `METADATA`, because its path may change.
 const OWN_DIRECTORY: &str = ".";
 
 #[derive(Clone, Debug)]
 pub(crate) struct RowsLink {
-    /// Always even (module `metadata::generation`).
+    /// The data disk's generation counter, which is always even (module `metadata::generation`).
     pub generation: u64,
     /// The directory that contains `rows`.
     pub home: PathBuf,
@@ -49,7 +49,8 @@ impl RowsLink {
         })
     }
 
-    /// Replaces the file atomically and durably.
+    /// Replaces the file `METADATA` atomically and durably. Removes it if the rows lie on the data disk and no move is
+    /// pending.
     pub(crate) fn write(&self, disk: &Disk, root: &Path) -> io::Result<()> {
         let line = |path: &Path| {
             if path == root {
@@ -69,30 +70,33 @@ impl RowsLink {
     }
 }
 
-/// The line has a fixed length, so that it can be overwritten in place.
+/// Formats a generation as a line of fixed length, so that it can be overwritten in place.
 pub(crate) fn generation_line(generation: u64) -> String {
     format!("{generation:018}\n")
 }
 
-/// The generation at the beginning of a file, and the other lines.
+/// Splits the text of `METADATA` or `OWNER` into the generation in its first line, and the remaining lines.
 pub(crate) fn split_generation(text: &str) -> Option<(u64, &str)> {
     let (first, rest) = text.strip_suffix('\n')?.split_once('\n')?;
     (first.len() + 1 == generation_line(0).len()).then_some((first.parse().ok()?, rest))
 }
 
-/// The generation of a directory on a metadata device. `None`: it has no sound file `OWNER` of its own.
+/// The generation of a directory on a metadata device, or `None` if its file `OWNER` is missing, damaged or names
+/// another directory.
 pub(crate) fn generation_of(home: &Path) -> Option<u64> {
     let text = fs::read_to_string(home.join(OWNER_FILE)).ok()?;
     let (generation, name) = split_generation(&text)?;
     (home.file_name()? == name).then_some(generation)
 }
 
-/// The directory that contains the `rows` of a store: its own, or one on a metadata device. Reads only the former.
+/// The directory that contains the `rows` of a store: its own, or one on a metadata device. Does not touch the metadata
+/// device.
 pub fn rows_home(root: &Path) -> io::Result<PathBuf> {
     RowsLink::read(root).map(|link| link.home)
 }
 
-/// Whether the link is damaged, or missing although the rows are not beside the segments. `is_split`: `FORMAT` says so.
+/// Whether the file `METADATA` is damaged, or is missing although the rows are not on the data disk. `is_split` is
+/// whether `FORMAT` places them on a metadata device.
 pub(crate) fn is_link_lost(root: &Path, is_split: bool) -> bool {
     match RowsLink::read(root) {
         Ok(link) => is_split && link.home == root && !root.join("rows").exists(),

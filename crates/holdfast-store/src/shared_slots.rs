@@ -1,13 +1,14 @@
-//! Memory in which a process lends payloads to other processes of its machine (decision 56).
+//! Shared buffers: memory in which a process lends payloads to other processes of its machine (decision 56).
 //!
-//! A memory file holds a page of reference counts and then the slots. The lender keeps its large bodies in slots. To
-//! lend a part of one, it raises the slot's count and tells one borrower, which reads the payload in place and then
-//! lowers the count.
+//! A memory file holds a page of reference counts and then the buffers. The lender keeps its large bodies in these
+//! buffers. To lend a part of one, it raises the buffer's count and notifies one borrower, which reads the payload in
+//! place and then lowers the count.
 //!
-//! **Invariant**: only the holder of a reference drops it, so a payload never changes while it is read. No timeout
-//! and no lost connection frees a slot.
+//! **Invariant**: only the holder of a reference drops it, so a payload never changes while it is read. No timeout and
+//! no lost connection frees a buffer.
 //!
-//! **Weak**: a slot stays taken if its borrower dies, or never hears of it. The lender then needs a new file.
+//! **Weak**: a buffer stays in use if its borrower dies, or never gets the notification. The lender then needs a new
+//! file.
 
 use std::io;
 use std::ops::Range;
@@ -23,7 +24,7 @@ use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create
 const PAGE_BYTES: usize = 4096;
 /// Room in each buffer for rounding a range to whole checksum blocks and to pages.
 pub(crate) const SLACK_BYTES: usize = 80 << 10;
-/// The file is sparse, so a slot costs only the pages that have been written.
+/// The size of every shared buffer. The memory file is sparse, so a buffer costs only the pages that have been written.
 const SLOT_BYTES: usize = CHUNK_BYTES as usize + SLACK_BYTES;
 const SLOT_COUNT: usize = 64;
 /// The capacity and the slot numbers of each size class. A small body touches only the first pages of its slot, so the
@@ -35,7 +36,7 @@ const SIZE_CLASSES: [(usize, Range<usize>); 3] = [
 ];
 const FILE_BYTES: usize = PAGE_BYTES + SLOT_COUNT * SLOT_BYTES;
 
-/// The slots of one lender, mapped by it or by a borrower.
+/// The shared buffers of one lending process, as mapped by that process or by a borrower.
 #[derive(Debug)]
 pub struct SharedSlots {
     file: OwnedFd,
@@ -43,7 +44,7 @@ pub struct SharedSlots {
 }
 
 impl SharedSlots {
-    /// Makes a file of free slots.
+    /// Creates and maps a memory file of free shared buffers.
     pub fn create() -> io::Result<Self> {
         let file = memfd_create("holdfast-slots", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         ftruncate(&file, FILE_BYTES as u64)?;
@@ -51,7 +52,7 @@ impl SharedSlots {
         Self::map(file)
     }
 
-    /// Maps the file of a lender.
+    /// Maps the memory file with a lender's shared buffers into this process.
     pub fn map(file: OwnedFd) -> io::Result<Self> {
         let memory = MmapRaw::map_raw(&file)?;
         if memory.len() != FILE_BYTES {
@@ -60,7 +61,7 @@ impl SharedSlots {
         Ok(Self { file, memory })
     }
 
-    /// What a borrower needs for [`Self::map`].
+    /// The descriptor of the memory file, which a borrower passes to [`Self::map`].
     #[must_use]
     pub fn file(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
@@ -90,8 +91,9 @@ impl SharedSlots {
         Some(OwnSlot(Reference { slots, start, bytes }))
     }
 
-    /// Lends a payload, and returns its offset in the file. A payload outside the slots is first copied into one, at
-    /// this offset within a page. `None`: it is too long, or no slot is free.
+    /// Lends a payload to another process, and returns its offset in the memory file. A payload outside the shared
+    /// buffers is first copied into one, at `page_offset` within a page. Returns `None` if it is too long, or no buffer
+    /// is free.
     #[must_use]
     pub fn lend(self: &Arc<Self>, payload: &Bytes, page_offset: usize) -> Option<u32> {
         self.lend_in_place(payload).or_else(|| {
@@ -114,8 +116,8 @@ impl SharedSlots {
         Some(start)
     }
 
-    /// The payload that the lender has told of. Call this once for each loan, which ends when the last reference
-    /// to the bytes is dropped. `None`: there is no such loan.
+    /// Borrows the payload at an offset that the lender has sent, or returns `None` if no such loan exists. Call this
+    /// once for each loan, which ends when the last reference to the bytes is dropped.
     #[must_use]
     pub fn borrow(self: &Arc<Self>, start: u32, bytes: usize) -> Option<Bytes> {
         let (slots, start) = (Arc::clone(self), start as usize);
@@ -147,7 +149,7 @@ impl Drop for Reference {
     }
 }
 
-/// A slot that this process has taken.
+/// A shared buffer that this process has allocated, and may write to.
 pub(crate) struct OwnSlot(Reference);
 
 impl OwnSlot {

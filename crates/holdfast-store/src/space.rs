@@ -1,13 +1,12 @@
-//! How much of the disk is free.
+//! Tracks the free space of a disk, and decides which writes are refused.
 //!
-//! A reserve stays free, so that deletes, merges and the journal never meet a full disk, because an
-//! engine that cannot write its journal or merge its tables must stop. The first half of the
-//! reserve is closed to clients, the second half to other nodes, too. Deletions may use nearly all.
+//! A reserve stays free, so that deletes, merges and the journal never meet a full disk, because an engine that cannot
+//! write its journal or merge its tables must stop. The first half of the reserve is closed to clients, the second half
+//! to other nodes, too. Deletions may use nearly all.
 //!
-//! `statvfs` is called at most once a second, earlier if much was written, and never while nothing
-//! is written.
+//! `statvfs` is called at most once a second, earlier if much was written, and never while nothing is written.
 //!
-//! A store with a metadata device is full when either device is. Deletions need room only on that of the rows.
+//! A store with a metadata device is full when either device is. Deletions need room only on the device of the rows.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -19,9 +18,9 @@ use tracing::{info, warn};
 
 use crate::ballast::Ballast;
 
-/// Below this, deletions are refused as well, because the journal must never meet a full disk.
+/// With fewer free bytes, even deletions are refused, because the journal must never meet a full disk.
 const DELETION_BYTES_MIN: u64 = 1 << 20;
-/// How long a result of `statvfs` is used.
+/// How long the free space that `statvfs` has reported is cached.
 const BELIEVED_MS: u64 = 1000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +31,7 @@ pub struct DiskBytes {
 }
 
 impl DiskBytes {
-    /// `None`: the call has failed, or the file system has no size.
+    /// Measures the file system at `path`. Returns `None` if `statvfs` fails, or the file system has no size.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
         let total = disk.f_blocks.saturating_mul(disk.f_frsize);
@@ -55,21 +54,22 @@ impl DiskBytes {
         self.free().saturating_sub(default_reserve_bytes(self.total))
     }
 
-    /// Whether a store on this disk refuses new data. It may do so earlier, to leave room for merges.
+    /// Whether only the reserve is free, so that a store on this disk refuses new data. A store may refuse earlier, to
+    /// leave room for merges.
     #[must_use]
     pub fn has_only_reserve(self) -> bool {
         self.free() < default_reserve_bytes(self.total)
     }
 }
 
-/// Given the reserve, returns the free bytes that merges and flushes need clients to leave.
+/// A function from the disk's reserve to the free bytes that clients must leave for merges and flushes.
 type Headroom = Box<dyn Fn(u64) -> u64 + Send + Sync>;
 
-/// The free space of a disk. Threads share it without waiting.
+/// The cached free space of a disk, which threads read without locks.
 pub(crate) struct FreeSpace {
     /// The directory of the segments, or of the rows on a metadata device.
     pub(crate) path: PathBuf,
-    /// The device of its file system. It is read once, because `stat` may wait for a disk that hangs.
+    /// The device number of the file system. It is read only once, because `stat` may block on a hung disk.
     pub(crate) device: Option<u64>,
     reserve_bytes: Option<u64>,
     headroom: Headroom,
@@ -79,12 +79,12 @@ pub(crate) struct FreeSpace {
     full: AtomicBool,
     exhausted: AtomicBool,
     refuses_deletions: AtomicBool,
-    /// The disk was full at some time in this run.
+    /// Whether the disk was full at any time since the store was opened.
     was_full: AtomicBool,
     ballast: Option<Ballast>,
-    /// Bytes written since then.
+    /// Bytes written since the free space was last measured.
     written: AtomicU64,
-    /// After this many bytes, `statvfs` is called early.
+    /// After this many written bytes, the free space is measured again before its cached value expires.
     written_max: u64,
     /// How many stores write to this disk at once.
     pub(crate) store_count: u64,
@@ -119,7 +119,7 @@ impl FreeSpace {
         Self { ballast, ..self }
     }
 
-    /// The disk that holds the rows.
+    /// The free space of the disk that holds the rows.
     pub(crate) fn of_rows(&self) -> &Self {
         self.metadata.as_deref().unwrap_or(self)
     }
@@ -162,20 +162,22 @@ impl FreeSpace {
                 .any(|disk| disk.exhausted.load(Ordering::Relaxed))
     }
 
-    /// Calls `statvfs`. `None`: the size is unknown.
+    /// Measures the disk now with `statvfs`. Returns `None` if its size is unknown.
     pub(crate) fn disk_bytes(&self) -> Option<DiskBytes> {
         DiskBytes::of(&self.path)
     }
 
-    /// Counts written bytes, so that a fast writer cannot use up the reserve within a second.
+    /// Counts written bytes towards the next measurement, so that a fast writer cannot use up the reserve within a
+    /// second.
     pub(crate) fn wrote(&self, bytes: u64) {
         self.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Looks at the disk now, and removes or creates the ballast.
+    /// Measures the free space now, updates which writes are refused, and removes or creates the ballast file.
     pub(crate) fn ask(&self) {
         let (full, exhausted) = match rustix::fs::statvfs(&self.path) {
-            // ramfs and some FUSE file systems have no size. They report no free block, however much they take.
+            // A file system without a size never counts as full. ramfs and some FUSE file systems report no free block,
+            // however much they accept.
             Ok(disk) if disk.f_blocks == 0 => (false, false),
             Ok(disk) => {
                 let total = disk.f_blocks.saturating_mul(disk.f_frsize);
@@ -190,7 +192,7 @@ impl FreeSpace {
                 (free < headroom, free < reserve / 2)
             }
             Err(error) => {
-                // Unknown is not full. A disk that is full says so itself.
+                // Assumes that the disk has room if `statvfs` fails. A disk that is really full will fail the write.
                 warn!(%error, path = %self.path.display(), "the free space of the disk is unknown");
                 (false, false)
             }

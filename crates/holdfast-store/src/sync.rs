@@ -29,11 +29,11 @@ use crate::write_queue::{QueuedChange, WriteQueue};
 
 #[derive(Debug, Default)]
 struct SyncState {
-    /// The last batch that is to be synced.
+    /// The last batch for which a sync was requested.
     wanted: u64,
-    /// The last batch that the disk has.
+    /// The last batch that is durable.
     synced: u64,
-    /// Calls of [`Syncer::sync_and_wait`] so far, and how many of them a sync has covered.
+    /// The number of calls of [`Syncer::sync_and_wait`] so far. `waits_ended` counts those that a sync has covered.
     waits_begun: u64,
     waits_ended: u64,
     /// How many batches the last sync has covered.
@@ -43,20 +43,20 @@ struct SyncState {
     sleeping: bool,
     stopping: bool,
     has_ended: bool,
-    /// Why the engine must stop. The thread takes it when it reports it.
+    /// Why the engine must stop. The sync thread removes the failure when it reports it.
     failure: Option<StoreFailure>,
 }
 
-/// The steps that release memory. They are separate because the second one needs the result of the
-/// first.
+/// The steps by which an idle store releases memory. They are separate because the release needs the flush to have
+/// finished.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Idle {
-    /// Memtables may hold rows, also after a start.
+    /// The next step is a flush, because memtables may hold rows. That is also so after a start.
     #[default]
     Flush,
-    /// Memtables were flushed.
+    /// The memtables were flushed, and the next step releases their memory.
     Release,
-    /// There is nothing to release, and no timer runs.
+    /// No memory is left to release, and the idle timer is off.
     Done,
 }
 
@@ -68,7 +68,7 @@ enum Task {
     End,
 }
 
-/// Shared between writers and the thread that syncs.
+/// The state of the group commit, which writers share with the sync thread.
 pub(crate) struct Syncer {
     state: Mutex<SyncState>,
     wake: Condvar,
@@ -114,20 +114,22 @@ impl Syncer {
         }
     }
 
-    /// Hands the queued batches to the kernel, unless it has the batch `up_to` already. From then on only
-    /// a power cut or a crash of the kernel can lose them.
+    /// Writes all queued batches to the journal, without a sync, unless the batch `up_to` is written already.
+    /// Afterwards only a power cut or a crash of the kernel can lose them.
     pub(crate) fn write_out(&self, up_to: WriteSeq, rows: &RowStore) {
         self.queue.write_out(up_to, |changes| {
             if self.has_failed() {
                 return false;
             }
-            // The batches have left the queue, so after a panic no later one may be reported as written.
+            // Treats a panic in the commit as a failure of the store: these batches have left the queue, so no later
+            // one may be reported as written.
             let commit = || {
                 self.raise_format_for(changes)?;
                 let sizes = changes
                     .iter()
                     .map(|(_, key, value)| key.len() + value.as_ref().map_or(0, |it| it.len()));
-                // A row is written twice: to the journal, and by its flush.
+                // Counts each row twice against the free space, because it is written to the journal and again by its
+                // flush.
                 self.space.of_rows().wrote(2 * sizes.sum::<usize>() as u64);
                 rows.commit(changes.drain(..))
             };
@@ -137,7 +139,8 @@ impl Syncer {
         });
     }
 
-    /// An earlier release must refuse the store before the journal has a row that it would misread.
+    /// Raises the store's format if these changes need it, so that an earlier release refuses the store before the
+    /// journal has a row that it would misread.
     fn raise_format_for(&self, changes: &[QueuedChange]) -> Result<(), StoreFailure> {
         let is_newer = |change: &QueuedChange| match change {
             (KeyspaceId::Space(space), key, Some(value)) => (self.needs_versions_format)(*space, key, value),
@@ -155,7 +158,7 @@ impl Syncer {
             .map_err(|error| StoreFailure::of_io("raising the format of the store", &error))
     }
 
-    /// Has the thread write and sync the batches up to this one.
+    /// Asks the sync thread to write and sync the batches up to `seq`.
     pub(crate) fn request(&self, seq: WriteSeq) {
         let mut state = self.state.lock();
         state.wanted = state.wanted.max(seq.0);
@@ -179,7 +182,7 @@ impl Syncer {
         true
     }
 
-    /// Something was written that needs no sync of its own.
+    /// Restarts the idle timer after a write that needs no sync of its own.
     pub(crate) fn wrote_unsynced(&self) {
         let mut state = self.state.lock();
         if state.idle != Idle::Flush {
@@ -188,7 +191,7 @@ impl Syncer {
         }
     }
 
-    /// The disk has failed. Nothing is reported as durable from here on, and the thread reports the
+    /// Stops the store after a disk failure. Nothing is reported as durable afterwards, and the sync thread reports the
     /// failure.
     pub(crate) fn fail(&self, failure: StoreFailure) {
         if self.failed.swap(true, Ordering::SeqCst) {
@@ -202,7 +205,7 @@ impl Syncer {
         self.wake_up(&mut state);
     }
 
-    /// Like [`Self::fail`], but reports on the caller's thread, because the thread that syncs may hang.
+    /// Stops the store like [`Self::fail`], but reports on the caller's thread, because the sync thread may hang.
     pub(crate) fn fail_and_report(&self, failure: StoreFailure) {
         let is_first = !self.is_reported.swap(true, Ordering::SeqCst);
         self.fail(failure.clone());
@@ -219,7 +222,7 @@ impl Syncer {
         self.syncs.load(Ordering::Relaxed)
     }
 
-    /// Lets the thread sync what is written, and end.
+    /// Asks the sync thread to sync all written batches and exit.
     pub(crate) fn stop(&self) {
         self.reclaimer.stop();
         self.request(self.queue.last());
@@ -236,7 +239,8 @@ impl Syncer {
                         self.fail(failure);
                     }
                 }
-                // These only release memory, and would stop the store if the disk had no room.
+                // Skips the idle flush on a nearly full disk: it only releases memory, and would stop the store if it
+                // found no room.
                 Task::Flush | Task::Release if self.space.of_rows().is_exhausted() => {}
                 Task::Flush => match rows.flush_idle() {
                     Ok(true) => self.state.lock().idle = Idle::Release,
@@ -251,9 +255,10 @@ impl Syncer {
                 }
                 Task::Fail(mut failure) => {
                     failure.is_disk_full = self.space.may_explain_failure();
-                    // First the report: writing to a disk that fails may block for ever.
+                    // Reports the failure before it writes the loss marker, because a write to a failing disk may block
+                    // for ever.
                     self.fail_and_report(failure);
-                    // On a full disk the marker may need the room of the ballast.
+                    // Removes the ballast file if the disk is full, because the loss marker may need its space.
                     self.space.ask();
                     return self.loss.set();
                 }
@@ -264,8 +269,8 @@ impl Syncer {
 
     fn sync_all(&self, journal: &mut MarkedJournal, rows: &RowStore) -> Result<(), StoreFailure> {
         rows.wait_for_room()?;
-        // Waking this thread preempts the writer that woke it, which often has more writes ready. Under
-        // load it may add them first: that saves a seventh of a put's CPU. An idle core yields to nobody.
+        // Yields once under load. Waking the sync thread preempts the writer that woke it, which often has more writes
+        // ready; letting it add them first saves a seventh of a put's CPU. On an idle core, yielding has no effect.
         let (last_group, waits) = {
             let state = self.state.lock();
             (state.last_group, state.waits_begun)
@@ -295,7 +300,8 @@ impl Syncer {
         let mut state = self.state.lock();
         loop {
             if self.has_failed() {
-                // `fail` sets the flag shortly before it stores the reason.
+                // Keeps waiting if the reason is missing, because `fail` sets the flag shortly before it stores the
+                // reason.
                 if let Some(failure) = state.failure.take() {
                     return Task::Fail(failure);
                 }
@@ -310,7 +316,7 @@ impl Syncer {
                 self.wake.wait(&mut state);
             } else {
                 let timeout = self.wake.wait_for(&mut state, self.idle_flush_after);
-                // Nobody has woken the thread, so there was no write for the whole time.
+                // Nobody has woken the thread for the whole timeout, so there was no write and the store is idle.
                 if timeout.timed_out() && state.sleeping {
                     state.sleeping = false;
                     return match std::mem::replace(&mut state.idle, Idle::Done) {
@@ -323,7 +329,7 @@ impl Syncer {
         }
     }
 
-    /// Waking a thread costs a system call, so only a sleeping one is woken.
+    /// Wakes the sync thread only if it sleeps, because waking costs a system call.
     fn wake_up(&self, state: &mut SyncState) {
         if state.sleeping {
             state.sleeping = false;

@@ -22,31 +22,31 @@ use rustix::io::Errno;
 
 use crate::completions::StoreFailure;
 
-/// Different chunks or keyspaces whose reads must fail before the disk counts as failed. One bad sector is no reason
-/// to give up a disk, however often clients read it.
+/// The number of different chunks or keyspaces whose reads must fail before the disk counts as failed. One bad sector
+/// is no reason to give up a disk, however often clients read it.
 const UNREADABLE_PLACES_MAX: usize = 16;
-/// How long a failed read counts.
+/// How long a failed read counts towards declaring the disk failed.
 const UNREADABLE_COUNTS_FOR: Duration = Duration::from_secs(3600);
-/// An overdue call gets this fraction of the limit in addition. After the process or its virtual machine was
-/// paused, every running call is overdue although the disk is sound.
+/// An overdue disk operation gets a grace period of the timeout divided by this number. After the process or its
+/// virtual machine was paused, every running operation is overdue although the disk is healthy.
 const GRACE_DIVISOR: u32 = 60;
 
 type Reporter = Box<dyn FnOnce(StoreFailure) + Send>;
 
-/// Registers disk operations. Clones share the register. The default one registers nothing.
+/// Tracks running disk operations to detect a hung disk. Clones share their state, and the default tracks nothing.
 #[derive(Clone, Default)]
 pub(crate) struct Watchdog(Option<Arc<Shared>>);
 
 struct Shared {
     time_max: Duration,
     state: Mutex<State>,
-    /// Signals a failure or the stop.
+    /// Signals that the store has failed, or that the watchdog is stopping.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    /// Oldest first.
+    /// The running disk operations, oldest first.
     running: VecDeque<RunningCall>,
     next_id: u64,
     /// For each chunk or keyspace whose read has failed: a hash that identifies it, and the time of its first failure.
@@ -64,7 +64,7 @@ struct RunningCall {
     begun: Instant,
 }
 
-/// Keeps a call registered until it is dropped.
+/// A guard that keeps a disk operation registered with the watchdog until it is dropped.
 pub(crate) struct WatchedCall<'a>(&'a Shared, u64);
 
 impl Drop for WatchedCall<'_> {
@@ -99,7 +99,7 @@ impl std::fmt::Debug for Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the thread, which calls `report` at most once.
+    /// Starts the watchdog's thread if there is a timeout. The thread calls `report` at most once.
     pub(crate) fn start(
         time_max: Option<Duration>,
         report: impl FnOnce(StoreFailure) + Send + 'static,
@@ -119,7 +119,7 @@ impl Watchdog {
         Ok(WatchdogOwner(watchdog))
     }
 
-    /// Replaces the receiver of the failure.
+    /// Replaces the callback to which the watchdog reports a failure.
     pub(crate) fn report_to(&self, report: impl FnOnce(StoreFailure) + Send + 'static) {
         if let Some(shared) = &self.0 {
             shared.state.lock().reporter = Some(Box::new(report));
@@ -144,13 +144,13 @@ impl Watchdog {
         Some(WatchedCall(shared, id))
     }
 
-    /// Runs a call that may wait for the disk.
+    /// Runs a call that may wait for the disk, and has the watchdog time it.
     pub(crate) fn watch<T>(&self, doing: &'static str, call: impl FnOnce() -> T) -> T {
         let _call = self.begin(doing);
         call()
     }
 
-    /// How long the oldest running call has taken so far.
+    /// How long the oldest running disk operation has taken so far.
     pub(crate) fn longest_wait(&self) -> Duration {
         let oldest = (self.0.as_ref()).and_then(|shared| shared.state.lock().running.front().copied());
         oldest.map_or(Duration::ZERO, |call| call.begun.elapsed())
@@ -170,7 +170,7 @@ impl Watchdog {
         }
     }
 
-    /// Has the thread report a failure. The caller may hold the lock of the node.
+    /// Has the watchdog's thread report a failure, so that the caller may hold the lock of the node.
     pub(crate) fn fail(&self, failure: StoreFailure) {
         if let Some(shared) = &self.0 {
             shared.state.lock().failure.get_or_insert(failure);
@@ -178,7 +178,7 @@ impl Watchdog {
         }
     }
 
-    /// Sleeps. Returns false, and at once, if the store has failed or is closed.
+    /// Sleeps for `duration`. Wakes at once and returns false if the store has failed or is closed.
     pub(crate) fn sleep(&self, duration: Duration) -> bool {
         (self.0.as_ref()).is_some_and(|shared| shared.sleep(&mut shared.state.lock(), duration))
     }
@@ -193,7 +193,7 @@ impl Shared {
 
     fn run(&self) {
         let mut state = self.state.lock();
-        // The call that was overdue before the last sleep.
+        // The id of the disk operation that was already overdue before the last sleep, and so has had its grace period.
         let mut overdue = None;
         loop {
             let pause = match state.running.front().copied() {
@@ -224,7 +224,7 @@ impl Shared {
 }
 
 impl State {
-    /// Notes a place that cannot be read, and returns how many different ones count now.
+    /// Records a chunk or keyspace that cannot be read, and returns how many different ones have failed recently.
     fn count_unreadable(&mut self, place: u64, now: Instant) -> usize {
         let places = &mut self.unreadable;
         places.retain(|(_, seen)| now.duration_since(*seen) < UNREADABLE_COUNTS_FOR);

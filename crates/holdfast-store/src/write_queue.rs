@@ -1,5 +1,5 @@
-//! Batches that wait for the journal. Whoever needs one of them written writes all that wait, as one
-//! batch of fjall: one system call, and one version of a row that changed several times.
+//! The queue of batches that wait for the journal. A thread that needs one of them written writes all of them as a
+//! single fjall batch: one system call, and one version of a row that changed several times.
 //!
 //! **Invariant**: batches reach the journal in the order of their numbers, and none after a failure.
 
@@ -23,9 +23,10 @@ struct Queued {
 #[derive(Default)]
 pub(crate) struct WriteQueue {
     queued: Mutex<Queued>,
-    /// Held by the thread that writes. It holds the emptied buffer, so that the queue need not grow anew.
+    /// The lock of the thread that writes the queue out. It keeps the emptied buffer, so that the queue need not grow
+    /// anew.
     writer: Mutex<Vec<QueuedChange>>,
-    /// The last batch that the kernel has.
+    /// The last batch that has been written to the journal, synced or not.
     written: AtomicU64,
 }
 
@@ -69,5 +70,5 @@ impl WriteQueue {
     }
 }
 
-/// Capacity that a buffer keeps after a large batch.
+/// The capacity, in changes, to which the write queue's buffer shrinks after a large batch.
 const BUFFER_CHANGES_MAX: usize = 1_024;

@@ -1,30 +1,29 @@
-//! Empties the block cache when a node is idle. A busy node needs the cache. An idle one keeps
-//! megabytes in it, in pieces that keep three times as much of the allocator's memory in use.
+//! Empties the block cache when a node is idle. A busy node needs the cache. An idle one keeps megabytes in it, in
+//! pieces that keep three times as much of the allocator's memory in use.
 //!
-//! lsm-tree's cache has no method for that. But it weighs blocks by the size in their headers, so
-//! empty blocks that claim to be large push everything else out. After a load of 500,000 objects of
-//! 4 KiB, an idle node had 38 MB of anonymous memory: 10 were the cache, and 15 were kept in use by
-//! it.
+//! lsm-tree's cache has no method for that. But it weighs blocks by the size in their headers, so empty blocks that
+//! claim to be large push everything else out. After a load of 500,000 objects of 4 KiB, an idle node had 38 MB of
+//! anonymous memory: 10 were the cache, and 15 were kept in use by it.
 //!
-//! Those fillers are then made weightless. Otherwise they would keep the four fifths of the cache that
+//! Those filler blocks are then made weightless. With their weight they would keep the four fifths of the cache that
 //! are reserved for hot blocks, and a working set above one fifth would hardly ever be cached again.
 //!
-//! **Weak**: this uses public functions that are not promised to stay. If a later version lacks
-//! them, this does not compile. If it weighs blocks in another way, the tests below fail, and the
-//! only harm is memory. The cache's own index keeps the size that it had when the cache was fullest.
+//! **Weak**: this uses public functions that are not promised to stay. If a later version lacks them, this does not
+//! compile. If it weighs blocks in another way, the tests below fail, and the only harm is memory. The cache's own
+//! index keeps the size that it had when the cache was fullest.
 
 use lsm_tree::table::block::{BlockType, Header};
 use lsm_tree::table::{Block, BlockOffset, GlobalTableId};
 use lsm_tree::{Cache, Checksum, Slice};
 
-/// The cache has several shards for each core, and reserves four fifths of each for blocks that
-/// were requested more than once. So a block must be small enough for a shard on a machine with
-/// many cores.
+/// A filler block that flushes the cache weighs its capacity divided by this number. It must fit a shard even on a
+/// machine with many cores: the cache has several shards for each core, and reserves four fifths of each for blocks
+/// that were requested more than once.
 const WEIGHT_PARTS: u64 = 2_048;
-/// Several times the capacity, so that every shard is filled completely.
+/// The filler blocks add up to this multiple of the cache's capacity, so that every shard is filled completely.
 const PASSES: u64 = 4;
 
-/// The id of no tree. fjall counts them from 0.
+/// A tree id for the filler blocks that no real tree has, because fjall counts its trees from 0.
 const NO_TREE: u64 = u64::MAX;
 
 pub(super) fn empty(cache: &Cache) {
@@ -33,7 +32,7 @@ pub(super) fn empty(cache: &Cache) {
     let heavy = filler(u32::try_from(cache.capacity() / WEIGHT_PARTS).unwrap_or(u32::MAX));
     for offset in offsets() {
         cache.insert_block(table, offset, heavy.clone());
-        // The cache prefers blocks that were requested again.
+        // Reads each filler block back, because the cache prefers to keep blocks that were requested again.
         let _ = cache.get_block(table, offset);
     }
     for offset in offsets().filter(|offset| cache.get_block(table, *offset).is_some()) {
@@ -41,7 +40,7 @@ pub(super) fn empty(cache: &Cache) {
     }
 }
 
-/// An empty block that claims to have this size.
+/// An empty block whose header claims `claimed_bytes`, so that it evicts real blocks from the cache.
 fn filler(claimed_bytes: u32) -> Block {
     Block {
         header: Header {

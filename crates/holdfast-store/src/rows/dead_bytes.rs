@@ -11,7 +11,7 @@ use fjall::{AbstractTree, Keyspace};
 use lsm_tree::blob_tree::FragmentationMap;
 use lsm_tree::{AnyTree, Guard, InternalValue, SeqNo, Table};
 
-/// Bounds the header of a row in a table or a blob file, with its share of indexes and filters.
+/// An upper bound on the overhead of a row in a table or a blob file: its header, and its share of indexes and filters.
 const ROW_OVERHEAD_BYTES: u64 = 48;
 /// One merge moves at most this many bodies, because it keeps 8 bytes for each in memory.
 const RELOCATED_COUNT_MAX: u64 = 4 << 20;
@@ -27,7 +27,7 @@ pub(crate) struct KeyspaceUsage {
 }
 
 impl KeyspaceUsage {
-    /// Reads nothing from the disk.
+    /// Estimates a keyspace's total and dead bytes from memory, without reading the disk.
     pub(super) fn of(keyspace: &Keyspace) -> Self {
         let tree = &keyspace.tree;
         let (disk_bytes, known_dead_bytes) = (tree.disk_space(), tree.stale_blob_bytes());
@@ -57,7 +57,7 @@ pub(super) struct BlobFileUsage {
     live_count: u64,
     live_bytes: u64,
     dead_bytes: u64,
-    /// The room that the live bodies take in a new file, with their keys and headers.
+    /// The bytes that this file's live bodies would take in a new file, with their keys and headers.
     rewritten_bytes: u64,
 }
 
@@ -77,7 +77,7 @@ impl BlobFileUsage {
             let Some((file, dead)) = version.blob_files.get(id).zip(version.gc_stats().get(&id)) else {
                 continue;
             };
-            // lsm-tree exposes only the sum of such a map.
+            // Builds a map with this one file, because lsm-tree exposes dead bytes only as the sum over such a map.
             let mut of_file = FragmentationMap::default();
             of_file.insert(id, *dead);
             let dead_bytes = of_file.stale_bytes();
@@ -98,7 +98,8 @@ impl BlobFileUsage {
     }
 }
 
-/// The room for the blob files that lsm-tree rewrites in any merge, as its `pick_blob_files_to_rewrite` chooses them.
+/// The space needed for the blob files that lsm-tree rewrites by itself in any merge. Mirrors its
+/// `pick_blob_files_to_rewrite`.
 pub(super) fn renewed_bytes(keyspace: &Keyspace, files: &[BlobFileUsage]) -> u64 {
     let Some(options) = &keyspace.tree.tree_config().kv_separation_opts else {
         return 0;
@@ -110,8 +111,8 @@ pub(super) fn renewed_bytes(keyspace: &Keyspace, files: &[BlobFileUsage]) -> u64
     stale.take(count).map(|file| file.rewritten_bytes).sum()
 }
 
-/// The ids of the files that one merge rewrites, emptiest first. They fit into `room_bytes`, and several of them
-/// also into `batch_bytes`.
+/// Chooses the blob files that one merge rewrites, emptiest first. Their live bodies fit into `room_bytes` and, unless
+/// there is only one file, also into `batch_bytes`.
 pub(super) fn choose_files(
     mut files: Vec<BlobFileUsage>,
     dead_share_min: f32,
@@ -136,7 +137,8 @@ pub(super) fn flushed_bytes(keyspace: &Keyspace) -> u64 {
     let (mut bytes, mut previous) = (0, None);
     for row in keyspace.tree.active_memtable().iter() {
         if previous.as_ref() != Some(&row.key.user_key) {
-            // The key of a separated body is in both the table and the blob file.
+            // Counts the key twice in a keyspace with blob files, because it is stored in both the table and the blob
+            // file.
             let key_copies = 1 + usize::from(keyspace.is_kv_separated() && !row.is_tombstone());
             bytes += (key_copies * row.key.user_key.len() + row.value.len()) as u64 + ROW_OVERHEAD_BYTES;
             previous = Some(row.key.user_key);

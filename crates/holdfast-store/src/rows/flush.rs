@@ -17,27 +17,28 @@ use tracing::warn;
 use super::{KeyspaceId, RowStore};
 use crate::completions::StoreFailure;
 
-/// Smaller memtables are not flushed when the node becomes idle.
+/// An idle node flushes its memtables only if one of them has at least this size.
 const IDLE_FLUSH_BYTES_MIN: u64 = 256 << 10;
-/// Except if another one is: then those from this size on are flushed, too. Their rows are between
-/// those of the others in memory, so a few hundred KB would keep megabytes from being released
-/// (measured: 3 of 27 MB after 1,000,000 objects).
+/// When an idle node flushes, it includes all memtables from this size on. Their rows are interleaved in memory with
+/// those of the large memtables, so a few hundred KB would keep megabytes from being released (measured: 3 of 27 MB
+/// after 1,000,000 objects).
 const IDLE_FLUSH_TOO_BYTES_MIN: u64 = 4 << 10;
-/// Memtables of a keyspace that may wait for their flush. With more, the next one grows beyond its
+/// Most memtables of a keyspace that normally wait for their flush. Beyond that, the active memtable grows past its
 /// size.
 pub(super) const SEALED_COUNT: usize = 2;
-/// Memtables that may wait for their flush in any case. With one more, fjall blocks writers.
+/// The hard limit on memtables of a keyspace that wait for their flush. With one more, fjall blocks writers.
 const SEALED_COUNT_MAX: usize = 3;
-/// Factor by which a memtable may exceed its size while others wait.
+/// The factor by which the active memtable may exceed its size while earlier memtables wait for their flush.
 const OVERSIZE_MAX: u64 = 4;
-/// Time between two checks of a waiting writer.
+/// How often a stalled writer polls for room in the memtables or the merge backlog.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// Longer than any merge takes. After that, fjall's thread must have ended without an error.
+/// How long a stalled writer waits for a flush before the store fails. No merge takes this long, so fjall's thread must
+/// have ended without an error.
 const ROOM_WAIT_MAX: Duration = Duration::from_mins(5);
-/// Usually there are three or four journals of 64 MB.
+/// With more journal files than this, all keyspaces are flushed so that fjall can remove old ones. Usually there are
+/// three or four of 64 MB.
 const JOURNALS_MAX: usize = if cfg!(test) { 2 } else { 8 };
-/// No row has this key. Keys that begin with a partition are longer, and the others begin
-/// differently.
+/// A key that no row has. Keys that begin with a partition are longer, and all other keys begin with different bytes.
 pub(super) const NO_ROW: &[u8] = &[0xff; 3];
 
 impl RowStore {
@@ -46,7 +47,7 @@ impl RowStore {
         all.filter_map(|(keyspace, bytes_max)| Some((keyspace.get()?, bytes_max)))
     }
 
-    /// Waits until all memtables have room, and so has the backlog of a running merge.
+    /// Stalls the writer until every memtable, and the backlog of a running merge, has room.
     pub(crate) fn wait_for_room(&self) -> Result<(), StoreFailure> {
         self.wait_for_merge()?;
         if !self.rotation_due.load(Ordering::Relaxed) {
@@ -84,13 +85,12 @@ impl RowStore {
         Ok(())
     }
 
-    /// Begins to flush memtables that have reached their size. The store's own threads call this
-    /// after a commit.
+    /// Begins to flush memtables that have reached their size. The store's own threads call this after a commit.
     ///
-    /// fjall would do this itself, but it queues a request with every batch until the flush begins.
-    /// While its worker is busy, the queue of a thousand requests fills up. Then the worker waits
-    /// for room in the queue that only it empties, and nothing is ever flushed again. So fjall's
-    /// own limit is out of reach, and each rotation is requested once, from here.
+    /// fjall would do this itself, but it queues a request with every batch until the flush begins. While its worker is
+    /// busy, the queue of a thousand requests fills up. Then the worker waits for room in the queue that only it
+    /// empties, and nothing is ever flushed again. So fjall's own size limit is set out of reach, and each rotation is
+    /// requested once, from here.
     pub(crate) fn rotate_full(&self) {
         if !self.rotation_due.swap(false, Ordering::Relaxed) {
             return;
@@ -100,7 +100,8 @@ impl RowStore {
             if bytes <= bytes_max {
                 continue;
             }
-            // A large memtable is better than a blocked writer, but there is a limit.
+            // While flushes are behind, lets the memtable grow rather than block a writer, but only up to
+            // `OVERSIZE_MAX` times its size.
             let is_oversize = bytes >= bytes_max.saturating_mul(OVERSIZE_MAX);
             let waiting_max = if is_oversize { SEALED_COUNT_MAX } else { SEALED_COUNT };
             if keyspace.tree.sealed_memtable_count() < waiting_max {
@@ -127,8 +128,8 @@ impl RowStore {
             }
         }
         if flushing && self.keyspace(KeyspaceId::Marks).tree.table_count() == 0 {
-            // The first idle time needs two tables of marks: a single table would be moved, not
-            // compacted (module `idle`).
+            // The first time, creates an extra table in the keyspace `Marks`. A single table would be moved, not
+            // compacted, so the idle callback would not run (module `idle`).
             self.release_idle()?;
         }
         Ok(flushing)
@@ -158,7 +159,7 @@ impl RowStore {
             .commit(KeyspaceId::all().map(|table| (table, NO_ROW.to_vec(), None)))
             .is_err()
         {
-            // The next write reports the reason.
+            // Ignores the failed commit, because the next write reports the same failure.
             return;
         }
         for keyspace in self.existing() {

@@ -19,11 +19,11 @@ use quick_cache::sync::{Cache, GuardResult};
 use super::KeyspaceId;
 use crate::nowait::has_missed;
 
-/// Memory of an entry besides its key and value.
+/// The memory overhead of an entry in the row cache, in addition to its key and value.
 const ENTRY_BYTES: usize = 160;
-/// fjall keeps shorter bodies in blocks, with their keys.
+/// The size from which fjall stores a body in a blob file. Shorter bodies lie in blocks, with their keys.
 const SHORT_BYTES_MAX: usize = 1 << 10;
-/// Sizes the cache's shards and its memory of evicted keys.
+/// The assumed size of a cached row, which sizes the cache's shards and its history of evicted keys.
 const USUAL_ENTRY_BYTES: u64 = 4 << 10;
 
 #[derive(Clone)]
@@ -36,12 +36,12 @@ impl Weighter<Vec<u8>, Option<Bytes>> for ByBytes {
 }
 
 pub(super) struct HotRows {
-    /// Only replaced as a whole, which also frees its index.
+    /// The row cache. It is locked for writing only to be replaced as a whole, which also frees its index.
     cache: RwLock<Cache<Vec<u8>, Option<Bytes>, ByBytes>>,
     bytes_max: u64,
 }
 
-/// The key in the cache. `None`: rows of this keyspace are seldom read twice.
+/// A row's key in the row cache, or `None` if its keyspace is not cached because its rows are seldom read twice.
 pub(super) fn key_of(id: KeyspaceId, key: &[u8]) -> Option<Vec<u8>> {
     let is_cached = matches!(
         id,
@@ -54,7 +54,8 @@ fn new_cache(bytes_max: u64) -> Cache<Vec<u8>, Option<Bytes>, ByBytes> {
     Cache::with_weighter((bytes_max / USUAL_ENTRY_BYTES) as usize, bytes_max, ByBytes)
 }
 
-/// A value that keeps no block of fjall in memory. Only long bodies are stored apart from blocks.
+/// Copies a value for the cache, so that it keeps none of fjall's blocks in memory. Long bodies lie outside blocks, and
+/// need no copy.
 fn own_copy(key: &[u8], value: &Bytes) -> Bytes {
     if key.first() == Some(&KeyspaceId::Space(Space::Bodies).number()) && value.len() >= SHORT_BYTES_MAX {
         return value.clone();
@@ -70,14 +71,14 @@ impl HotRows {
         }
     }
 
-    /// A cached row, or else what `read` returns.
+    /// Returns a row from the cache, or reads it with `read` and caches it.
     pub(super) fn get_or_read(
         &self,
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Bytes>, ReadError>,
     ) -> Result<Option<Bytes>, ReadError> {
         let cache = self.cache.read();
-        // Another reader of this row may be waiting for the disk, so this one does not wait for it.
+        // Does not wait for a concurrent reader of the same row, because that reader may be blocked on the disk.
         match cache.get_value_or_guard(key, Some(Duration::ZERO)) {
             GuardResult::Value(value) => Ok(value),
             GuardResult::Timeout => read(),
@@ -92,7 +93,8 @@ impl HotRows {
         }
     }
 
-    /// Follows a change that fjall has committed. A short row that was cached stays so, with its new value.
+    /// Updates the cache after fjall has committed a change. A cached row is replaced by a short new value, and else
+    /// evicted.
     pub(super) fn changed(&self, key: Vec<u8>, value: Option<&Bytes>) {
         let cache = self.cache.read();
         if cache.remove(&key).is_some_and(|(_, old)| old.is_some())
@@ -102,7 +104,7 @@ impl HotRows {
         }
     }
 
-    /// Drops all rows. Unless a read is under way, the index is freed, too.
+    /// Drops all cached rows. Unless a read is running, the cache's index is freed, too.
     pub(super) fn empty(&self) {
         let replace = |mut cache: RwLockWriteGuard<'_, _>| std::mem::replace(&mut *cache, new_cache(self.bytes_max));
         if self.cache.try_write().map(replace).is_none() {

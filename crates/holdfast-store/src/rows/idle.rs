@@ -9,7 +9,7 @@
 
 use fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
 
-/// Runs the callback after a compaction.
+/// A compaction filter that keeps every row, and runs the engine's idle callback when the compaction ends.
 #[derive(Clone, Copy)]
 pub(super) struct IdleCallback(pub(super) fn());
 

@@ -15,15 +15,15 @@ pub(crate) enum KeyspaceId {
     Space(Space),
     /// The chunk index.
     Chunks,
-    /// One row without meaning: see [`RowStore::release_idle`].
+    /// A keyspace with one dummy row, whose flush releases memory: see [`RowStore::release_idle`].
     Marks,
 }
 
 impl KeyspaceId {
     pub(super) const COUNT: usize = Space::ALL.len() + 2;
 
-    /// The number in row checksums, which is part of the disk format. Ours count down from 255, so
-    /// that the core's can grow.
+    /// The keyspace's number in row checksums, which is part of the disk format. This crate's keyspaces count down from
+    /// 255, so that the core can add more.
     pub(crate) fn number(self) -> u8 {
         match self {
             Self::Space(space) => space as u8,
@@ -65,7 +65,8 @@ impl KeyspaceId {
     }
 
     pub(super) fn all_sized(options: &Options, directory: &Path) -> [u64; Self::COUNT] {
-        // A memtable becomes a file, and even a small, full disk must have room to rewrite that file.
+        // Caps each memtable by the disk's reserve, because it becomes a file, and even a small, full disk must have
+        // room to rewrite that file.
         let bytes_max = DiskBytes::of(directory).map_or(u64::MAX, |disk| (disk.reserve() / 4).max(1 << 20));
         let mut sizes = [0; Self::COUNT];
         for id in Self::all() {

@@ -15,19 +15,20 @@ use super::merge::repair_overlaps;
 use super::relocation::RelocationFactory;
 use crate::options::Options;
 
-/// Threads of fjall that flush and compact. With two or more, the first reserves itself for flushes
-/// and puts compactions back into the queue. While another one compacts, it does so without pause
-/// and uses a whole core (measured: 20 % of the CPU time of a put). One thread flushes between
-/// compactions, which are short because bodies are separated.
+/// The number of fjall's threads that flush and compact. With two or more, the first reserves itself for flushes and
+/// puts compactions back into the queue. While another thread compacts, the first does so in a busy loop that uses a
+/// whole core (measured: 20 % of the CPU time of a put). A single thread flushes between compactions, which are short
+/// because bodies are separated.
 const WORKER_THREADS: usize = 1;
 const SMALL_MEMTABLE_BYTES: u64 = 2 << 20;
 const HINT_BODIES_MEMTABLE_BYTES: u64 = 8 << 20;
-/// An entry has about 100 bytes, and 8 for each 64 KiB of body.
+/// The memtable size of the chunk index. An entry has about 100 bytes, and 8 for each 64 KiB of body.
 const CHUNKS_MEMTABLE_BYTES: u64 = 4 << 20;
-/// Shorter bodies stay with their keys. A pointer costs about a tenth of this.
+/// Smallest body that goes into a blob file; shorter ones stay with their keys. A pointer costs about a tenth of this
+/// size.
 const SEPARATED_BYTES_MIN: u32 = 1 << 10;
-/// Size of all journals. fjall keeps old ones for keyspaces that are rarely written. A start reads
-/// all of them twice from the disk, so this limits how long a start takes.
+/// The limit on the total size of the journal files, of which fjall keeps old ones for rarely written keyspaces. A
+/// start reads all of them twice from the disk, so this limits how long a start takes.
 const JOURNALS_BYTES_MAX: u64 = 192 << 20;
 /// Share of body files that a merge rewrites, oldest first, if a quarter of their contents is dead.
 /// The old files are removed only afterwards. fjall's default, a quarter, needs as much free space
@@ -72,20 +73,20 @@ pub(super) fn open_or_create(database: &Database, id: KeyspaceId) -> fjall::Resu
 
 fn tuning(id: KeyspaceId) -> KeyspaceCreateOptions {
     let options = KeyspaceCreateOptions::default()
-        // Many bodies are compressed already, and rows are mostly hashes and names.
+        // Disables compression, because many bodies are compressed already, and rows are mostly hashes and names.
         .data_block_compression_policy(CompressionPolicy::disabled())
         .index_block_partitioning_policy(in_pieces())
         .filter_block_partitioning_policy(in_pieces())
-        // Never reached: see `RowStore::rotate_full`.
+        // Disables fjall's own rotation of memtables, which can deadlock: see `RowStore::rotate_full`.
         .max_memtable_size(u64::MAX);
     match id {
         KeyspaceId::Space(Space::Bodies | Space::HintBodies) => options
-            // Only rows name bodies, so a lookup almost always finds one, and the last level needs
-            // no filter.
+            // Omits the Bloom filter of the last level: a body is looked up only through its row, so the lookup almost
+            // always hits.
             .expect_point_read_hits(true)
             .with_kv_separation(Some(separation())),
         KeyspaceId::Space(Space::Rows | Space::Versions) => options.data_block_restart_interval_policy(whole_keys()),
-        // Every flush is compacted, because that runs the idle callback.
+        // Compacts `Marks` after every flush, because its compaction runs the idle callback.
         KeyspaceId::Marks => options.compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(1))),
         KeyspaceId::Space(_) | KeyspaceId::Chunks => options,
     }

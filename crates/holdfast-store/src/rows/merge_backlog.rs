@@ -9,7 +9,8 @@
 use fjall::{AbstractTree, Keyspace};
 use parking_lot::Mutex;
 
-/// Leaves 32 MiB for the writes that have passed the check.
+/// The size of the merge backlog at which writers stall. It lies 32 MiB below fjall's threshold, for writes that have
+/// already passed the check.
 pub(super) const BACKLOG_BYTES_MAX: u64 = if cfg!(test) { 32 << 20 } else { 224 << 20 };
 /// A merge begins only with a small backlog, so that it usually ends before writers have to wait.
 const INITIAL_BYTES_MAX: u64 = BACKLOG_BYTES_MAX / 4;
@@ -18,11 +19,12 @@ const INITIAL_BYTES_MAX: u64 = BACKLOG_BYTES_MAX / 4;
 #[derive(Default)]
 pub(super) struct MergeBacklog(Mutex<Option<(Keyspace, u8)>>);
 
-/// Limits the backlog until it is dropped.
+/// A guard that stalls writers whenever the backlog of a merge is full, until it is dropped.
 pub(super) struct BacklogLimit<'a>(&'a MergeBacklog);
 
 impl MergeBacklog {
-    /// `None` if the levels above `level` must be merged first.
+    /// Begins to limit the backlog for a merge of `level`. Returns `None` if the levels above are too large, and must
+    /// be merged first.
     pub(super) fn limit(&self, keyspace: &Keyspace, level: u8) -> Option<BacklogLimit<'_>> {
         *self.0.lock() = Some((keyspace.clone(), level));
         let limit = BacklogLimit(self);

@@ -15,20 +15,22 @@ use lsm_tree::{Table, ValueType};
 use xxhash_rust::xxh3::xxh3_64;
 
 thread_local! {
-    /// A merge creates its filter on the calling thread, so fjall's own merges never take this one.
+    /// The compaction filter for this thread's next merge. A merge creates its filter on the calling thread, so fjall's
+    /// own merges never get it.
     static NEXT: RefCell<Option<Relocation>> = const { RefCell::new(None) };
 }
 
-/// The filter of one merge. The default changes nothing.
+/// The compaction filter of one merge, which moves chosen bodies into a new blob file. The default moves none.
 #[derive(Clone, Default)]
 pub(super) struct Relocation {
-    /// The sorted hashes of the keys to move. A filter cannot see which file a body is in.
+    /// The sorted hashes of the keys whose bodies must move, because a filter cannot see which file a body is in.
     key_hashes: Arc<Vec<u64>>,
     is_stopping: Arc<AtomicBool>,
 }
 
 impl Relocation {
-    /// Moves nothing, but aborts its merge when the store closes. The next start removes the unfinished files.
+    /// A filter that moves no bodies, but aborts its merge when the store closes. The next start removes the unfinished
+    /// files.
     pub(super) fn none(is_stopping: Arc<AtomicBool>) -> Self {
         Self {
             is_stopping,
@@ -36,7 +38,7 @@ impl Relocation {
         }
     }
 
-    /// Reads `tables` to find the bodies in `files`.
+    /// Makes the filter move all bodies out of the blob files `files`. Scans `tables` to find their keys.
     pub(super) fn out_of(self, files: &BTreeSet<u64>, tables: &[Table]) -> lsm_tree::Result<Self> {
         let mut key_hashes = Vec::new();
         for table in tables {
@@ -56,7 +58,8 @@ impl Relocation {
         })
     }
 
-    /// Returns false if lsm-tree has declined the merge, because another one is using its tables.
+    /// Runs `merge` with this filter. Returns false if lsm-tree has declined the merge, because another merge is using
+    /// its tables.
     pub(super) fn apply_in(&self, merge: impl FnOnce() -> lsm_tree::Result<()>) -> lsm_tree::Result<bool> {
         NEXT.set(Some(self.clone()));
         let merged = merge();
@@ -72,7 +75,8 @@ pub(super) fn require_running(is_stopping: &AtomicBool) -> io::Result<()> {
     Ok(())
 }
 
-/// A pointer of lsm-tree 3 begins with two LEB128 numbers: the offset, and the id of the file.
+/// The id of the blob file in a value pointer. In lsm-tree 3 a pointer begins with two LEB128 numbers: the offset, and
+/// that id.
 fn blob_file_of(pointer: &[u8]) -> Option<u64> {
     let id = pointer.split_inclusive(|byte| byte & 0x80 == 0).nth(1)?;
     Some(id.iter().rev().fold(0, |id, byte| id << 7 | u64::from(byte & 0x7f)))

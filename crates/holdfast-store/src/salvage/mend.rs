@@ -37,13 +37,13 @@ use crate::rows_link::{generation_of, is_link_lost, rows_home};
 const STAGING_DIRECTORY: &str = "mending";
 
 pub struct MendOptions<'a> {
-    /// The directory of the store.
+    /// The directory of the store to mend.
     pub source: &'a Path,
     /// A new directory for the mended store. `None`: the source is mended in place.
     pub target: Option<&'a Path>,
-    /// Mends even a store that opens, so that it stops waiting for a refill.
+    /// Whether to mend even a store that opens, so that it stops waiting for a refill from peers.
     pub is_forced: bool,
-    /// Makes the new rows consistent with each other, before they are used. Only the core knows how.
+    /// A callback into the core that makes the copied rows consistent with each other before they are used.
     pub reconcile: &'a mut dyn FnMut(&mut dyn Storage) -> Result<(), ReadError>,
     pub progress: &'a mut dyn FnMut(MendProgress),
 }
@@ -60,7 +60,7 @@ pub struct Mended {
     pub damage: Vec<Damage>,
     /// The objects that have pieces in a segment that is missing or too short.
     pub cut_off: BTreeSet<ObjectKey>,
-    /// Where the damaged rows are now. `None`: they were not replaced.
+    /// The directory to which the damaged rows were moved, or `None` if they were not replaced.
     pub aside: Option<PathBuf>,
 }
 
@@ -142,7 +142,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
     Ok(Mended { damage, cut_off, aside })
 }
 
-/// The damage for which a start refuses the store, or a merge of its tables would stop it.
+/// Opens the store on trial, and returns the damage that would make a start refuse it, or a merge of its tables fail.
 fn refusal(store: &Path, home: &Path) -> Result<Option<OpenError>, OpenError> {
     let device = home.parent().filter(|_| home != store);
     let options = Options {
@@ -162,7 +162,7 @@ fn refusal(store: &Path, home: &Path) -> Result<Option<OpenError>, OpenError> {
     }
 }
 
-/// The store, and after it the rows that it has set aside and not refilled yet, the latest first.
+/// Opens the store, and then each set of rows that it has set aside and not refilled yet, the latest first.
 fn open_sources(store: &Path) -> Result<Vec<OldStore>, OpenError> {
     let mut sources = vec![OldStore::open(store)?];
     for (_, copy) in old_copies(store).map_err(|error| OpenError::from_io(store, error))? {
@@ -193,7 +193,8 @@ fn copy_all_rows(
         progress(MendProgress::Rows { copied });
     };
     for (age, source) in sources.iter().enumerate().rev() {
-        // Only the present rows describe the member and its segments.
+        // Copies `Space::Meta` and the chunk index only from the newest source, because only that one describes the
+        // member and its segments.
         for space in Space::ALL.into_iter().filter(|space| age == 0 || *space != Space::Meta) {
             let rows = source.rows(space, &[]).inspect(&mut count);
             copy_rows(engine.rows(), KeyspaceId::Space(space), rows).map_err(failed)?;
@@ -219,7 +220,8 @@ fn copy_all_rows(
 /// Moves the new rows from the staging directory into the store (step 3).
 fn put_in_place(disk: &Disk, home: &Path) -> io::Result<()> {
     let staging = home.join(STAGING_DIRECTORY);
-    // The old rows may have been condemned, which must not hit the new ones.
+    // Removes a pending `rows.next`, which has condemned the old rows and would make the next start set the new ones
+    // aside.
     if home.join(NEXT_ROWS).exists() {
         fs::remove_dir_all(home.join(NEXT_ROWS))?;
         disk.sync_dir(WhichSync::Root, home)?;
@@ -229,7 +231,8 @@ fn put_in_place(disk: &Disk, home: &Path) -> io::Result<()> {
     fs::remove_dir_all(staging)
 }
 
-/// Undoes step 2 if step 3 has not followed, so that this attempt reads the old rows again.
+/// Moves the old rows back if a crash came before the new ones took their place (between steps 2 and 3), so that this
+/// attempt reads them again.
 fn undo_interrupted(disk: &Disk, home: &Path) -> io::Result<()> {
     let is_interrupted = !home.join("rows").exists() && home.join(STAGING_DIRECTORY).join("rows").exists();
     match old_copies(home)?.first() {

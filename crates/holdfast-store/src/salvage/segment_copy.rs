@@ -30,7 +30,7 @@ pub(super) fn copy_segments(
             let step = &mut buffer[..STEP_BYTES.min((length - offset) as usize)];
             step.fill(0);
             is_whole &= source.as_ref().is_ok_and(|source| read_or_zero(source, step, offset));
-            // Deleted pieces are holes, and should take no space in the copy either.
+            // Skips runs of zeros, because deleted pieces are holes, and should take no space in the copy either.
             if !ZEROS.starts_with(step) {
                 target.write_all_at(step, offset)?;
             }

@@ -33,15 +33,16 @@ use super::relocation::{Relocation, require_running};
 use super::{KeyspaceId, RowStore};
 use crate::completions::StoreFailure;
 
-/// fjall's trees have seven levels, and drop tombstones only in the last.
+/// The last of the seven levels of fjall's trees, and the only one in which tombstones are dropped.
 const LAST_LEVEL: u8 = 6;
-/// fjall slows writers down from 20 runs in level 0 on, and cannot merge them into a level that we are merging.
+/// The number of runs in level 0 at which we merge it ourselves during a long merge. fjall slows writers down from 20
+/// runs on, and cannot merge them into a level that we are merging.
 const LEVEL_0_RUNS_MAX: usize = 8;
 /// fjall does not notify us of the end of a flush, so we poll.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The sleep before we check again whether a merge or a scan has ended.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Stays free for the journal and for the manifests.
+/// Disk space that a merge leaves free for the journal and for the manifests.
 const MARGIN_BYTES: u64 = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -61,9 +62,9 @@ pub(crate) enum MergeError {
 pub(crate) struct FullMerge<'a> {
     pub(crate) rows: &'a RowStore,
     pub(crate) free_bytes: &'a dyn Fn() -> u64,
-    /// The bodies that one merge moves, unless a single file has more.
+    /// Most bytes of bodies that one merge moves, unless a single blob file has more.
     pub(crate) batch_bytes: u64,
-    /// Blob files with a smaller share of dead bodies stay.
+    /// The share of dead bytes from which a blob file is rewritten.
     pub(crate) dead_share_min: f32,
     pub(crate) is_stopping: Arc<AtomicBool>,
 }
@@ -87,7 +88,7 @@ impl RowStore {
         self.database.journal_count() > 1
     }
 
-    /// No scan reads at a lower sequence number.
+    /// A lower bound on the sequence number at which any running scan reads.
     fn oldest_snapshot(&self) -> u64 {
         self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
     }
@@ -99,7 +100,8 @@ impl FullMerge<'_> {
         self.release_files()?;
         let keyspace = self.rows.keyspace(id);
         let merged = (self.merge_levels(keyspace, 0..LAST_LEVEL)).and_then(|()| self.rewrite_blob_files(keyspace));
-        // Without a table as new as the dropped tombstones, a start would replay the deleted rows from the journal.
+        // Flushes again after the merge: without a table as new as the dropped tombstones, a start would replay the
+        // deleted rows from the journal.
         merged.and(self.flush(&[id]))
     }
 
@@ -107,7 +109,8 @@ impl FullMerge<'_> {
     pub(crate) fn flush_all(&self) -> Result<(), MergeError> {
         let all = Vec::from_iter(self.rows.merged_keyspaces());
         self.flush(&all)?;
-        // That flush may have begun a new journal, or a merge may have dropped one of its tables too early.
+        // Flushes again if old journals remain: the first flush may have begun a new journal, or a merge may have
+        // dropped one of its tables too early.
         if self.rows.has_old_journals() {
             self.flush(&all)?;
         }
@@ -115,11 +118,12 @@ impl FullMerge<'_> {
     }
 
     fn rewrite_blob_files(&self, keyspace: &Keyspace) -> Result<(), MergeError> {
-        // A file with a damaged body survives its rewrite, and must not be chosen for ever.
+        // Tries each blob file only once, because a file with a damaged body survives its rewrite, and would be chosen
+        // for ever.
         let mut tried = BTreeSet::new();
         loop {
-            // lsm-tree drops an empty blob file only in the next merge. These also take along what
-            // `merge_beside_flushes` has left in level 1.
+            // Merges the upper levels in each round, because lsm-tree drops an empty blob file only in the next merge.
+            // This also carries down what `merge_beside_flushes` has left in level 1.
             self.merge_levels(keyspace, 0..LAST_LEVEL - 1)?;
             let tables = tables_of(keyspace, LAST_LEVEL - 1..LAST_LEVEL + 1);
             let mut files = BlobFileUsage::list(keyspace, &tables)?;
@@ -135,7 +139,7 @@ impl FullMerge<'_> {
                 LAST_LEVEL - 1,
                 &self.no_relocation().out_of(&chosen, &tables)?,
             )?;
-            // A table's file stays as long as we have a handle to it.
+            // Drops our handles to the merged tables, because their files stay on the disk while a handle exists.
             drop(tables);
             self.rows.note_read();
             self.release_files()?;
@@ -172,7 +176,8 @@ impl FullMerge<'_> {
         }
     }
 
-    /// Carries a new table and all levels above `level` down to it. fjall may take them further, so the caller checks again.
+    /// Fills `level` by flushing a new table, and merging all higher levels down into it. fjall may move them further,
+    /// so the caller checks again.
     fn fill_level(&self, keyspace: &Keyspace, level: u8) -> Result<(), MergeError> {
         let id = (self.rows.merged_keyspaces()).find(|id| self.rows.keyspace(*id).path() == keyspace.path());
         self.flush(id.as_slice())?;
@@ -185,7 +190,8 @@ impl FullMerge<'_> {
         let blob_bytes = renewed_bytes(keyspace, &BlobFileUsage::list(keyspace, &tables)?);
         let (mut bytes, room_bytes) = (table_bytes(&tables), self.room_bytes());
         if bytes + blob_bytes > room_bytes {
-            // Only live rows are written, and above the last level also tombstones.
+            // Estimates more exactly if the tables' full size does not fit: a merge writes only live rows and, above
+            // the last level, tombstones.
             self.rows.note_read();
             let of_tombstones =
                 |table: &Table| table.metadata.file_size * table.tombstone_count() / table.metadata.item_count.max(1);
@@ -195,7 +201,8 @@ impl FullMerge<'_> {
         Ok(bytes + blob_bytes)
     }
 
-    /// Returns false if the merge was declined. While it runs, a second thread moves new tables into level 1.
+    /// Merges a level into the next, while a second thread moves newly flushed tables into level 1. Returns false if
+    /// lsm-tree has declined the merge.
     fn merge_beside_flushes(&self, keyspace: &Keyspace, level: u8, relocation: &Relocation) -> lsm_tree::Result<bool> {
         let rows = self.rows;
         let merge = |level| {
@@ -222,9 +229,10 @@ impl FullMerge<'_> {
         })
     }
 
-    /// Gives each keyspace a table that is newer than all its rows in the journals.
+    /// Flushes these keyspaces, so that each has a table that is newer than all its rows in the journals.
     fn flush(&self, ids: &[KeyspaceId]) -> Result<(), MergeError> {
-        // A flush leaves out deleted rows only if fjall knows that no scan needs them.
+        // First waits for older scans to end, because a flush leaves out deleted rows only if fjall knows that no scan
+        // needs them.
         self.release_files()?;
         let needed_bytes = ids.iter().map(|id| flushed_bytes(self.rows.keyspace(*id))).sum();
         self.require_room(needed_bytes)?;
@@ -263,7 +271,7 @@ impl FullMerge<'_> {
         }
     }
 
-    /// An eighth stays for what other threads write meanwhile.
+    /// The free bytes that a merge may use. An eighth of the free space is left for what other threads write meanwhile.
     fn room_bytes(&self) -> u64 {
         ((self.free_bytes)() / 8 * 7).saturating_sub(MARGIN_BYTES)
     }
@@ -281,7 +289,8 @@ impl FullMerge<'_> {
         Relocation::none(Arc::clone(&self.is_stopping))
     }
 
-    /// Fails if the store closes or fjall's worker has failed, so that no wait lasts for ever.
+    /// Sleeps between two polls. Fails if the store closes or fjall's worker has failed, so that no wait lasts for
+    /// ever.
     fn sleep(&self, time: Duration) -> Result<(), MergeError> {
         require_running(&self.is_stopping)?;
         self.rows.check_health().map_err(MergeError::Store)?;
@@ -291,8 +300,8 @@ impl FullMerge<'_> {
 }
 
 /// Merges the whole keyspace if tables overlap within a level from 1 on. fjall's merges see only the first run of such
-/// a level, and would drop a tombstone whose row is in the second. They wait meanwhile, and so do flushes. This is a
-/// safety net, since the invariants above rest on how fjall chooses its merges.
+/// a level, and would drop a tombstone whose row is in the second. fjall's merges and flushes wait meanwhile. This is a
+/// safety net, since the module's invariants depend on how fjall chooses its merges.
 pub(super) fn repair_overlaps(keyspace: &Keyspace) -> fjall::Result<()> {
     if !has_overlaps(keyspace) {
         return Ok(());
