@@ -1,7 +1,7 @@
 //! Opens an archive with its key, and reads and writes its documents: summaries, lists and notes.
 //!
-//! The marker `holdfast-archive` only tells the format and a wrong key. Nothing else depends on it, so an archive whose
-//! marker is damaged still opens, and the next backup writes it anew.
+//! The marker file `holdfast-archive` only identifies the format and detects a wrong key. Nothing else depends on it,
+//! so an archive whose marker is damaged still opens, and the next backup writes it anew.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io::{Read, Write};
@@ -21,48 +21,49 @@ use crate::store::{ArchiveStore, blocking};
 
 pub(crate) const MARKER: &str = "holdfast-archive";
 const FORMAT: &str = "1";
-/// Hides the latency of a distant store.
+/// How many files of an archive are accessed concurrently, to hide the latency of a distant store.
 pub(crate) const FILES_AT_ONCE: usize = 4;
 const UPGRADE: &str = "use the release of Holdfast that wrote the archive, or a later one";
 
 pub struct BackupArchive {
     pub(crate) store: ArchiveStore,
     pub(crate) key: BackupKey,
-    /// The directory or URL, for people.
+    /// The archive's directory or URL, for messages.
     pub(crate) name: String,
     pub(crate) has_marker: bool,
     is_new: bool,
-    /// The place seems empty, but has summaries below delete markers.
+    /// Whether the archive's bucket looks empty, but has backup summaries hidden by delete markers.
     pub(crate) has_deleted_backups: bool,
-    /// Is told why a command waits for the lock.
+    /// A callback that receives the reason when a command has to wait for the archive's lock.
     pub on_wait: fn(&str),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ArchivePurpose {
-    /// Accepts a place that has no archive yet.
+    /// For making a backup. Also accepts a location that has no archive yet.
     Create,
-    /// Sees only the current files, because a check must not pass an archive that was deleted.
+    /// For maintenance. Sees only the current files, because a check must not pass an archive that was deleted.
     Maintain,
-    /// Falls back to deleted versions if the whole archive is gone.
+    /// For reading backups. Falls back to the deleted versions of the files if the whole archive is gone.
     Read,
-    /// Reads the first version of every file in a versioned bucket.
+    /// For reading an archive that was deleted or overwritten: uses the first version of every file in a versioned
+    /// bucket.
     ReadDeleted,
 }
 
-/// The summaries of an archive.
+/// The summaries of all backups in an archive.
 #[derive(Default)]
 pub struct BackupCatalog {
-    /// In the order in which they were made.
+    /// The readable backups, in the order in which they were made.
     pub backups: Vec<BackupSummary>,
-    /// The ids of those that are damaged or missing.
+    /// The ids of the backups whose summaries are damaged or missing.
     pub unreadable: Vec<String>,
     /// The ids of the readable backups whose receipts are damaged.
     pub damaged_receipts: Vec<String>,
 }
 
 impl BackupArchive {
-    /// A wrong key is [`ErrorKind::Denied`].
+    /// Opens an archive. A wrong key fails with [`ErrorKind::Denied`].
     pub async fn open(
         store: ArchiveStore,
         name: String,
@@ -85,7 +86,8 @@ impl BackupArchive {
             key,
             name,
         };
-        // Whoever has overwritten the files may have replaced the marker, too.
+        // Ignores the archive's marker file when it reads first versions, because whoever has overwritten the files may
+        // have replaced the marker, too.
         if purpose == ArchivePurpose::ReadDeleted && archive.store.read_first_versions().await? {
             return archive.open_without_marker(purpose, wrong_key).await;
         }
@@ -109,7 +111,8 @@ impl BackupArchive {
         if catalog.backups.is_empty() && catalog.unreadable.is_empty() {
             self.has_deleted_backups = match self.store.read_first_versions().await {
                 Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
-                // Not every store lists versions, and not every key may.
+                // Treats a refused listing as "no deleted backups", because not every store lists versions, and not
+                // every access key may.
                 found => found.unwrap_or(false),
             };
             if self.has_deleted_backups && purpose == ArchivePurpose::Read {
@@ -149,7 +152,7 @@ impl BackupArchive {
         matches!(&self.store, ArchiveStore::Bucket(bucket) if bucket.first_versions.is_some())
     }
 
-    /// Warnings about packs that the store lists, but does not serve.
+    /// Warnings about packs in a cold storage class, which the store lists but does not serve.
     pub async fn storage_warnings(&self) -> Vec<String> {
         let ArchiveStore::Bucket(bucket) = &self.store else {
             return Vec::new();
@@ -166,7 +169,7 @@ impl BackupArchive {
         }
     }
 
-    /// Whether the next backup begins the archive.
+    /// Whether the location has no archive yet, so that the next backup creates it.
     pub const fn is_new(&self) -> bool {
         self.is_new
     }
@@ -212,7 +215,7 @@ impl BackupArchive {
         Ok(catalog)
     }
 
-    /// The names of the archive's own files in a folder. Others, such as those of a file manager, are left alone.
+    /// The names of the archive's own files in a folder. Foreign files, such as those of a file manager, are ignored.
     pub(crate) async fn files(&self, folder: &'static str) -> Result<Vec<String>, Error> {
         let names = self.store.list(folder).await?.into_iter().map(|(name, _)| name);
         Ok(names.filter(|name| is_own_name(name)).collect())
@@ -222,7 +225,7 @@ impl BackupArchive {
     pub(crate) async fn damaged_packs(&self) -> Result<BTreeSet<String>, Error> {
         let mut packs = BTreeSet::new();
         for file in self.files(DAMAGE).await? {
-            // The next check replaces a report that is damaged itself.
+            // Skips a damage report that is damaged itself. The next check replaces it.
             packs.extend(split_damage(self.read::<Vec<String>>(&file).await)?.unwrap_or_default());
         }
         Ok(packs)
@@ -243,7 +246,8 @@ impl BackupArchive {
         })
     }
 
-    /// Returns the length of the file. Its name must be new (see `seal.rs`).
+    /// Compresses, encrypts and stores a JSON document, and returns the file's length. The file's name must be new (see
+    /// `seal.rs`).
     pub(crate) async fn write(&self, file: &str, document: &impl Serialize) -> Result<u64, Error> {
         let json = serde_json::to_vec(document).expect("documents have only texts as the keys of maps");
         let key = self.key.of_file(file);
@@ -261,7 +265,7 @@ impl BackupArchive {
     }
 }
 
-/// Sorts by date, except that each backup comes after those that its receipt names.
+/// Sorts backups by date, except that each backup comes after those that its receipt names as predecessors.
 fn sort_by_creation(backups: &mut [BackupSummary]) {
     backups.sort_by_key(|backup| backup.began_ms);
     let mut unplaced: HashSet<String> = backups.iter().map(|backup| backup.id.clone()).collect();
@@ -281,18 +285,18 @@ pub(crate) fn summary_file(id: &str) -> String {
     format!("{BACKUPS}/{id}")
 }
 
-/// A file that follows a summary, so that the loss of the summary shows.
+/// The name of a backup's receipt: a file written after its summary, so that the loss of the summary can be detected.
 pub(crate) fn receipt_file(id: &str) -> String {
     format!("{RECEIPTS}/{id}")
 }
 
-/// Ids of files have hex digits, and those of backups also dashes.
+/// Whether a file's name is one that an archive uses: an id of hex digits, which for backups also has dashes.
 pub(crate) fn is_own_name(file: &str) -> bool {
     let name = file.rsplit('/').next().unwrap_or_default();
     name.len() >= 24 && name.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// The checksum tells a damaged marker from that of another key.
+/// The text of the archive's marker file. Its checksum distinguishes a damaged marker from the marker of another key.
 fn marker_text(format: &str, fingerprint: &str) -> String {
     let text = format!("{MARKER} {format} {fingerprint}");
     format!("{text} {}\n", &blake3::hash(text.as_bytes()).to_hex()[..16])

@@ -1,6 +1,6 @@
 //! Finds damage in an archive, without a cluster, and says which backups and objects it affects.
 //!
-//! It takes no lock, so that it runs on a disk that is full or read-only, and beside a backup.
+//! The check takes no lock, so that it runs on a disk that is full or read-only, and concurrently with a backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,9 +27,9 @@ pub struct ArchiveCheck {
 #[derive(Default, Debug)]
 pub struct DamagedFile {
     pub file: String,
-    /// A sentence that names the file.
+    /// A sentence that names the file and says what is wrong with it.
     pub problem: String,
-    /// The ids of the backups that need it.
+    /// The ids of the backups that need the damaged file.
     pub backups: BTreeSet<String>,
     /// The first few versions that cannot be restored.
     pub objects: BTreeSet<String>,
@@ -39,7 +39,7 @@ pub struct DamagedFile {
 /// The blocks of a pack that cannot be read, and why.
 type BadBlocks = (Vec<u64>, Error);
 
-/// A quick check reads summaries and lists, but only the lengths of packs.
+/// Checks an archive for damage. A quick check reads summaries and lists, but only the lengths of packs.
 pub async fn check(archive: &BackupArchive, is_quick: bool, progress: &WorkProgress) -> Result<ArchiveCheck, Error> {
     let mut needed_blocks = BTreeMap::<String, u64>::new();
     let mut has_damaged_list = false;
@@ -91,7 +91,7 @@ pub async fn check(archive: &BackupArchive, is_quick: bool, progress: &WorkProgr
     Ok(outcome)
 }
 
-/// Reads every list of these backups. A damaged one arrives as an error.
+/// Calls `visit` with every list of versions in these backups. A damaged list is passed as an error.
 pub(crate) async fn visit_lists<'a>(
     archive: &BackupArchive,
     backups: impl IntoIterator<Item = &'a BackupSummary>,
@@ -118,7 +118,8 @@ async fn check_packs(
     let check_pack = async |(pack, needed): (String, u64)| {
         let length = lengths.get(&pack).copied();
         let whole_blocks = length.unwrap_or_default() / SEALED_BLOCK_BYTES;
-        // A quick check must not pass an archive in which a full one has found damage.
+        // Even a quick check reads the packs that a full check has found damaged, so that it does not pass such an
+        // archive.
         let bad = if length.is_some() && (!is_quick || known.contains(&pack)) {
             let span = PackSpan::read(archive, &pack, 0..needed).await?;
             (span.bad_blocks, span.damage)
@@ -136,7 +137,8 @@ async fn check_packs(
     bad.try_collect().await
 }
 
-/// Reads summaries and lists again, so that what a concurrent `forget` has deleted does not count as damage.
+/// Finds the backups and objects that the damage affects. Reads summaries and lists again, so that what a concurrent
+/// `forget` has deleted does not count as damage.
 async fn trace_damage(
     archive: &BackupArchive,
     bad_packs: &BTreeMap<String, BadBlocks>,
@@ -188,7 +190,7 @@ async fn trace_damage(
     Ok(files.into_values().collect())
 }
 
-/// Tells the next backup which packs it must not rely on.
+/// Stores the names of the damaged packs in the archive, so that the next backup does not rely on them.
 async fn report_packs(archive: &BackupArchive, bad_packs: &BTreeMap<String, BadBlocks>) -> Result<(), Error> {
     let earlier = archive.files(DAMAGE).await?;
     if !bad_packs.is_empty() {

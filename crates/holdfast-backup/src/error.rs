@@ -14,7 +14,8 @@ pub(crate) fn failure(kind: ErrorKind, message: impl Into<String>, advice: impl 
     }
 }
 
-/// A file of the archive is missing or wrong, so no retry helps. `how` continues a sentence about the file.
+/// The error for a missing or corrupt file of the archive, which no retry helps. `how` continues a sentence about the
+/// file.
 pub(crate) fn damaged(file: &str, how: &str) -> Error {
     let advice = "run `holdfast backup check`, which names the backups and objects that need this file";
     Error {
@@ -31,7 +32,8 @@ pub(crate) fn split_damage<T>(outcome: Result<T, Error>) -> Result<Result<T, Err
     }
 }
 
-/// Whether a retry may succeed. An error without a code is an answer that broke off.
+/// Whether a retry may succeed. A failure without an error code counts as transient, because it is a response that
+/// broke off.
 pub(crate) fn is_transient(error: &Error) -> bool {
     error.kind == ErrorKind::Unavailable || error.kind == ErrorKind::Failed && error.code.is_none()
 }

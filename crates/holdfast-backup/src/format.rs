@@ -19,29 +19,29 @@ pub(crate) const NOTES: &str = "notes";
 pub(crate) const DAMAGE: &str = "damage";
 pub(crate) const LOCKS: &str = "locks";
 pub(crate) const FOLDERS: [&str; 7] = [PACKS, LISTS, BACKUPS, RECEIPTS, NOTES, DAMAGE, LOCKS];
-/// How the cluster names copies in place of an erasure code.
+/// The name that the cluster gives as a bucket's erasure code if the bucket stores plain copies.
 pub(crate) const NO_CODE: &str = "off";
-/// Begins the id `fingerprint:HEX:NAME` of an encryption key. Release 0.4.0 would refuse a new field, but reads this as
-/// one more alias of the key.
+/// The prefix of the id `fingerprint:HEX:NAME`, which records an encryption key's fingerprint in a summary. Release
+/// 0.4.0 would refuse a new field, but reads this id as one more alias of the key.
 const FINGERPRINT_PREFIX: &str = "fingerprint:";
 
-/// One backup. It is written last, so a backup without a summary does not exist.
+/// The document that describes one backup. It is written last, so a backup without a summary does not exist.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BackupSummary {
     pub id: String,
     pub cluster_id: String,
-    /// By a node's clock, in Unix milliseconds.
+    /// When the backup began, in Unix milliseconds by a node's clock.
     pub began_ms: u64,
     pub ended_ms: u64,
-    /// Only chosen buckets were backed up.
+    /// Whether only chosen buckets were backed up.
     pub is_partial: bool,
-    /// Why the backup is not whole, in words (rule M11).
+    /// Sentences that say what the backup lacks. A complete backup has none (rule M11).
     pub gaps: Vec<String>,
-    /// Keys, users, roles and the like, as the cluster wrote them.
+    /// The cluster's keys, users, roles and the like, in the JSON that the cluster sent.
     pub access: Value,
     pub buckets: Vec<SavedBucket>,
-    /// It has a file of its own, which the catalog reads.
+    /// The backup's receipt, which is stored in a separate file and added when the catalog is read.
     #[serde(skip)]
     pub(crate) receipt: BackupReceipt,
 }
@@ -52,12 +52,12 @@ pub struct BackupSummary {
 pub(crate) struct BackupReceipt {
     /// The ids of the earlier backups whose dates are not earlier, because some clock was wrong.
     pub(crate) follows: Vec<String>,
-    /// The lists that no summary named when this backup ended.
+    /// The list files that no summary named when this backup ended, which `forget` may therefore delete.
     pub(crate) leftovers: Vec<String>,
-    /// `None`: the log was off.
+    /// The options of the audit log, or `None` if the log was off.
     pub(crate) audit: Option<SavedAudit>,
     pub(crate) default_code: Option<String>,
-    /// By bucket. One that keeps copies by default is left out.
+    /// The erasure code of each bucket, by name. A bucket that keeps plain copies by default is left out.
     pub(crate) codes: BTreeMap<String, SavedCode>,
 }
 
@@ -74,9 +74,9 @@ pub(crate) struct SavedAudit {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SavedCode {
-    /// Such as `4+2`, or `off`.
+    /// The bucket's erasure code, such as `4+2`, or `off`.
     pub(crate) code: String,
-    /// The bucket followed the default of its cluster.
+    /// Whether the bucket followed its cluster's default erasure code.
     pub(crate) is_default: bool,
 }
 
@@ -84,17 +84,19 @@ pub(crate) struct SavedCode {
 #[serde(deny_unknown_fields)]
 pub struct SavedBucket {
     pub name: String,
-    /// Its settings, as the cluster wrote them.
+    /// The bucket's settings, in the JSON that the cluster sent.
     pub definition: Value,
     pub versions: u64,
     pub bytes: u64,
-    /// The ids of the named encryption keys that its versions use. Each key has a further id with its fingerprint.
+    /// The ids of the named encryption keys that the bucket's versions use. Each key has a further id with its
+    /// fingerprint.
     pub encryption_keys: BTreeSet<String>,
-    /// In the order of their keys. Two lists share a key only if it has very many versions.
+    /// The files that list the bucket's versions, in key order. Two lists share a key only if it has very many
+    /// versions.
     pub lists: Vec<ListAddress>,
 }
 
-/// Names a list, and the keys with which it begins and ends.
+/// The name of a file that lists versions, and the first and last object key in it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ListAddress {
@@ -103,7 +105,8 @@ pub struct ListAddress {
     pub last_key: String,
 }
 
-/// Versions by key, and newest first within a key. A note has the same form.
+/// The contents of a list file: saved versions by key, and newest first within a key. An interrupted backup's note has
+/// the same form.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct VersionList {
@@ -115,7 +118,7 @@ pub(crate) struct VersionList {
 #[serde(deny_unknown_fields)]
 pub(crate) struct SavedVersion {
     pub(crate) version: PortableVersion,
-    /// A delete marker has none.
+    /// The parts of the version's body. A delete marker has none.
     pub(crate) parts: Vec<SavedPart>,
 }
 
@@ -123,12 +126,12 @@ pub(crate) struct SavedVersion {
 #[serde(deny_unknown_fields)]
 pub(crate) struct SavedPart {
     pub(crate) part: PortablePart,
-    /// BLAKE3, in hex.
+    /// The BLAKE3 hash of the part's bytes, in hex.
     pub(crate) hash: String,
     pub(crate) extents: Vec<PackExtent>,
 }
 
-/// Bytes of a pack, counted without the tags of its blocks.
+/// A range of bytes in a pack, counted without the authentication tags of its blocks.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PackExtent {
@@ -160,12 +163,13 @@ impl BackupSummary {
 }
 
 impl SavedBucket {
-    /// Tells this bucket from another of its name. A restored bucket keeps the time of its creation.
+    /// The bucket's name and creation time, which distinguish it from other buckets of that name. A restored bucket
+    /// keeps its creation time.
     pub(crate) fn identity(&self) -> (&str, Option<u64>) {
         (&self.name, self.definition["created_ms"].as_u64())
     }
 
-    /// Records the fingerprints of those of the cluster's encryption keys that the versions use.
+    /// Records the fingerprint of each encryption key that the bucket's versions use.
     pub(crate) fn add_key_fingerprints(&mut self, by_name: &BTreeMap<String, String>) {
         for (name, fingerprint) in by_name {
             if self.encryption_keys.iter().any(|id| names_key(id, name)) {
@@ -175,7 +179,7 @@ impl SavedBucket {
         }
     }
 
-    /// Backups of releases before 0.5.0 have no fingerprints.
+    /// The recorded fingerprint of the encryption key `name`. Backups of releases before 0.5.0 have none.
     pub(crate) fn key_fingerprint(&self, name: &str) -> Option<&str> {
         let mut ids = self.encryption_keys.iter();
         ids.find_map(|id| {
@@ -187,7 +191,7 @@ impl SavedBucket {
 }
 
 impl VersionList {
-    /// `None` for an empty list.
+    /// The name and key range of this list when it is stored as `file`, or `None` if the list is empty.
     pub(crate) fn address(&self, file: String) -> Option<ListAddress> {
         let keys = || self.versions.iter().map(|saved| &saved.version.key);
         Some(ListAddress {
@@ -226,7 +230,7 @@ pub(crate) fn key_fingerprints(answer: &Value) -> BTreeMap<String, String> {
     BTreeMap::deserialize(&answer["encryption_key_fingerprints"]).unwrap_or_default()
 }
 
-/// Whether a restore of these settings has the encryption key of this id.
+/// Whether the saved access settings contain the encryption key `id`, so that a restore would have it.
 pub(crate) fn has_encryption_key(access: &Value, id: &str) -> bool {
     let names = access["encryption_keys"]
         .as_object()
@@ -238,7 +242,7 @@ pub(crate) fn has_encryption_key(access: &Value, id: &str) -> bool {
         .any(|name| names_key(id, name))
 }
 
-/// How messages name a version.
+/// The name of a version in messages: bucket and key, and the version id unless it is null.
 pub(crate) fn version_name(bucket: &str, version: &PortableVersion) -> String {
     match version.id.as_str() {
         "null" => format!("{bucket}/{}", version.key),

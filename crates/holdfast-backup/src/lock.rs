@@ -22,16 +22,17 @@ use crate::format::LOCKS;
 use crate::store::PARTIAL_SUFFIX;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
-/// A holder does not notify us when it ends, so we poll.
+/// How often a waiting command polls the archive's lock, because a holder does not notify us when it ends.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Must not be shorter, because a holder of release 0.3.0 trusts its lock for half of this time without confirming it.
+/// The age at which an unrenewed lock of the archive counts as stale. It must not be shorter, because a holder of
+/// release 0.3.0 trusts its lock for half of this time without confirming it.
 const STALE_MS: u64 = 10 * 60_000;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct LockHolder {
     renewed_ms: u64,
     pid: i32,
-    /// Equal for processes that see each other's ids.
+    /// A hash of the machine and its PID namespace. It is equal for processes that can see each other's process ids.
     machine: String,
     host: String,
 }
@@ -78,12 +79,12 @@ impl LockHolder {
 
 pub(crate) struct ArchiveLock<'a> {
     archive: &'a BackupArchive,
-    /// Readers keep a renewal from deleting the file that they are confirming.
+    /// The current lock file. A confirmation holds the read lock, so that a renewal cannot delete the file meanwhile.
     holder: RwLock<LockHolder>,
 }
 
 impl<'a> ArchiveLock<'a> {
-    /// Does the work under the lock.
+    /// Acquires the archive's lock, runs `work` while it renews the lock, and releases it.
     pub(crate) async fn hold<T>(
         archive: &'a BackupArchive,
         work: impl AsyncFnOnce(&ArchiveLock<'_>) -> Result<T, Error>,
@@ -100,7 +101,7 @@ impl<'a> ArchiveLock<'a> {
             },
             Err(error) => Err(error),
         };
-        // A lock that cannot be deleted becomes stale.
+        // Ignores a failure to release the lock, because an undeleted lock becomes stale by itself.
         let _ = archive.release_own_locks().await;
         outcome
     }
@@ -109,7 +110,8 @@ impl<'a> ArchiveLock<'a> {
         self.archive
     }
 
-    /// Fails if another command has taken over, such as while this machine was suspended.
+    /// Checks that we still hold the archive's lock. Fails if another command has taken over, such as while this
+    /// machine was suspended.
     pub(crate) async fn confirm(&self) -> Result<(), Error> {
         let holder = self.holder.read().await;
         let found = split_damage(self.archive.store.get(&holder.file(), None).await)?;
@@ -126,7 +128,8 @@ impl<'a> ArchiveLock<'a> {
         loop {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
             let mut renewed = LockHolder::this_process();
-            // A name that was used before could bring back a lock that has been taken over.
+            // Gives each renewal a new file name, because an old name could bring back a lock that another command has
+            // taken over.
             renewed.renewed_ms = renewed.renewed_ms.max(self.holder.read().await.renewed_ms + 1);
             if self
                 .archive
@@ -137,7 +140,7 @@ impl<'a> ArchiveLock<'a> {
             {
                 continue;
             }
-            // The old lock must have lasted until the new one was written.
+            // Confirms the old lock after the new one is written, so that the two overlap without a gap.
             if let Err(error) = self.confirm().await {
                 return error;
             }
@@ -148,7 +151,7 @@ impl<'a> ArchiveLock<'a> {
 }
 
 impl BackupArchive {
-    /// Call this after dropping the future of a `create` or `forget`.
+    /// Deletes this process's locks of the archive. Call it after dropping the future of a `create` or `forget`.
     pub async fn release_own_locks(&self) -> Result<(), Error> {
         for holder in self.lock_holders().await? {
             if is_own_lock(&holder.file()) {
@@ -173,7 +176,8 @@ impl BackupArchive {
             if let Some(alive) = (others.iter()).find(|other| other.machine == own.machine || !first.contains(other)) {
                 return Err(self.held_by(alive));
             }
-            // A lock that is dated in the future never becomes stale by its age.
+            // Stops waiting after `STALE_MS` by our own clock, because a lock that is dated in the future never becomes
+            // stale by its age.
             let Some(other) = others
                 .first()
                 .filter(|_| began.elapsed().as_millis() <= STALE_MS.into())
@@ -195,7 +199,8 @@ impl BackupArchive {
         Ok(())
     }
 
-    /// Deletes stale locks, and then lists again, because their holders may have renewed them meanwhile.
+    /// Fails if another command holds a live lock. Deletes stale locks, and then lists again, because their holders may
+    /// have renewed them meanwhile.
     async fn exclude_others(&self, own: &LockHolder) -> Result<(), Error> {
         let mut ignored = vec![own.clone()];
         loop {

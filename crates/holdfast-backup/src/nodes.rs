@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 
 use crate::error::{failure, is_transient};
 
-/// A node gives up a request after 30 s and answers, so a much longer silence means that it hangs.
+/// How long a backup or restore waits for a node's answer. A node gives up a request after 30 s and answers, so a much
+/// longer silence means that it hangs.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 /// A node that has failed gets no request for this long, unless all have failed.
 const AVOIDED_FOR: Duration = Duration::from_secs(60);
@@ -21,13 +22,15 @@ pub struct ClusterNodes {
     clients: Vec<RestClient>,
     failed_at: Mutex<Vec<Option<Instant>>>,
     turn: AtomicUsize,
-    /// Until then a failure is more likely a wrong address than a restart, and is reported without a backoff.
+    /// Whether any node has answered yet. Before that, a failure is more likely a wrong address than a restart, and is
+    /// reported without a backoff.
     has_answered: AtomicBool,
     on_retry: fn(&Error),
 }
 
 impl ClusterNodes {
-    /// Takes one client without a timeout for each endpoint, and at least one. `on_retry` is told why a backoff begins.
+    /// Creates the set of nodes from one client without a timeout for each endpoint, of which there must be at least
+    /// one. `on_retry` receives the error before each backoff.
     pub fn new(clients: Vec<RestClient>, on_retry: fn(&Error)) -> Self {
         assert!(!clients.is_empty(), "a cluster has an endpoint");
         Self {
@@ -47,7 +50,7 @@ impl ClusterNodes {
         }
     }
 
-    /// Sends a request that is safe to repeat.
+    /// Sends an idempotent request, and retries it at other nodes after transient failures.
     pub(crate) async fn ask<T>(
         &self,
         timeout: Duration,
@@ -65,7 +68,8 @@ impl ClusterNodes {
         }
     }
 
-    /// Like [`Self::ask`], and tries the other nodes if the answer has a gap. They may be on the larger side of a partition.
+    /// Sends a request like [`Self::ask`], and tries the other nodes if the answer is incomplete. They may be on the
+    /// larger side of a network partition.
     pub(crate) async fn ask_for_whole<T>(
         &self,
         request: impl AsyncFn(&RestClient) -> Result<T, Error>,
@@ -89,7 +93,7 @@ impl ClusterNodes {
     }
 }
 
-/// The attempts at one piece of work.
+/// The retry state of one piece of work: the current node, and the number of failures.
 pub(crate) struct NodeAttempts<'a> {
     nodes: &'a ClusterNodes,
     current: usize,
@@ -106,7 +110,8 @@ impl<'a> NodeAttempts<'a> {
         &nodes.clients[self.current]
     }
 
-    /// Waits until a retry is due, or returns the error if none is.
+    /// Records a failed attempt, and sleeps until the next retry is due. Returns the error if it is permanent, or the
+    /// retries are used up.
     pub(crate) async fn back_off(&mut self, error: Error) -> Result<(), Error> {
         if !is_transient(&error) {
             return Err(error);
@@ -125,7 +130,7 @@ impl<'a> NodeAttempts<'a> {
         Ok(())
     }
 
-    /// Long work may fail any number of times, as long as it advances in between.
+    /// Resets the count of failures, so that long work may fail any number of times as long as it advances in between.
     pub(crate) const fn note_progress(&mut self) {
         self.failures = 0;
     }

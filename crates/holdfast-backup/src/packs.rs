@@ -1,5 +1,5 @@
-//! Writes bodies into packs, and reads them back. A pack is a row of sealed blocks of one length, so that a restore can
-//! read any range, and so that a flipped bit costs only the bodies in its block.
+//! Writes bodies into packs, and reads them back. A pack is a file of separately encrypted blocks of one length, so
+//! that a restore can read any range, and so that a flipped bit costs only the bodies in its block.
 
 use std::collections::HashMap;
 use std::ops::{Range, RangeInclusive};
@@ -17,15 +17,18 @@ use crate::store::blocking;
 
 pub(crate) const BLOCK_BYTES: u64 = 16 << 10;
 pub(crate) const SEALED_BLOCK_BYTES: u64 = BLOCK_BYTES + TAG_BYTES as u64;
-/// One put to any S3 store, and little enough to keep a few in memory.
+/// The size of a full pack. It fits into one put to any S3 store, and a few fit into memory.
 const PACK_BYTES_MAX: u64 = 16 << 20;
-/// Reading this much in vain is cheaper than another request.
+/// Largest gap between two wanted ranges of a pack that one read spans, because reading it in vain is cheaper than
+/// another request.
 const GAP_BYTES_MAX: u64 = 256 << 10;
-/// The bounds of one read of a restore. A node waits only 30 s for the next byte, so reads grow only while they are quick.
+/// The smallest and largest size of one read from a pack in a restore. A node waits only 30 s for the next byte, so
+/// reads grow only while they are quick.
 const SPAN_BYTES: RangeInclusive<u64> = (128 << 10)..=(4 << 20);
 const QUICK_READ: Duration = Duration::from_secs(2);
 
-/// Two digits make a folder, because some file systems are slow with a million files in one.
+/// The file name of a pack. The first two digits of its id name a folder, because some file systems are slow with a
+/// million files in one.
 pub(crate) fn pack_file(id: &str) -> String {
     format!("{PACKS}/{}/{id}", id.get(..2).unwrap_or_default())
 }
@@ -57,7 +60,7 @@ impl SoundPacks {
     }
 }
 
-/// The numbers of the blocks that hold these bytes.
+/// The numbers of the blocks of a pack that hold this range of bytes.
 pub(crate) const fn blocks_of(range: &Range<u64>) -> Range<u64> {
     range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES)
 }
@@ -66,7 +69,7 @@ pub(crate) struct PackWriter<'a> {
     archive: &'a BackupArchive,
     progress: &'a WorkProgress,
     id: String,
-    /// The blocks so far, each with room for its tag.
+    /// The blocks of the unfinished pack, each with room for its authentication tag.
     content: Vec<u8>,
     length: u64,
 }
@@ -82,7 +85,8 @@ impl<'a> PackWriter<'a> {
         }
     }
 
-    /// Adds bytes to a part that has these extents so far. They are durable after the next [`Self::flush`].
+    /// Appends bytes of a part to the pack, and records their position in `extents`. They are durable after the next
+    /// [`Self::flush`].
     pub(crate) async fn append(&mut self, mut data: &[u8], extents: &mut Vec<PackExtent>) -> Result<(), Error> {
         while !data.is_empty() {
             let room = BLOCK_BYTES - self.length % BLOCK_BYTES;
@@ -133,14 +137,14 @@ impl<'a> PackWriter<'a> {
     }
 }
 
-/// Consecutive blocks of a pack, opened.
+/// Consecutive blocks of a pack, decrypted.
 pub(crate) struct PackSpan {
     pack: String,
     blocks: Range<u64>,
     content: Bytes,
-    /// The blocks that are missing or do not open.
+    /// The numbers of the blocks that are missing or fail decryption.
     pub(crate) bad_blocks: Vec<u64>,
-    /// What is wrong with those.
+    /// The error that describes the damage of `bad_blocks`.
     pub(crate) damage: Error,
 }
 
@@ -175,12 +179,12 @@ impl PackSpan {
         })
     }
 
-    /// The bytes of a pack that it holds.
+    /// The range of the pack's bytes that this span holds.
     const fn range(&self) -> Range<u64> {
         self.blocks.start * BLOCK_BYTES..self.blocks.end * BLOCK_BYTES
     }
 
-    /// As many of these bytes as it holds, from their beginning.
+    /// The longest prefix of the range `wanted` that this span holds. Fails if it touches a damaged block.
     fn bytes_of(&self, wanted: &Range<u64>) -> Result<Bytes, Error> {
         let Range { start, end } = self.range();
         let held = wanted.start..wanted.end.min(end);
@@ -193,7 +197,7 @@ impl PackSpan {
     }
 }
 
-/// Reads extents that are known in advance. Neighbours in a pack share one request.
+/// Reads ranges of packs that are known in advance. Nearby ranges of one pack share a request.
 pub(crate) struct PackReader<'a> {
     archive: &'a BackupArchive,
     extents: Vec<&'a PackExtent>,

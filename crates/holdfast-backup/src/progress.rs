@@ -9,12 +9,12 @@ pub struct WorkCounts {
     pub expected_versions: u64,
     pub expected_bytes: u64,
     pub versions: u64,
-    /// The bytes that are done, whether they had to be moved or not.
+    /// The bytes of bodies that are done, including those that needed no transfer.
     pub bytes: u64,
-    /// The bodies that a backup has read from the cluster, and their bytes.
+    /// The number of bodies that a backup has read from the cluster. `bytes_read` is their size.
     pub bodies_read: u64,
     pub bytes_read: u64,
-    /// What a backup has added to the archive.
+    /// The bytes that a backup has added to the archive.
     pub bytes_written: u64,
 }
 

@@ -1,7 +1,7 @@
-//! The backup key, and the AES-256-GCM with which it seals the files of an archive.
+//! The backup key, and the AES-256-GCM with which it seals (encrypts and authenticates) the files of an archive.
 //!
 //! **Invariant**: each file has a key of its own, derived from its name, and no name is ever given to other content. So
-//! the number of a block is a safe nonce, and a block that is moved to another place or file does not open.
+//! the number of a block is a safe nonce, and a block that is moved to another place or file fails to decrypt.
 
 use holdfast_s3::encoding::binary::{from_hex, hex};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -18,7 +18,7 @@ impl BackupKey {
         Self(random_bytes())
     }
 
-    /// Reads the line of a key file.
+    /// Parses the backup key from the line of a key file.
     pub fn parse(text: &str) -> Option<Self> {
         from_hex(text.to_ascii_lowercase().strip_prefix(TEXT_PREFIX)?).map(Self)
     }
@@ -27,7 +27,7 @@ impl BackupKey {
         format!("{TEXT_PREFIX}{}", hex(&self.0))
     }
 
-    /// Tells keys apart, and reveals nothing about them.
+    /// A hash that identifies the backup key without revealing it.
     pub(crate) fn fingerprint(&self) -> String {
         hex(&blake3::derive_key("holdfast backup key fingerprint v1", &self.0)[..16])
     }
@@ -42,14 +42,15 @@ impl BackupKey {
 pub(crate) struct FileKey(LessSafeKey);
 
 impl FileKey {
-    /// Seals a block in place. Its last [`TAG_BYTES`] receive the tag.
+    /// Encrypts a block in place. Its last [`TAG_BYTES`] receive the authentication tag.
     pub(crate) fn seal(&self, number: u64, block: &mut [u8]) {
         let (data, tag) = block.split_at_mut(block.len() - TAG_BYTES);
         let sealed = self.0.seal_in_place_separate_tag(nonce(number), Aad::empty(), data);
         tag.copy_from_slice(sealed.expect("a block is far shorter than the limit of GCM").as_ref());
     }
 
-    /// Opens the block that begins at `start` and ends with the buffer, and moves its content to the front.
+    /// Decrypts the block `buffer[start..]`, and moves its content to the front of the buffer. Returns whether it is
+    /// authentic.
     pub(crate) fn open(&self, number: u64, buffer: &mut [u8], start: usize) -> bool {
         (self.0.open_within(nonce(number), Aad::empty(), buffer, start..)).is_ok()
     }
@@ -67,7 +68,7 @@ fn random_bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// 32 hex digits that no other file has.
+/// A random id of 32 hex digits, which no other file of the archive has.
 pub(crate) fn random_id() -> String {
     hex(&random_bytes::<16>())
 }

@@ -16,11 +16,11 @@ use holdfast_client::{Error, ErrorKind, HfUri};
 
 use crate::error::{damaged, failure};
 
-/// Marks a file of a directory while it is written.
+/// The suffix of a file in an archive's directory while it is being written.
 pub(crate) const PARTIAL_SUFFIX: &str = ".partial";
 const IS_MISSING: &str = "is missing";
 
-/// Where an archive is.
+/// The location of an archive: a directory, or a bucket of an S3 store.
 pub enum ArchiveStore {
     Directory(PathBuf),
     Bucket(Box<ArchiveBucket>),
@@ -28,9 +28,9 @@ pub enum ArchiveStore {
 
 pub struct ArchiveBucket {
     s3: S3Client,
-    /// Its key is empty, or ends with a slash.
+    /// The bucket and key prefix of the archive. The prefix is empty, or ends with a slash.
     root: HfUri,
-    /// If set, reads see these versions instead of the current ones.
+    /// The first version of each file. If set, reads use these instead of the current versions.
     pub(crate) first_versions: Option<versions::FirstVersions>,
 }
 
@@ -47,7 +47,8 @@ impl ArchiveStore {
         }))
     }
 
-    /// See [`ArchiveBucket::read_first_versions`]. A directory has no versions.
+    /// Switches reads to the first version of each file: see [`ArchiveBucket::read_first_versions`]. Returns false for
+    /// a directory, which has no versions.
     pub(crate) async fn read_first_versions(&mut self) -> Result<bool, Error> {
         match self {
             Self::Directory(_) => Ok(false),
@@ -120,7 +121,7 @@ impl ArchiveStore {
         Ok(files)
     }
 
-    /// It succeeds, too, if there is no such file.
+    /// Deletes a file of the archive. A missing file is no error.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Error> {
         match self {
             Self::Directory(root) => {
@@ -178,7 +179,7 @@ impl ArchiveBucket {
     }
 }
 
-/// The S3 client's advice is about remotes, but an archive has settings of its own.
+/// Advice for a wrong setting of the archive's store. It replaces the S3 client's advice, which is about remotes.
 const fn archive_advice(setting: RemoteSetting) -> &'static str {
     match setting {
         RemoteSetting::Port => "give the URL of the archive the store's S3 port",
@@ -207,7 +208,7 @@ fn unwritable(path: &Path, error: &io::Error) -> Error {
 }
 
 fn write_file(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
-    // Nothing above the archive is created, because a missing parent may be a disk that is not mounted.
+    // Creates no directory above the archive's root, because a missing parent may be a disk that is not mounted.
     let directories = Vec::from_iter(path.ancestors().skip(1).take_while(|it| it.starts_with(root)));
     for directory in directories.into_iter().rev().filter(|it| !it.is_dir()) {
         match fs::create_dir(directory) {
@@ -229,7 +230,7 @@ fn write_file(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
 fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
-        // Some network file systems cannot sync a directory.
+        // Ignores a refused sync, because some network file systems cannot sync a directory.
         Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
         outcome => outcome,
     }
@@ -255,7 +256,7 @@ fn list_directory(root: &Path, folder: &str, files: &mut Vec<StoredFile>) -> io:
         match fs::metadata(entry.path()) {
             Ok(found) if found.is_dir() => list_directory(root, &name, files)?,
             Ok(found) => files.push((name, found.len())),
-            // Another command has renamed or deleted it meanwhile.
+            // Skips a file that another command has renamed or deleted since it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }

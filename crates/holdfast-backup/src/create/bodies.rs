@@ -16,12 +16,13 @@ use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes, NodeAttempts, unavailable, with
 use crate::packs::PackWriter;
 use crate::progress::WorkProgress;
 
-/// Each holds a pack in memory.
+/// Most concurrent requests for bodies during a backup. Each request holds one pack in memory.
 pub(super) const REQUESTS_AT_ONCE: usize = 4;
 pub(super) const NO_SUCH_BUCKET: &str = "no_such_bucket";
-/// A body counts as unreadable after a node has said so this often.
+/// A body counts as unreadable once nodes have failed this many times to read it.
 const READS_MAX: u8 = 3;
-/// Reading fewer bytes and versions again costs less than a note.
+/// Fewest copied bytes for which a backup writes a note to resume from. Reading fewer bytes and versions again costs
+/// less than the note.
 const NOTED_BYTES_MIN: u64 = 1 << 20;
 const NOTED_VERSIONS_MIN: usize = 100;
 
@@ -42,12 +43,13 @@ pub(super) enum CopiedBody {
 
 struct WantedBody {
     index: usize,
-    /// The version with the parts that have arrived so far.
+    /// The version being copied, with the parts that have arrived so far.
     saved: SavedVersion,
     failures: u8,
 }
 
-/// Only a failure of the cluster is retried here, because the store of the archive has had its retries.
+/// Why copying a body has failed. Only a failure of the cluster is retried here, because the archive's store has had
+/// its own retries.
 enum CopyFailure {
     Cluster(Error),
     Archive(Error),
@@ -63,7 +65,8 @@ impl<'a> BodyCopier<'a> {
         }
     }
 
-    /// Returns one outcome for each version, in order. The packs are durable by then.
+    /// Copies the bodies of these versions into packs, and returns one outcome for each version, in order. The packs
+    /// are durable when it returns.
     pub(super) async fn copy(&self, bucket: &str, versions: &[&PortableVersion]) -> Result<Vec<CopiedBody>, Error> {
         let _permit = self.requests.acquire().await;
         let wanted = |(index, version): (usize, &&PortableVersion)| WantedBody {
@@ -98,7 +101,7 @@ impl<'a> BodyCopier<'a> {
         Ok(copy.outcomes)
     }
 
-    /// Lets the next backup find these bodies, if this one is killed.
+    /// Writes a note that lists the copied bodies, so that the next backup can reuse them if this backup is killed.
     async fn write_note(&self, bucket: &str, outcomes: &[CopiedBody]) -> Result<(), Error> {
         let saved = |outcome: &CopiedBody| match outcome {
             CopiedBody::Saved(saved) => Some((**saved).clone()),
@@ -120,7 +123,7 @@ struct BodyCopy<'a> {
 }
 
 impl BodyCopy<'_> {
-    /// Asks for every body in the queue. Those that need another attempt stay in it.
+    /// Requests all queued bodies from one node. Bodies that need another attempt stay in the queue.
     async fn request(
         &mut self,
         node: &RestClient,
@@ -157,8 +160,9 @@ impl BodyCopy<'_> {
             VersionFrame::Failed(why) => return Ok(CopiedBody::Unreadable(why)),
             _ => return Err(garbled()),
         };
-        // A null version that has been replaced since the listing arrives as its successor. Any other keeps its listed
-        // tags and lock, because its body may have been salvaged from an outdated record.
+        // If a null version was overwritten since the listing, the node sends its successor, which replaces it here.
+        // Any other version keeps its listed tags and lock, because its body may have been salvaged from an outdated
+        // record.
         let is_replaced = version.stamp != saved.version.stamp;
         if is_replaced {
             saved.parts.clear();
@@ -184,7 +188,8 @@ impl BodyCopy<'_> {
         Ok(CopiedBody::Saved(Box::new(saved.clone())))
     }
 
-    /// The inner error is the reason why the node cannot read the part.
+    /// Receives one part into the packs, and verifies its length and hash. The inner error is the reason why the node
+    /// cannot read the part.
     async fn receive_part(
         &mut self,
         frames: &mut VersionStream,

@@ -1,4 +1,5 @@
-//! Backs up one bucket. Each page of its listing becomes a list, and a few pages are under way at once.
+//! Backs up one bucket. Each page of its listing becomes a list file in the archive, and a few pages are saved
+//! concurrently.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -16,15 +17,16 @@ use crate::format::{SavedBucket, SavedVersion, VersionList};
 use crate::lock::is_own_lock;
 use crate::nodes::ClusterNodes;
 
-/// The summary names this many gaps of a bucket, and counts the others.
+/// Most gaps (things that could not be saved) that a backup's summary names for one bucket. Further gaps are only
+/// counted.
 const GAPS_NAMED_MAX: usize = 20;
 
 #[derive(Default)]
 pub(super) struct BucketOutcome {
-    /// `None`: it was deleted meanwhile.
+    /// The saved bucket, or `None` if the bucket was deleted during the backup.
     pub(super) bucket: Option<SavedBucket>,
     pub(super) gaps: Vec<String>,
-    /// Its listing has failed before the end.
+    /// Whether the bucket's listing has failed before its end.
     pub(super) is_cut_short: bool,
 }
 
@@ -97,12 +99,13 @@ struct BucketListing<'a> {
     nodes: &'a ClusterNodes,
     bucket: &'a str,
     earlier: BucketBodies<'a>,
-    /// `None`: the listing has ended.
+    /// The position at which the listing continues, or `None` after its last page.
     after: Option<String>,
-    /// The versions of the last key so far. They wait for its others, so that a restore finds them in one list.
+    /// The versions of the last listed key, held back until its remaining versions arrive, so that a restore finds them
+    /// all in one list.
     held_back: Vec<PortableVersion>,
     gaps: BTreeSet<String>,
-    /// The key that the previous list has left unfinished.
+    /// The key whose versions did not all fit into the previous list.
     split_key: Option<String>,
     is_deleted: bool,
     is_cut_short: bool,
@@ -134,7 +137,8 @@ impl BucketListing<'_> {
                     self.after = end.next;
                 }
                 Err(error) if error.has_code(NO_SUCH_BUCKET) => self.is_deleted = true,
-                // The other buckets may have their homes on nodes that answer.
+                // Records a gap instead of failing the backup, because other buckets may have their homes on nodes that
+                // answer.
                 Err(error) if is_transient(&error) => {
                     let from = versions.last().map(|last| format!(" after {}", last.key));
                     let from = from.unwrap_or_default();

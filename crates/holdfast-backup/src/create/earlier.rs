@@ -1,6 +1,6 @@
-//! Finds the bodies that the archive has already: those of the last backup, and those in the notes of a killed one.
+//! Finds the bodies that the archive has already: those of the last backup, and those in the notes of a killed backup.
 //!
-//! Lists are sorted like the cluster's listing, so only those whose keys overlap the present page are read.
+//! Lists are sorted like the cluster's listing, so only those whose keys overlap the current page are read.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -17,11 +17,11 @@ use crate::packs::SoundPacks;
 
 pub(super) struct EarlierBodies<'a> {
     archive: &'a BackupArchive,
-    /// The cluster's present keys, roles and the like.
+    /// The cluster's current keys, roles and other access settings.
     access: &'a Value,
-    /// Oldest first.
+    /// The archive's earlier backups, oldest first.
     pub(super) backups: Vec<BackupSummary>,
-    /// By bucket.
+    /// The notes of interrupted backups, which list bodies that are copied already, by bucket.
     notes: HashMap<String, Vec<ListAddress>>,
     packs: SoundPacks,
 }
@@ -50,7 +50,8 @@ impl<'a> EarlierBodies<'a> {
 
     pub(super) fn of_bucket(&self, name: &str) -> BucketBodies<'_> {
         let having = || self.backups.iter().rev().filter(|backup| backup.bucket(name).is_some());
-        // Backups with gaps may lack what the last whole one has, and of those the last may lack most.
+        // Reuses bodies from the latest backup with gaps, the largest one with gaps, and the last complete backup. A
+        // backup with gaps may lack what the complete one has, and the latest may lack most.
         let with_gaps = having().take_while(|backup| !backup.is_whole());
         let largest = with_gaps
             .clone()
@@ -77,7 +78,8 @@ impl<'a> EarlierBodies<'a> {
         }
     }
 
-    /// Deletes all notes, but for those of buckets that a later backup may continue.
+    /// Deletes the notes of interrupted backups, except for those of unfinished buckets, which a later backup may
+    /// continue.
     pub(super) async fn delete_notes(&self, is_unfinished: impl Fn(&String) -> bool) -> Result<(), Error> {
         let of_others = self.notes.iter().filter(|(bucket, _)| is_unfinished(bucket));
         let kept = HashSet::<&String>::from_iter(of_others.flat_map(|(_, notes)| notes).map(|it| &it.file));
@@ -87,7 +89,8 @@ impl<'a> EarlierBodies<'a> {
         deletions.buffer_unordered(FILES_AT_ONCE).try_collect().await
     }
 
-    /// A body whose encryption key has been deleted must not live on in new backups.
+    /// Whether a new backup may reuse a saved body. Its packs must be intact, and its encryption key must still exist,
+    /// because a body must not outlive a deleted key in new backups.
     fn can_reuse(&self, saved: &SavedVersion) -> bool {
         if let Some(PortableEncryption::NamedKey { id, .. }) = &saved.version.encryption
             && !has_encryption_key(self.access, id)
@@ -98,13 +101,13 @@ impl<'a> EarlierBodies<'a> {
     }
 }
 
-/// Walks the earlier lists of one bucket, in step with its listing.
+/// Finds the reusable bodies of one bucket, by walking the lists of earlier backups in step with the bucket's listing.
 pub(super) struct BucketBodies<'a> {
     earlier: &'a EarlierBodies<'a>,
-    /// The lists that begin after the last page, by their first keys.
+    /// The earlier lists that begin after the last listed page, sorted by their first keys.
     ahead: VecDeque<&'a ListAddress>,
     begun: Vec<&'a ListAddress>,
-    /// The next page usually begins in the list that was read last.
+    /// The earlier list that was read last. It is cached because the next page usually begins in it.
     loaded: Option<(&'a ListAddress, Vec<SavedVersion>)>,
     /// The stamps of the versions that the cluster could not decrypt when it listed them. Their bodies are not reused
     /// but read from the cluster, and a read that fails becomes a gap.
@@ -112,7 +115,8 @@ pub(super) struct BucketBodies<'a> {
 }
 
 impl BucketBodies<'_> {
-    /// The stored parts of each version that needs no reading. Pages must come in the order of their keys.
+    /// For each version of a page, returns its parts in the archive, or `None` if its body must be read from the
+    /// cluster. Pages must come in key order.
     pub(super) async fn find(&mut self, page: &[PortableVersion]) -> Result<Vec<Option<Vec<SavedPart>>>, Error> {
         let mut found = Vec::from_iter(page.iter().map(|version| version.is_marker.then(Vec::new)));
         let (Some(first), Some(last)) = (page.first(), page.last()) else {
@@ -153,7 +157,7 @@ impl BucketBodies<'_> {
     }
 }
 
-/// What tells the writes of a bucket apart.
+/// The key, version id and stamp, which together identify one write in a bucket.
 pub(super) fn identity(version: &PortableVersion) -> [String; 3] {
     [version.key.clone(), version.id.clone(), version.stamp.clone()]
 }

@@ -1,7 +1,7 @@
 //! Makes a backup: lists every version, reads the bodies that the archive lacks, and writes the summary last.
 //!
-//! **Invariant**: for each key, a backup holds what was acknowledged before it began, or something newer. Otherwise its
-//! summary names the gap (rule M11).
+//! **Invariant**: for each key, a backup holds what was acknowledged before it began, or something newer. Where it
+//! cannot, its summary names the gap (rule M11).
 
 mod bodies;
 mod bucket;
@@ -29,13 +29,13 @@ use earlier::EarlierBodies;
 
 #[derive(Default, Debug)]
 pub struct BackupOptions {
-    /// Empty: all.
+    /// The buckets to back up. An empty list means all buckets.
     pub buckets: Vec<String>,
-    /// Continues an archive whose last backup is of another cluster.
+    /// Whether to continue an archive whose last backup is of another cluster.
     pub is_new_cluster: bool,
-    /// Begins an archive at a place that had one before.
+    /// Whether to begin a new archive at a location whose earlier archive has vanished.
     pub is_new_archive: bool,
-    /// The age of the last whole backup from which the cluster warns.
+    /// The age in seconds of the last complete backup from which the cluster warns.
     pub age_s_max: Option<u64>,
 }
 
@@ -79,7 +79,8 @@ pub async fn create(
                 cut_short.extend(saved.is_cut_short.then_some(&listed.name));
             }
             let last = read_settings(nodes).await?;
-            // If a key was replaced during the backup, the backup may have bodies of the first one.
+            // Prefers the fingerprints from the start of the backup: if an encryption key was replaced meanwhile, the
+            // backup may have bodies of the first key.
             let mut fingerprints = key_fingerprints(last.json());
             fingerprints.extend(key_fingerprints(settings.json()));
             update_settings(&mut summary, last.into_typed());
@@ -100,7 +101,8 @@ pub async fn create(
             changes: Changes::Partial(format!("the backup {} was added, and can be restored", summary.id)),
             ..error
         })?;
-        // A note that stays only delays the deletion of its packs until the next backup.
+        // Ignores a failure to delete the notes, because a leftover note only delays the deletion of its packs until
+        // the next backup.
         let is_left_out = |bucket: &String| summary.is_partial && summary.bucket(bucket).is_none();
         let _ = earlier
             .delete_notes(|bucket| is_left_out(bucket) || cut_short.contains(&bucket))
@@ -121,8 +123,8 @@ pub async fn create(
     Ok(CreatedBackup { summary, warnings })
 }
 
-/// Returns the length of the file. If the lock still exists after the write, every later `forget` sees the summary.
-/// Otherwise one may have deleted our packs, and the summary must not stay.
+/// Writes a backup's summary, and returns its length. If our lock still exists after the write, every later `forget`
+/// sees the summary. If the lock is lost, a `forget` may have deleted our packs, so the summary is removed again.
 async fn write_summary(lock: &ArchiveLock<'_>, summary: &BackupSummary) -> Result<u64, Error> {
     let (archive, file) = (lock.archive(), summary_file(&summary.id));
     lock.confirm().await?;
@@ -134,7 +136,8 @@ async fn write_summary(lock: &ArchiveLock<'_>, summary: &BackupSummary) -> Resul
     Ok(length)
 }
 
-/// An archive that has vanished is more likely a disk that is not mounted, or an attack, than a wish for a new one.
+/// Refuses to begin an archive where one existed before. A vanished archive is more likely a disk that is not mounted,
+/// or an attack, than a wish for a new one.
 async fn require_first_use(archive: &BackupArchive, nodes: &ClusterNodes) -> Result<(), Error> {
     let (why, advice) = if archive.has_deleted_backups {
         (
@@ -153,7 +156,7 @@ async fn require_first_use(archive: &BackupArchive, nodes: &ClusterNodes) -> Res
     ))
 }
 
-/// Returns whether the cluster knew the archive before.
+/// Registers the archive's location with the cluster, unless `dry_run`. Returns whether the cluster knew it before.
 async fn remember(archive: &BackupArchive, nodes: &ClusterNodes, dry_run: bool) -> Result<bool, Error> {
     let request = RememberArchive {
         archive: archive.name.clone(),
@@ -161,7 +164,7 @@ async fn remember(archive: &BackupArchive, nodes: &ClusterNodes, dry_run: bool) 
     };
     let known = nodes.ask(ANSWER_TIMEOUT, async |node| {
         match node.remember_archive(&request).await {
-            // Release 0.3.0 knows only its last backups.
+            // Falls back to the last backups' archives, because release 0.3.0 remembers no others.
             Err(error) if error.has_code("no_such_resource") => {
                 let status = node.last_backup().await?;
                 Ok((status.last.iter().chain(&status.last_whole)).any(|last| last.archive == archive.name))
@@ -190,7 +193,8 @@ fn chosen_buckets<'a>(settings: &'a BackupSettings, options: &BackupOptions) -> 
     Ok(settings.buckets.iter().filter(is_chosen).collect())
 }
 
-/// Otherwise the backups of an empty test cluster would become the latest, and `forget` would delete the real ones.
+/// Refuses an archive whose last backup is of another cluster. Without this, the backups of an empty test cluster could
+/// become the latest, and `forget` would delete the real ones.
 fn require_same_cluster(
     archive: &BackupArchive,
     last: Option<&BackupSummary>,
@@ -220,7 +224,8 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
     }
 }
 
-/// The settings must be newer than the versions, which may need an encryption key or versioning from after the beginning.
+/// Puts the settings that were read after the versions into the summary, because a version may need an encryption key
+/// or versioning that was added during the backup.
 fn update_settings(summary: &mut BackupSummary, settings: BackupSettings) {
     summary.access = settings.access;
     summary.gaps.retain(|gap| !settings.gaps.contains(gap));
@@ -252,7 +257,8 @@ fn update_settings(summary: &mut BackupSummary, settings: BackupSettings) {
     }
 }
 
-/// A backup of chosen buckets is not reported, because it would silence the warning about all others.
+/// Reports the finished backup to the cluster. A backup of chosen buckets only registers its archive, because a report
+/// would silence the warning that the other buckets lack a backup.
 async fn report(
     archive: &BackupArchive,
     nodes: &ClusterNodes,
@@ -270,7 +276,8 @@ async fn report(
         bytes: summary.bytes(),
         age_s_max: options.age_s_max,
     };
-    // A cluster without a write quorum, such as half of a machine, would refuse every retry. Each node is asked once then.
+    // Asks each node only once if it answers `unavailable`, because a cluster without a write quorum, such as half of a
+    // machine, would refuse every retry.
     let reported = nodes.ask_for_whole(
         async |node| match node.report_backup(&report).await {
             Err(error) if error.has_code("unavailable") => Ok(Some(error)),

@@ -1,7 +1,8 @@
-//! Turns one page of a listing into a list, by copying the bodies that the archive lacks.
+//! Turns one page of a listing into a list in the archive, by copying the bodies that the archive lacks.
 //!
-//! **Invariant**: clients write between the listing and the copy. If they have removed the current version of a key, or put
-//! its null version above the others, the key is listed again. Otherwise a key that always had an object could lack one.
+//! **Invariant**: clients write between the listing and the copy. If they have removed the current version of a key, or
+//! put its null version above its other versions, the key is listed again. Without that, the backup could lack an
+//! object for a key that always had one.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,21 +17,22 @@ use crate::archive::new_file;
 use crate::format::{LISTS, SavedPart, SavedVersion, VersionList, version_name};
 use crate::nodes::ANSWER_TIMEOUT;
 
-/// The bodies of one request, unless a single one is longer. A kill loses at most these.
+/// Most bytes of bodies in one request of a backup, unless a single body is longer. A killed backup loses at most
+/// these.
 const REQUEST_BYTES_MAX: u64 = 64 << 20;
-/// A key that changes under each of these listings is a gap.
+/// Most times that a backup lists a key that keeps changing. After that, it records the key as a gap.
 const LISTINGS_MAX: usize = 10;
 
-/// A version, and its parts if the archive has them already.
+/// A listed version, and its parts if the archive has them already.
 type ListedVersion = (PortableVersion, Option<Vec<SavedPart>>);
 
 pub(super) struct ListedPage {
     pub(super) versions: Vec<ListedVersion>,
-    /// The keys that have versions in another list, too.
+    /// The keys of this page whose versions continue in another list.
     pub(super) split_keys: Vec<String>,
 }
 
-/// Returns the list, its file, and its gaps.
+/// Copies the missing bodies of a page, and writes its list. Returns the list, the name of its file, and its gaps.
 pub(super) async fn save_page(
     copier: &BodyCopier<'_>,
     bucket: &str,
@@ -76,7 +78,8 @@ pub(super) async fn save_page(
     Ok((list, file, gaps))
 }
 
-/// Returns the versions that the archive has afterwards, and the keys that must be listed again.
+/// Copies the bodies that the archive lacks. Returns the saved versions, and the keys that changed meanwhile and must
+/// be listed again.
 async fn copy_bodies(
     copier: &BodyCopier<'_>,
     bucket: &str,
@@ -120,7 +123,7 @@ async fn copy_bodies(
     Ok((versions, changed))
 }
 
-/// All versions of a key, and the gaps of their listing.
+/// Lists all versions of one key. Returns them, and the gaps that the cluster has reported in the listing.
 async fn list_key(
     copier: &BodyCopier<'_>,
     bucket: &str,

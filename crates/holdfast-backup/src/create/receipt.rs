@@ -1,4 +1,4 @@
-//! Gathers and writes the receipt of a backup, which has all that release 0.3.0 would refuse in a summary.
+//! Gathers and writes a backup's receipt: a separate file for the fields that release 0.3.0 would refuse in a summary.
 
 use std::collections::HashSet;
 
@@ -32,7 +32,8 @@ impl BackupReceipt {
         Ok(())
     }
 
-    /// The caller holds the lock, and has written `summary`. `earlier` are all other backups.
+    /// Completes and writes the receipt of a backup. The caller holds the archive's lock, and has written `summary`.
+    /// `earlier` are all other backups.
     pub(super) async fn write(
         mut self,
         archive: &BackupArchive,
@@ -42,7 +43,8 @@ impl BackupReceipt {
         let misdated = earlier.iter().filter(|other| other.began_ms >= summary.began_ms);
         self.follows = misdated.map(|other| other.id.clone()).collect();
         let all = || earlier.iter().chain([summary]);
-        // A listing that lacks the new summary, or differs from the first listing, may hide the owner of a list.
+        // Records unreferenced lists as leftovers only if a second listing shows exactly the known summaries. Any other
+        // listing may hide the backup that owns a list.
         let listed = HashSet::<String>::from_iter(archive.files(BACKUPS).await?);
         if listed == all().map(|backup| summary_file(&backup.id)).collect() {
             let named: HashSet<&String> = all().flat_map(BackupSummary::lists).map(|list| &list.file).collect();

@@ -1,5 +1,5 @@
-//! Extends the object lock of the files that a new backup needs. A reused pack would otherwise lose its protection one
-//! retention period after its first backup.
+//! Extends the object lock of the files that a new backup needs. Without this, a reused pack would lose its protection
+//! one retention period after its first backup.
 //!
 //! The date is the one that the store has given the summary, so no clock of ours can lock a file for too long.
 
@@ -13,9 +13,10 @@ use crate::format::{BackupSummary, VersionList};
 use crate::packs::pack_file;
 use crate::store::ArchiveStore;
 
-/// These requests are small, and a terabyte has 65,000 packs.
+/// Most concurrent requests that extend object locks. They are small, and a terabyte has 65,000 packs.
 const REQUESTS_AT_ONCE: usize = 16;
-/// A few refusals must not leave the other files unprotected, but a missing right need not be tried for each file.
+/// The number of refusals after which the backup stops extending object locks. A few must not leave the other files
+/// unprotected, but a missing permission need not be tried for each file.
 const FAILURES_MAX: usize = 64;
 
 pub(super) async fn extend_locks(archive: &BackupArchive, summary: &BackupSummary) -> Result<(), Error> {

@@ -28,16 +28,16 @@ const DELETION_ORDER: [&str; 5] = [RECEIPTS, BACKUPS, NOTES, LISTS, PACKS];
 #[derive(Default, Debug)]
 pub struct ForgetOrder {
     pub ids: Vec<String>,
-    /// The policy that has chosen the ids. `None`: the operator has named them.
+    /// The policy that has chosen the backups to forget, or `None` if the operator has named them.
     pub policy: Option<KeepPolicy>,
-    /// The operator vouches that lists without a summary are leftovers.
+    /// Whether to delete lists that no summary names, because the operator vouches that they are leftovers.
     pub deletes_leftovers: bool,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
 pub struct ForgetOutcome {
     pub freed_bytes: u64,
-    /// The lists that stay although no known backup names them.
+    /// The number of lists that are kept although no known backup names them.
     pub spared_lists: u64,
 }
 
@@ -70,7 +70,7 @@ impl<'a> UnusedFiles<'a> {
     }
 }
 
-/// What the order would free. It takes no lock.
+/// Computes what forgetting these backups would free, without deleting anything or taking the lock.
 pub async fn preview(archive: &BackupArchive, order: &ForgetOrder) -> Result<ForgetOutcome, Error> {
     Ok(find_unused(archive, order).await?.1)
 }
@@ -85,7 +85,8 @@ async fn find_unused(archive: &BackupArchive, order: &ForgetOrder) -> Result<(Ve
         .map(|list| &list.file);
     let leftovers = catalog.backups.iter().flat_map(|backup| &backup.receipt.leftovers);
     let known_lists: HashSet<&String> = named.chain(leftovers).collect();
-    // These are deleted even if the listing lacks them, because their lists are about to go.
+    // Deletes the forgotten backups' summaries and receipts even if the listing lacks them, because their lists are
+    // about to go.
     let forgotten = Vec::from_iter(order.ids.iter().flat_map(|id| [receipt_file(id), summary_file(id)]));
     let mut unused = Vec::from_iter(forgotten.iter().map(|file| (file.clone(), 0)));
     let mut outcome = ForgetOutcome::default();
@@ -101,7 +102,7 @@ async fn find_unused(archive: &BackupArchive, order: &ForgetOrder) -> Result<(Ve
                     continue;
                 }
                 RECEIPTS | BACKUPS => return Err(changed_meanwhile()),
-                // A backup that was killed continues with the packs that its notes name.
+                // Keeps notes and their packs, because a killed backup resumes from them.
                 NOTES => true,
                 LISTS => !order.deletes_leftovers && !known_lists.contains(&file),
                 _ => false,
@@ -118,7 +119,8 @@ async fn find_unused(archive: &BackupArchive, order: &ForgetOrder) -> Result<(Ve
     Ok((unused, outcome))
 }
 
-/// Fails unless the kept backups justify the order.
+/// Returns the files that the kept backups need. Fails if a kept backup is too damaged to justify the deletion, or if
+/// the policy now chooses other backups.
 async fn files_of_kept_backups(
     archive: &BackupArchive,
     catalog: &BackupCatalog,

@@ -18,8 +18,9 @@ pub struct KeepPolicy {
 }
 
 impl KeepPolicy {
-    /// The ids of the backups to forget. `backups` are oldest first. No backup displaces one of other buckets, and one
-    /// with gaps displaces no whole one. All after the last whole one stay, because each may have what the others lack.
+    /// The ids of the backups to forget; `backups` are oldest first. A backup never displaces a backup of other
+    /// buckets, and one with gaps never displaces a complete one. All backups after the last complete one stay, because
+    /// each may have what the rest lack.
     pub fn surplus(self, backups: &[BackupSummary]) -> Vec<String> {
         let mut series = BTreeMap::<_, Vec<&BackupSummary>>::new();
         for backup in backups.iter().rev() {
@@ -39,8 +40,9 @@ impl KeepPolicy {
         ids.filter(|id| !kept.contains(id)).cloned().collect()
     }
 
-    /// If dates contradict the order, some node's clock was wrong, and we cannot tell whose. So we keep what the policy
-    /// needs if the late dates are wrong, if the early ones are, and if all are taken as they stand.
+    /// The ids of the backups that the policy keeps. If their dates contradict their order, some node's clock was
+    /// wrong, and we cannot tell whose. So we keep what the policy needs if the late dates are wrong, if the early ones
+    /// are, and if all are right.
     fn kept<'a>(self, newest_first: &[&'a BackupSummary]) -> Vec<&'a String> {
         let mut by_date = Vec::from_iter(newest_first.iter().map(|backup| (backup.began_ms, &backup.id)));
         let (mut lowered, mut raised) = (by_date.clone(), by_date.clone());
@@ -58,7 +60,7 @@ impl KeepPolicy {
                 kept.extend(periods.take(count).map(|backups| backups[0].1));
             };
             keep_last_of_each(self.daily, |ms| (ms / DAY_MS).to_string());
-            // Weeks begin on Monday, and 1970 began on a Thursday.
+            // Shifts the day by three, because weeks begin on Monday, and 1970 began on a Thursday.
             keep_last_of_each(self.weekly, |ms| ((ms / DAY_MS + 3) / 7).to_string());
             keep_last_of_each(self.monthly, |ms| iso_date(ms)[..7].to_owned());
         }

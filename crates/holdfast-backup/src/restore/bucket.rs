@@ -1,6 +1,7 @@
 //! Cuts the lists of a bucket into requests. Keys are restored concurrently, and the versions of a key oldest first.
 //!
-//! **Invariant**: a request that continues a key begins with the version before, so that the node ranks the others above it.
+//! **Invariant**: a request that continues a key begins with the last version that was sent, so that the node ranks the
+//! new versions above it.
 
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -13,18 +14,19 @@ use crate::error::split_damage;
 use crate::format::{ListAddress, SavedVersion, VersionList};
 
 const REQUESTS_AT_ONCE: usize = 4;
-/// Leaves room in a request for the version before, and for the hidden siblings of the last one.
+/// Most versions in one request of a restore. The limit leaves room for the repeated previous version, and for the
+/// hidden siblings of the last one.
 const REQUEST_VERSIONS_MAX: usize = 500;
-/// Further keys join a request until it has this many bytes.
+/// A request of a restore takes no further keys once its bodies have this many bytes.
 const REQUEST_BYTES_MAX: u64 = 32 << 20;
 const REASONS_MAX: usize = 20;
 
 /// What a restore could not store.
 #[derive(Default, Debug)]
 pub struct UnrestoredVersions {
-    /// A damaged list counts once.
+    /// The number of versions that could not be restored. A damaged list counts as one.
     pub count: usize,
-    /// The first few, each with its cause.
+    /// The first few versions that could not be restored, each with its cause.
     pub reasons: Vec<String>,
 }
 
@@ -47,7 +49,8 @@ pub(super) async fn fill(sender: &VersionSender<'_>, lists: &[ListAddress]) -> R
 }
 
 impl BucketFill<'_> {
-    /// Sends lists of which each shares a key with the next. The last one has that key's oldest versions.
+    /// Restores a chain of lists, each of which shares a key with the next. It goes backwards, because the last list
+    /// has that key's oldest versions.
     async fn send_chain(&self, chain: &[ListAddress]) -> Result<(), Error> {
         let mut before = None::<SavedVersion>;
         for address in chain.iter().rev() {
@@ -71,7 +74,8 @@ impl BucketFill<'_> {
         Ok(())
     }
 
-    /// `before` is the last version that was sent of a key that another list has begun.
+    /// Sends a batch of versions in one or more requests. `before` is the last version that was sent of a key that
+    /// another list has begun.
     async fn send_batch<'v>(
         &self,
         mut batch: &'v [SavedVersion],
@@ -104,7 +108,8 @@ fn has_same_key(a: &SavedVersion, b: &SavedVersion) -> bool {
     a.version.key == b.version.key
 }
 
-/// Cuts between keys. Only a batch of a single key is longer than one request.
+/// Splits versions into batches, cutting only between keys. Only a batch of a single key may be longer than one
+/// request.
 fn batches(versions: &[SavedVersion]) -> Vec<&[SavedVersion]> {
     let (mut batches, mut start, mut end, mut bytes) = (Vec::new(), 0, 0, 0);
     for of_key in versions.chunk_by(has_same_key) {
@@ -119,7 +124,8 @@ fn batches(versions: &[SavedVersion]) -> Vec<&[SavedVersion]> {
     batches
 }
 
-/// Hidden siblings must share a request with the shown version, which follows them.
+/// How many versions of a batch go into the next request. It never ends at a hidden sibling, which must share a request
+/// with the visible version that follows it.
 fn request_length(batch: &[SavedVersion]) -> usize {
     let can_end = |length: &usize| !batch[length - 1].version.is_hidden_sibling;
     (REQUEST_VERSIONS_MAX..batch.len()).find(can_end).unwrap_or(batch.len())

@@ -23,7 +23,7 @@ use crate::progress::WorkProgress;
 pub use bucket::UnrestoredVersions;
 pub use namesakes::NamesakeWarnings;
 
-/// Each key is a change of the registry, so thousands take minutes.
+/// The timeout for restoring keys and roles. Each key is a change of the registry, so thousands take minutes.
 const ACCESS_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Which backup to restore. Without an id, it is the last one that has ended by `at_ms` and has the buckets.
@@ -31,14 +31,15 @@ const ACCESS_TIMEOUT: Duration = Duration::from_secs(3_600);
 pub struct BackupChoice {
     pub id: Option<String>,
     pub at_ms: Option<u64>,
-    /// Empty: everything.
+    /// The buckets to restore. An empty list means everything.
     pub buckets: Vec<String>,
 }
 
 impl BackupChoice {
     pub fn among<'a>(&self, catalog: &'a BackupCatalog) -> Result<&'a BackupSummary, Error> {
         let fitting = (self.candidates(catalog)).filter(|it| self.buckets.iter().all(|name| it.bucket(name).is_some()));
-        // A backup of chosen buckets stands for everything only if there is no other. Of equals, this takes the last.
+        // For a full restore, prefers a backup of all buckets to one of chosen buckets. Among equals, this picks the
+        // latest.
         let found = fitting.max_by_key(|backup| !backup.is_partial || !self.buckets.is_empty());
         found.ok_or_else(|| {
             let mut message = "the archive has no readable backup".to_owned();
@@ -70,7 +71,7 @@ impl BackupChoice {
         warnings.into_values().chain(namesakes.into_values()).collect()
     }
 
-    /// Oldest first.
+    /// The backups that match the chosen id and time, oldest first.
     fn candidates<'a>(&self, catalog: &'a BackupCatalog) -> impl Iterator<Item = &'a BackupSummary> {
         catalog.backups.iter().filter(|backup| {
             self.id.as_ref().is_none_or(|id| *id == backup.id)
@@ -110,7 +111,7 @@ impl BackupRestore<'_> {
             only_encryption_keys: only_for.is_some(),
             dry_run,
         };
-        // The long timeout must not be spent on a node that hangs from the start.
+        // Sends a quick request first, so that the long timeout is not spent on a node that hangs from the start.
         (self.nodes.ask(ANSWER_TIMEOUT, async |node| node.last_backup().await)).await?;
         let answer = (self.nodes).ask(ACCESS_TIMEOUT, async |node| node.restore_access(&request).await);
         let mut outcome = answer.await?.into_typed();
@@ -120,7 +121,8 @@ impl BackupRestore<'_> {
         Ok(outcome)
     }
 
-    /// Creates the bucket, or finds its restore begun or finished. A finished one gets the configurations in `activate`.
+    /// Starts a bucket's restore by creating the bucket, or finds the restore already begun or finished. In a finished
+    /// one, it turns on the configurations in `activate`.
     pub async fn start(
         &self,
         target: RestoreTarget<'_>,
@@ -139,7 +141,7 @@ impl BackupRestore<'_> {
         Ok(answer.await?.into_typed())
     }
 
-    /// Tells the progress how much these buckets have.
+    /// Sets the expected totals of the progress to the versions and bytes of these buckets.
     pub fn expect(&self, targets: &[RestoreTarget<'_>]) {
         self.progress.update(|counts| {
             counts.expected_versions = targets.iter().map(|target| target.saved.versions).sum();
@@ -147,7 +149,7 @@ impl BackupRestore<'_> {
         });
     }
 
-    /// Stores the versions of a bucket that has been started, and opens it unless some are missing.
+    /// Stores the versions of a bucket whose restore has been started, and opens it to clients unless some are missing.
     pub async fn fill(
         &self,
         target: RestoreTarget<'_>,
@@ -170,7 +172,7 @@ impl BackupRestore<'_> {
     }
 }
 
-/// Opens a bucket whose restore has not stored all versions.
+/// Gives up a bucket's restore, and opens the bucket to clients although versions are missing.
 pub async fn abandon(nodes: &ClusterNodes, bucket: &str) -> Result<RestoredBucket, Error> {
     finish(nodes, bucket, true).await
 }

@@ -1,6 +1,7 @@
-//! Finds who would get a restored bucket's objects only because it has a name that the bucket's settings use (rule I4).
+//! Finds namesakes: users, keys, webhooks and remotes that would get a restored bucket's objects only because they have
+//! a name that the bucket's settings use (rule I4).
 //!
-//! Owners, policies and ACLs name users and keys, and rules name webhooks and remotes. The cluster's present settings
+//! Owners, policies and ACLs name users and keys, and rules name webhooks and remotes. The cluster's current settings
 //! are read in the form that a backup stores, so archives of all releases can be compared with them.
 //!
 //! **Weak**: a tenant that only its keys imply has no other identity. It counts as a namesake once it has none of the
@@ -23,18 +24,20 @@ use crate::error::split_damage;
 use crate::format::{SavedBucket, VersionList, key_fingerprints, names_key};
 use crate::nodes::ANSWER_TIMEOUT;
 
-/// One warning for each namesake.
+/// One warning for each user, key or destination in the cluster that shares only its name with one in the backup.
 #[derive(Default)]
 pub struct NamesakeWarnings {
     /// The users, keys, webhooks and remotes that would get restored objects or their events.
     pub receivers: Vec<String>,
-    /// The encryption keys under which erased objects may return.
+    /// Warnings about encryption keys that may differ from the backup's, so that a restore could bring erased objects
+    /// back.
     pub encryption_keys: Vec<String>,
 }
 
 impl BackupRestore<'_> {
-    /// Compares the backup with the cluster. `previews` are the answers of dry runs of [`Self::start`], and `activate` has
-    /// the kinds of configurations that are to be turned on.
+    /// Finds users, keys and destinations in the cluster that share only their names with the backup's. `previews` are
+    /// the answers of dry runs of [`Self::start`], and `activate` has the kinds of configurations that are to be turned
+    /// on.
     pub async fn namesakes(
         &self,
         previews: &[(RestoreTarget<'_>, RestoredBucket)],
@@ -75,7 +78,8 @@ impl BackupRestore<'_> {
         Ok(warnings)
     }
 
-    /// The owners and grantees in the ACLs of a bucket's versions. A damaged list is left to the restore, which names it.
+    /// The owners and grantees in the ACLs of a bucket's versions. Damaged lists are skipped, because the restore
+    /// reports them.
     async fn clients_of_objects(&self, bucket: &SavedBucket) -> Result<BTreeSet<String>, Error> {
         let (ownership, mut named) = (bucket.definition["object_ownership"].as_str(), BTreeSet::new());
         if matches!(ownership, None | Some("bucket_owner_enforced")) {
@@ -95,8 +99,8 @@ impl BackupRestore<'_> {
     }
 }
 
-/// The names of the users and keys here that cannot be shown to be those of the backup. A user is recognised by the
-/// time of its creation or by one of its keys, and a key by the time of its creation or by its secret.
+/// The names of the cluster's users and keys that cannot be shown to be those of the backup. A user is recognised by
+/// the time of its creation or by one of its keys, and a key by the time of its creation or by its secret.
 fn strangers(saved: &Value, here: &Value) -> BTreeSet<String> {
     let (mut all, mut known) = (BTreeSet::new(), BTreeSet::new());
     for (name, user) in live_entries(&here["identities"]["users"]) {
@@ -115,7 +119,7 @@ fn strangers(saved: &Value, here: &Value) -> BTreeSet<String> {
     all.difference(&known).map(|name| (*name).to_owned()).collect()
 }
 
-/// Null marks a deleted entry.
+/// The entries of a table of settings, without the deleted ones, which are null.
 fn live_entries(table: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let entries = table.as_object().into_iter().flatten();
     entries.filter_map(|(name, entry)| (!entry.is_null()).then_some((name.as_str(), entry)))
@@ -143,8 +147,8 @@ fn recognised_owner<'a>(saved: &'a SavedBucket, access: &Value, here: &BackupSet
     (owns_original && !has_row(access) && !has_row(&here.access)).then_some(owner)
 }
 
-/// Warns of each encryption key of the bucket's versions that exists here, but cannot be shown to be the backup's. The
-/// cluster itself warns of a key that is deleted and has no successor.
+/// Warns of each encryption key of the bucket's versions that exists in the cluster, but cannot be shown to be the
+/// backup's. The cluster itself warns of a key that is deleted and has no successor.
 fn encryption_key_warnings(
     target: RestoreTarget<'_>,
     here: &Value,
@@ -168,7 +172,8 @@ fn encryption_key_warnings(
     warnings
 }
 
-/// Where a configuration of this kind sends data: the table of the backup's settings, the noun for people, and the name.
+/// The webhooks or the remote to which a bucket's configuration sends data. Each comes as its table in the backup's
+/// settings, a noun for messages, and its name.
 fn destinations(definition: &Value, kind: &str) -> BTreeSet<(&'static str, &'static str, String)> {
     let known = [NOTIFICATION, REPLICATION].into_iter().find(|known| known.name == kind);
     let document = known.zip(definition["configurations"][kind].as_str());

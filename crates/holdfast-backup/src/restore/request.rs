@@ -21,7 +21,7 @@ use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes, unavailable, within};
 use crate::packs::PackReader;
 use crate::progress::WorkProgress;
 
-/// Small frames are gathered into pieces of about this length, and longer data are not copied.
+/// A restore gathers small frames into writes of about this length. Longer data is sent without a copy.
 const PIECE_BYTES: usize = 128 << 10;
 const PIECES_QUEUED_MAX: usize = 2;
 
@@ -30,28 +30,29 @@ pub(super) struct VersionSender<'a> {
     pub(super) nodes: &'a ClusterNodes,
     pub(super) progress: &'a WorkProgress,
     pub(super) bucket: &'a str,
-    /// An earlier restore may have stored some of the versions.
+    /// Whether this restore continues an earlier one, which may have stored some of the versions.
     pub(super) is_continued: bool,
 }
 
 struct OfferedVersion<'a> {
     saved: &'a SavedVersion,
-    /// The first part to send. `None`: the version goes without its body.
+    /// The index of the first part to send, or `None` to offer the version without its body.
     first_part: Option<usize>,
-    /// Why it cannot be restored.
+    /// Why the version cannot be restored, if it cannot.
     failure: Option<String>,
-    /// How many of its bytes the progress has counted. `None`: another request counts it.
+    /// How many of the version's bytes the progress has counted, or `None` if another request counts this version.
     counted_bytes: Option<u64>,
 }
 
-/// Why a stream was not sent to its end.
+/// Why a stream of versions was not sent to its end: a failure of the cluster, or of the archive.
 enum SendFailure {
     Cluster(Error),
     Archive(Error),
 }
 
 impl VersionSender<'_> {
-    /// The version at `repeated` is stored already. Returns a reason for each version that cannot be restored.
+    /// Sends versions until each is stored or has failed for good, and returns a reason for each failure. The version
+    /// at the index `repeated` is stored already.
     pub(super) async fn send(&self, versions: &[&SavedVersion], repeated: Option<usize>) -> Result<Vec<String>, Error> {
         let mut offers = Vec::from_iter(versions.iter().enumerate().map(|(index, saved)| OfferedVersion {
             saved,
@@ -81,7 +82,8 @@ impl VersionSender<'_> {
         Ok(reasons)
     }
 
-    /// Keeps the offers that must be repeated. Returns the cause, if a node has failed to store one.
+    /// Applies the node's receipts, and keeps only the versions that must be offered again. Returns the cause if the
+    /// node has failed to store one.
     fn settle(
         &self,
         offers: &mut Vec<OfferedVersion<'_>>,
@@ -92,7 +94,8 @@ impl VersionSender<'_> {
         for (offer, receipt) in offers.iter_mut().zip(receipts) {
             let (saved, sent_from) = (offer.saved, offer.first_part.take());
             match receipt {
-                // The node may have had the version, although the archive cannot read it.
+                // Clears an earlier failure, because the node may have had the version although the archive cannot read
+                // it.
                 VersionReceipt::Stored | VersionReceipt::Present => offer.failure = None,
                 _ if offer.failure.is_some() => {}
                 VersionReceipt::Refused { why } => offer.failure = Some(why),
@@ -125,7 +128,7 @@ impl VersionSender<'_> {
         failure
     }
 
-    /// Counts bytes that were sent, but never more than the version has.
+    /// Adds sent bytes to the progress, but never more than the version has.
     fn count(&self, offer: &mut OfferedVersion<'_>, bytes: u64) {
         if let Some(counted) = &mut offer.counted_bytes {
             let more = bytes.min(offer.saved.version.size - *counted);
@@ -146,7 +149,8 @@ impl VersionSender<'_> {
             receipts = &mut answer => receipts.map_err(retry_if_stalled),
             written = self.write_frames(offers, FrameSink { pieces, buffer: BytesMut::new() }) => {
                 written?;
-                // The node may still have to commit all the versions.
+                // Waits longer for the answer after the last frame, because the node may still have to commit all the
+                // versions.
                 within(4 * ANSWER_TIMEOUT, answer).await
             }
         };
@@ -197,7 +201,8 @@ impl VersionSender<'_> {
     }
 }
 
-/// A node ends a request whose body pauses, as it does while the store of the archive is away.
+/// Makes the error of a stalled request retryable. A node ends a request whose body pauses, which happens while the
+/// archive's store is unreachable.
 fn retry_if_stalled(error: Error) -> Error {
     if !error.has_code("bad_request") && !error.has_code("stalled") {
         return error;
@@ -211,7 +216,7 @@ impl<'a> OfferedVersion<'a> {
     }
 }
 
-/// The body of a request.
+/// Encodes frames into the body of a restore's request.
 struct FrameSink {
     pieces: mpsc::Sender<Bytes>,
     buffer: BytesMut,
@@ -239,7 +244,8 @@ impl FrameSink {
 
     async fn send_piece(&self, piece: Bytes) -> Result<(), SendFailure> {
         let sent = async {
-            // The request has ended, and its outcome says why. The caller drops this future when it has that.
+            // Waits for ever if the request has ended, because its outcome has the real error. The caller drops this
+            // future once it has that outcome.
             if self.pieces.send(piece).await.is_err() {
                 std::future::pending::<()>().await;
             }

@@ -1,5 +1,5 @@
-//! Restores what a backup's receipt has: the audit log and the erasure codes. What the cluster refuses becomes a warning,
-//! because it must not keep the objects from returning.
+//! Restores the settings in a backup's receipt: the audit log and the erasure codes. What the cluster refuses becomes a
+//! warning, because it must not prevent the restore of the objects.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use super::{BackupRestore, RestoreTarget};
 use crate::format::{NO_CODE, SavedAudit, SavedCode};
 use crate::nodes::ANSWER_TIMEOUT;
 
-/// An empty bucket converts in seconds, unless a member is down. After this time its objects are converted later.
+/// How long a restore waits for a bucket to switch to its erasure code. An empty bucket converts in seconds, unless a
+/// member is down. After this time the restore continues, and the objects are converted later.
 const CONVERSION_WAIT_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const AUDIT_LOG: &str = "audit log";
@@ -36,7 +37,8 @@ impl BackupRestore<'_> {
         }
     }
 
-    /// The target stays off, like all that sends data elsewhere (rule M9).
+    /// Turns the audit log on as in the backup. Its delivery to a bucket or webhook stays off, like everything that
+    /// sends data elsewhere (rule M9).
     async fn add_audit(&self, saved: &SavedAudit, outcome: &mut RestoredAccess, dry_run: bool) -> Result<(), Error> {
         let here = (self.nodes.ask(ANSWER_TIMEOUT, async |node| node.audit_status().await)).await?;
         let was_set = here.since.is_some();
@@ -68,10 +70,11 @@ impl BackupRestore<'_> {
         Ok(())
     }
 
-    /// Only an empty cluster without a default gets it, because it would convert buckets that are not ours.
+    /// Restores the default erasure code, but only in an empty cluster without a default, because it would also convert
+    /// buckets that are not from the backup.
     async fn add_default_code(&self, code: &str, outcome: &mut RestoredAccess, dry_run: bool) -> Result<(), Error> {
         let layout = self.layout().await?;
-        // The layout also lists the cluster's internal buckets, such as that of the audit log.
+        // Ignores the cluster's internal buckets, such as that of the audit log, which the layout also lists.
         let is_empty = layout.buckets.iter().all(|bucket| bucket.name.starts_with('_'));
         if layout.default_erasure == NO_CODE && is_empty {
             let change = ChangeRequest {
@@ -84,7 +87,7 @@ impl BackupRestore<'_> {
         Ok(())
     }
 
-    /// Gives a bucket that has been started its code, so that its objects need no conversion. Returns warnings.
+    /// Gives a bucket its erasure code before it is filled, so that its objects need no conversion. Returns warnings.
     pub async fn add_code(&self, target: RestoreTarget<'_>) -> Vec<String> {
         let (name, Some(saved)) = (target.name, self.backup.receipt.codes.get(&target.saved.name)) else {
             return Vec::new();
@@ -116,7 +119,8 @@ impl BackupRestore<'_> {
         }
     }
 
-    /// Returns the warnings of the preview.
+    /// Applies a layout change unless `dry_run`, and waits a while for it to finish. Returns the warnings of its
+    /// preview.
     async fn change_layout(&self, change: &ChangeRequest, dry_run: bool) -> Result<Vec<String>, Error> {
         let changed = self.nodes.ask(ANSWER_TIMEOUT, async |node| {
             let (previewed, began) = (node.preview_layout_change(change).await?, Instant::now());
@@ -141,7 +145,7 @@ impl BackupRestore<'_> {
 }
 
 impl SavedAudit {
-    /// The command that sets these options.
+    /// The `holdfast audit enable` command that sets these options of the audit log.
     fn command(&self) -> String {
         let mut command = "holdfast audit enable".to_owned();
         command.extend(self.keep_days.map(|days| format!(" --keep {days}d")));

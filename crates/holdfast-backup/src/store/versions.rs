@@ -12,10 +12,10 @@ use super::ArchiveBucket;
 use crate::error::failure;
 use crate::format::{BACKUPS, LISTS, PACKS, RECEIPTS};
 
-/// AWS serves an object of these classes only after a `RestoreObject`, which takes hours.
+/// The storage classes whose objects AWS serves only after a `RestoreObject`, which takes hours.
 const COLD_CLASSES: [&str; 2] = ["GLACIER", "DEEP_ARCHIVE"];
 
-/// The version id and the length of each file, by its name.
+/// The id and length of the first version of each file of the archive, by the file's name.
 pub(super) type FirstVersions = BTreeMap<String, (String, u64)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl ArchiveBucket {
         Ok(true)
     }
 
-    /// The number of packs in each storage class that cannot be read at once.
+    /// Counts the packs in each cold storage class, which cannot be read at once.
     pub(crate) async fn cold_packs(&self) -> Result<BTreeMap<&'static str, u64>, Error> {
         let listing = (self.first_versions.as_ref()).map_or(Listing::Objects, |_| Listing::Versions);
         let mut counts = BTreeMap::new();
@@ -62,7 +62,8 @@ impl ArchiveBucket {
         self.s3.object_retention(&self.uri(name)).await
     }
 
-    /// Succeeds if the file is afterwards locked at least as long and as strictly as `wanted`.
+    /// Extends a file's object lock. Succeeds if the file is afterwards locked at least as long and as strictly as
+    /// `wanted`.
     pub(crate) async fn extend_retention(&self, name: &str, wanted: LockRetention) -> Result<(), Error> {
         let Err(refusal) = self.s3.put_object_retention(&self.uri(name), wanted).await else {
             return Ok(());
