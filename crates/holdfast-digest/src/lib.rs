@@ -103,13 +103,13 @@ impl BodyHasher {
         }
     }
 
-    /// Returns MD5 and SHA-256.
+    /// Returns the body's MD5, and its SHA-256 if that was wanted.
     #[must_use]
     pub fn finish(self) -> ([u8; 16], Option<[u8; 32]>) {
         match self.0 {
             Method::Separate(md5, sha256) => (md5.finalize().into(), sha256.map(BodySha256::finish)),
             Method::Stitched(both) => {
-                // The two paddings differ in the byte order of the length.
+                // Pads once for each hash, because MD5 and SHA-256 write the length in different byte orders.
                 let md5 = both.padded(u64::to_le_bytes).md5.map(u32::to_le_bytes);
                 let sha256 = both.padded(u64::to_be_bytes).sha256.map(u32::to_be_bytes);
                 (joined(&md5), Some(joined(&sha256)))
@@ -126,7 +126,7 @@ fn joined<const BYTES: usize>(words: &[[u8; 4]]) -> [u8; BYTES] {
 struct Stitched {
     compress: Compress,
     state: State,
-    /// The bytes after the last whole block.
+    /// The input after the last whole block of 64 bytes, which is not hashed yet.
     tail: Block,
     bytes: u64,
 }

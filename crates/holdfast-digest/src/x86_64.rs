@@ -34,7 +34,7 @@ const SHA256_ROOTS: [u32; 64] = [
     0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
 ];
 
-/// The compression function, if this processor can run it.
+/// The combined compression function of MD5 and SHA-256, if this processor has the instructions for it.
 pub(crate) fn detect() -> Option<Compress> {
     let is_supported = is_x86_feature_detected!("sha") && is_x86_feature_detected!("sse4.1");
     // SAFETY: the function is handed out only if the processor has the features that it needs.
@@ -44,13 +44,14 @@ pub(crate) fn detect() -> Option<Compress> {
 #[target_feature(enable = "sha,sse4.1")]
 fn compress(state: &mut State, blocks: &[Block]) {
     let [a, b, c, d, e, f, g, h] = state.sha256;
-    // The SHA instructions take the state in this order.
+    // Arranges the SHA-256 state in the word order that the SHA instructions expect.
     let mut sha = [vector([f, e, b, a]), vector([h, g, d, c])];
     let mut md5 = state.md5;
     for block in blocks {
         let (md5_before, sha_before) = (md5, sha);
         let mut schedule = [vector([0; 4]); 4];
-        // The compiler does not unroll a loop of this size, and every index must be a constant.
+        // Unrolls the 16 groups by a macro, because the compiler does not unroll a loop of this size, and every index
+        // must be a constant.
         macro_rules! groups {
             ($($group:literal)*) => {$(
                 sha256_rounds::<$group>(&mut sha, &mut schedule, block);
@@ -109,7 +110,8 @@ fn sha256_rounds<const GROUP: usize>([abef, cdgh]: &mut [__m128i; 2], schedule: 
     unsafe { asm!("/* {} */", inout(xmm_reg) * abef, options(nostack, preserves_flags)) };
 }
 
-/// Returns `value`. The compiler cannot see that, so it keeps the order of the operations around.
+/// An optimisation barrier that returns `value`. The compiler cannot see through it, and so keeps the order of the
+/// surrounding operations.
 #[inline(always)]
 fn opaque(mut value: u32) -> u32 {
     // SAFETY: the template holds no instruction.

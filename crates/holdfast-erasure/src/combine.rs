@@ -1,8 +1,8 @@
-//! Sums of blocks, each times a factor: the one loop that encodes and rebuilds.
+//! Computes linear combinations of blocks over GF(2⁸): the one loop that encodes and rebuilds.
 //!
-//! A product is looked up by the two halves of a byte, in tables of 16 entries. A vector instruction does
-//! 16 to 64 such lookups at once (Plank, Greenan and Miller, "Screaming Fast Galois Field Arithmetic Using
-//! Intel SIMD Instructions", FAST 2013).
+//! A product is looked up by the two halves of a byte, in tables of 16 entries. A vector instruction does 16 to 64 such
+//! lookups at once (Plank, Greenan and Miller, "Screaming Fast Galois Field Arithmetic Using Intel SIMD Instructions",
+//! FAST 2013).
 
 use fearless_simd::prelude::{Simd, SimdBase};
 use fearless_simd::{Level, dispatch, u8x16, u8x64};
@@ -10,13 +10,14 @@ use fearless_simd::{Level, dispatch, u8x16, u8x64};
 use crate::field::multiply;
 
 const VECTOR_BYTES: usize = 64;
-/// Bytes of one turn of the loop. Several vectors share the loads of the tables and the checks of bounds.
+/// Bytes that one iteration of the coding loop handles. Several vectors share the loads of the tables and the bounds
+/// checks.
 const STEP_BYTES: usize = 4 * VECTOR_BYTES;
 
-/// The products of one factor with the lower and the upper half of a byte.
+/// Lookup tables for multiplying by one factor: one for the lower four bits of a byte, and one for the upper.
 struct Products([[u8; 16]; 2]);
 
-/// The factors of one sum.
+/// The factors of one linear combination of blocks, as lookup tables.
 pub(crate) struct Combination(Vec<Products>);
 
 impl Combination {
@@ -26,7 +27,8 @@ impl Combination {
         Self(factors.iter().map(products).collect())
     }
 
-    /// Overwrites `sum`. There is an input for each factor, and one that is shorter counts as padded with zeros.
+    /// Overwrites `sum` with the linear combination of `inputs`, one for each factor. A shorter input counts as padded
+    /// with zeros.
     pub(crate) fn apply(&self, inputs: &[&[u8]], sum: &mut [u8]) {
         self.apply_at(Level::new(), inputs, sum);
     }
@@ -47,7 +49,7 @@ impl Combination {
     }
 }
 
-/// No input is shorter than the sum.
+/// Overwrites `sum` with the sum of each input times its factor. No input may be shorter than `sum`.
 #[expect(
     clippy::inline_always,
     reason = "only inlined code gets the instructions that were chosen at run time"

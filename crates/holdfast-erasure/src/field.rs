@@ -3,7 +3,8 @@
 
 use holdfast_core::types::erasure::Code;
 
-/// The powers of 2, twice in a row so that a sum of two logarithms needs no remainder, and their logarithms.
+/// The power and logarithm tables of GF(2⁸) to the base 2. The powers are stored twice in a row, so that a sum of two
+/// logarithms needs no remainder.
 const TABLES: ([u8; 510], [u8; 256]) = {
     let (mut powers, mut logarithms) = ([0; 510], [0; 256]);
     let (mut exponent, mut power) = (0, 1_u16);
@@ -29,12 +30,12 @@ pub(crate) fn multiply(a: u8, b: u8) -> u8 {
     POWERS[logarithm(a) + logarithm(b)]
 }
 
-/// Zero has no inverse, and is never passed.
+/// The multiplicative inverse in GF(2⁸). Zero has none, and is never passed.
 fn inverse(a: u8) -> u8 {
     POWERS[255 - logarithm(a)]
 }
 
-/// The factor of each data fragment in the fragment with this index.
+/// The row of the encoding matrix for the fragment `index`: the factor of each data fragment in it.
 pub(crate) fn row(code: Code, index: u8) -> Vec<u8> {
     let factor = |data: u8| {
         if index < code.k() {
@@ -46,8 +47,8 @@ pub(crate) fn row(code: Code, index: u8) -> Vec<u8> {
     (0..code.k()).map(factor).collect()
 }
 
-/// For each data fragment, the factors by which it follows from the fragments with these indexes. `None`:
-/// they are not k different fragments of the code.
+/// The decoding matrix: for each data fragment, the factors that compute it from the fragments in `indexes`. Returns
+/// `None` unless those are k different fragments of the code.
 pub(crate) fn decoding_rows(code: Code, indexes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let k = usize::from(code.k());
     if indexes.len() != k || indexes.iter().any(|index| *index >= code.width()) {

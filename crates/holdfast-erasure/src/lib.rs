@@ -22,7 +22,7 @@ pub fn run(job: &CodingJob) -> CodingResult {
     run_in(job, &allocate_zeroed)
 }
 
-/// Like [`run`], with the caller's memory for the results.
+/// Carries out a coding job like [`run`], but allocates the results with the caller's `allocate`.
 #[must_use]
 pub fn run_in(job: &CodingJob, allocate: &dyn Fn(usize) -> Box<dyn Buffer>) -> CodingResult {
     carry_out(job, allocate, &mut |_| {})

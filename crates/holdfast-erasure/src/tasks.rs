@@ -1,6 +1,6 @@
-//! Encodes a chunk, and puts a range of one together (rule E4).
+//! Encodes a chunk into fragments, and assembles a range of a chunk from fragments (rule E4).
 //!
-//! Both go block by block, so that a block is computed, tested and summed while it is in the processor's cache.
+//! Both go block by block, so that a block is computed, tested and checksummed while it is in the processor's cache.
 //! `None` means that a check has failed, or that the job contradicts itself: its slices came from the network.
 
 use std::ops::Range;
@@ -13,9 +13,9 @@ use holdfast_core::types::planted::Planted;
 use crate::combine::Combination;
 use crate::field::{decoding_rows, row};
 
-/// Memory for a result.
+/// Memory for the result of a coding job.
 pub trait Buffer {
-    /// Exactly as many bytes as were asked for, with any contents.
+    /// The buffer's bytes: exactly as many as were requested, with arbitrary contents.
     fn bytes_mut(&mut self) -> &mut [u8];
 
     fn into_bytes(self: Box<Self>) -> Bytes;
@@ -35,7 +35,7 @@ pub(crate) struct Coder<'a> {
     pub(crate) stripe: Stripe,
     pub(crate) planted: Option<Planted>,
     pub(crate) allocate: &'a dyn Fn(usize) -> Box<dyn Buffer>,
-    /// Sees every block that was computed, before its check.
+    /// A hook that sees every computed block before its check, so that tests can corrupt it.
     pub(crate) on_computed: &'a mut dyn FnMut(&mut [u8]),
 }
 
@@ -50,8 +50,8 @@ const fn offsets(range: &Range<u32>) -> Range<usize> {
 /// A parity fragment that is being computed.
 struct Parity {
     encode: Combination,
-    /// Gives the first data fragment from this parity and the other data. That fragment is the longest, so it
-    /// depends on every byte of the parity.
+    /// The combination that verifies new parity, by rebuilding the first data fragment from it and the other data. That
+    /// fragment is the longest, so it depends on every byte of the parity.
     test: Combination,
     buffer: Box<dyn Buffer>,
     checksums: Vec<u64>,
@@ -151,7 +151,7 @@ impl Coder<'_> {
             .get(offsets(&(range.start.checked_sub(slice.from)?..end - slice.from)))
     }
 
-    /// Computes the bytes of a data fragment at the offsets `wanted`.
+    /// Rebuilds the range `wanted` of a missing data fragment from other fragments, and verifies each block's checksum.
     fn rebuild(
         &mut self,
         index: u8,
@@ -169,7 +169,7 @@ impl Coder<'_> {
             let inputs: Vec<&[u8]> = inputs.collect::<Option<_>>()?;
             let part = offsets(&(wanted.start.max(from) - from..wanted.end.min(block.end) - from));
             let output = output.split_off_mut(..part.len())?;
-            // Only a whole block can be checked.
+            // Rebuilds the whole block even if only a part is wanted, because checksums cover whole blocks.
             let is_whole = part.len() == block.len();
             whole_block.resize(if is_whole { 0 } else { block.len() }, 0);
             let rebuilt = if is_whole { &mut *output } else { &mut whole_block };

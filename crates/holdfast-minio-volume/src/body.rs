@@ -20,7 +20,7 @@ const HASH_BYTES: usize = 32;
 /// How much of a plain file is read at once.
 const PLAIN_BLOCK_BYTES: u64 = 1 << 20;
 
-/// MinIO's key is the hash of the first 100 decimals of π, under a key of zeros.
+/// The key of MinIO's HighwayHash checksums: the hash of the first 100 decimals of π, under a key of zeros.
 static HASH_KEY: LazyLock<Key> = LazyLock::new(|| {
     let decimals =
         "1415926535897932384626433832795028841971693993751058209749445923078164062862089986280348253421170679";
@@ -31,7 +31,7 @@ pub(crate) fn block_hash(block: &[u8]) -> [[u8; 8]; 4] {
     HighwayHasher::new(*HASH_KEY).hash256(block).map(u64::to_le_bytes)
 }
 
-/// The size of a block, and that of the hash before it.
+/// The size of a body's blocks in its file, and the size of the hash before each block.
 const fn framing(protection: Protection) -> (u64, u64) {
     match protection {
         Protection::BlockHashes { block_bytes } => (block_bytes, HASH_BYTES as u64),
@@ -61,7 +61,7 @@ pub(crate) struct BodyReader {
     parts: Vec<(BodyPart, Range<u64>)>,
     file: Option<File>,
     protection: Protection,
-    /// Only a read of the whole body can check its MD5.
+    /// The running MD5 of the body. It is present only in a read of the whole body, because no other can check the MD5.
     md5: Option<Md5>,
     last_file: String,
 }
@@ -91,7 +91,7 @@ impl BodyReader {
         self.parts.is_empty()
     }
 
-    /// The next bytes. They are empty only at the end.
+    /// Reads and verifies the next bytes of the body. They are empty only at its end.
     pub(crate) fn read(&mut self, files: &VolumeFiles) -> Result<Bytes, VolumeFlaw> {
         let bytes = self.read_block(files)?;
         self.md5.iter_mut().for_each(|md5| md5.update(&bytes));

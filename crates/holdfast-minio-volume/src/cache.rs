@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 
 use crate::flaw::VolumeFlaw;
 
-/// The inode, the size and the time of the last change.
+/// Detects that a file has changed: its inode, its size, and its change time in seconds and nanoseconds.
 type Stamp = (u64, u64, i64, i64);
 type Cached<T> = (Stamp, Arc<[T]>);
 
 pub(crate) struct ListCache<T> {
     lists: Mutex<HashMap<String, Cached<T>>>,
-    /// Shorter lists are read again each time.
+    /// The fewest items of a list that is cached. Shorter lists are read again each time.
     items_min: usize,
     lists_max: usize,
 }

@@ -14,9 +14,10 @@ use rustix::io::Errno;
 
 use crate::flaw::{FlawKind, VolumeFlaw};
 
-/// Limits the metadata that is read into memory. MinIO's 10,000 versions of a key take about 4 MiB.
+/// Most bytes of a metadata file that are read into memory. MinIO's 10,000 versions of a key take about 4 MiB.
 pub(crate) const METADATA_BYTES_MAX: u64 = 256 << 20;
-/// A lack of file descriptors passes when other requests end, so it must not count against the file.
+/// Most attempts to open a file while file descriptors are exhausted. That ends when other requests finish, so it must
+/// not make the file count as unreadable.
 const OPEN_ATTEMPTS_MAX: u32 = 200;
 const OPEN_PAUSE: Duration = Duration::from_millis(50);
 
@@ -28,12 +29,12 @@ impl VolumeFiles {
         Ok(Self(rustix::fs::open(directory, flags, Mode::empty())?.into()))
     }
 
-    /// `None`: there is no such file, or it is a directory.
+    /// Opens a file of the volume. Returns `None` if it does not exist, or is a directory.
     pub(crate) fn file(&self, path: &str) -> Result<Option<File>, VolumeFlaw> {
         self.resolve(path, FileType::RegularFile)
     }
 
-    /// `None`: there is no such directory, or it is a file.
+    /// Opens a directory of the volume. Returns `None` if it does not exist, or is a file.
     pub(crate) fn directory(&self, path: &str) -> Result<Option<File>, VolumeFlaw> {
         self.resolve(path, FileType::Directory)
     }
@@ -42,7 +43,7 @@ impl VolumeFiles {
         open_child(self.0.as_fd(), ".", FileType::Directory, ".")
     }
 
-    /// The bytes of a file of metadata.
+    /// Reads a metadata file into memory, or returns `None` if it does not exist.
     pub(crate) fn read(&self, path: &str) -> Result<Option<Vec<u8>>, VolumeFlaw> {
         let Some(file) = self.file(path)? else { return Ok(None) };
         let mut bytes = Vec::new();
@@ -70,7 +71,7 @@ impl VolumeFiles {
 }
 
 fn open_child(parent: BorrowedFd<'_>, name: &str, wanted: FileType, path: &str) -> Result<Option<File>, VolumeFlaw> {
-    // The type is checked first, because opening a device or a pipe has effects.
+    // Checks the file's type before it opens the file, because opening a device or a pipe has side effects.
     match type_of(parent, name) {
         Ok(kind) if kind == wanted => {}
         Ok(FileType::RegularFile | FileType::Directory) | Err(Errno::NOENT | Errno::NAMETOOLONG) => return Ok(None),
@@ -96,7 +97,7 @@ fn type_of(parent: BorrowedFd<'_>, name: impl rustix::path::Arg) -> Result<FileT
     statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).map(|status| FileType::from_raw_mode(status.st_mode))
 }
 
-/// Calls `visit` with the name and the type of each entry.
+/// Calls `visit` with the name and the type of each entry of a directory.
 pub(crate) fn list(directory: File, path: &str, visit: &mut dyn FnMut(&[u8], FileType)) -> Result<(), VolumeFlaw> {
     let failed = |error: Errno| VolumeFlaw::io(path, &error.into());
     let mut entries = Dir::new(directory).map_err(failed)?;

@@ -4,7 +4,7 @@ use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FlawKind {
-    /// A file is cut, missing, or fails its checksum.
+    /// A file is truncated or missing, or fails its checksum.
     Damaged,
     /// The operating system refuses a file, or it is a symbolic link. Its content may be sound.
     Inaccessible,
@@ -20,9 +20,9 @@ pub enum FlawKind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumeFlaw {
     pub kind: FlawKind,
-    /// The path within the volume.
+    /// The path of the affected file within the volume.
     pub file: String,
-    /// It continues a sentence about the file.
+    /// What is wrong, worded to follow the file's name in a sentence, such as "is missing".
     pub why: String,
 }
 

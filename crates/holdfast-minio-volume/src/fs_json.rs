@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::flaw::{FlawKind, VolumeFlaw};
 use crate::version::{BodyPart, NULL_VERSION, Protection, StoredVersion};
 
-/// For a file that was put into the directory without MinIO. The `-1` tells clients that it is no MD5.
+/// The ETag of a file that was put into the directory without MinIO. The `-1` tells clients that it is no MD5.
 const UNKNOWN_ETAG: &str = "00000000000000000000000000000000-1";
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
@@ -19,9 +19,11 @@ pub(crate) fn path_of(file: &str) -> String {
     format!(".minio.sys/buckets/{file}/fs.json")
 }
 
-/// `status` is that of the plain file, or of an empty directory. `json` is empty if there is no `fs.json`.
+/// Builds the version of an object from the `status` of its plain file or empty directory, and from its `fs.json`.
+/// `json` is empty if that file is missing.
 ///
-/// An empty `fs.json` is no damage. A failed put or a crash leaves one, and MinIO serves the file as if there were none.
+/// An empty `fs.json` is no damage. A failed put or a crash leaves one, and MinIO serves the file as if there were
+/// none.
 pub(crate) fn read(file: &str, status: &Metadata, json: &[u8]) -> Result<StoredVersion, VolumeFlaw> {
     let json_path = path_of(file);
     let document = match json {

@@ -1,6 +1,6 @@
 //! Reads the directory of a MinIO with one drive, and serves it to an import as a read-only S3 store (decision 82).
 //!
-//! [`MinioVolume::open`] tells whether a directory can be read, [`MinioVolume::survey`] what a bucket holds, and
+//! [`MinioVolume::open`] checks that a directory can be read, [`MinioVolume::survey`] reports what a bucket holds, and
 //! [`VolumeStore`] answers the cluster. `docs/internals/format-minio.md` describes the files.
 //!
 //! **Invariants.** Nothing is written, and nothing outside the directory is read. What cannot be read becomes a

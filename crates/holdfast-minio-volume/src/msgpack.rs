@@ -3,12 +3,12 @@
 use rmp::Marker;
 use rmp::decode::{read_array_len, read_bin_len, read_ext_meta, read_int, read_map_len, read_str_len};
 
-/// MinIO nests three levels. The limit protects the stack.
+/// The deepest nesting of MessagePack that is parsed, which protects the stack. MinIO nests three levels.
 const DEPTH_MAX: u32 = 16;
 
 pub(crate) enum Packed<'a> {
     Number(u64),
-    /// A string or a binary.
+    /// A MessagePack string or binary.
     Bytes(&'a [u8]),
     List(Vec<Self>),
     Map(Vec<(&'a [u8], Self)>),
@@ -17,7 +17,7 @@ pub(crate) enum Packed<'a> {
 }
 
 impl<'a> Packed<'a> {
-    /// Takes one value from the start of `input`. `None`: it is malformed.
+    /// Parses one value from the start of `input`, and advances past it. Returns `None` if it is malformed.
     pub(crate) fn read(input: &mut &'a [u8]) -> Option<Self> {
         Self::read_at(input, 0)
     }
@@ -70,7 +70,7 @@ impl<'a> Packed<'a> {
         }
     }
 
-    /// Go writes an empty list or map as nil, so every other value has no items.
+    /// The items of a list. Any other value has none, because Go writes an empty list as nil.
     pub(crate) fn items(&self) -> &[Self] {
         match self {
             Self::List(items) => items,
@@ -85,7 +85,7 @@ impl<'a> Packed<'a> {
         }
     }
 
-    /// The value of a map's field, or [`Self::Other`].
+    /// The value of a map's field, or [`Self::Other`] if the field is missing.
     pub(crate) fn get(&self, name: &str) -> &Self {
         let found = self.pairs().iter().find(|(known, _)| *known == name.as_bytes());
         found.map_or(&Self::Other, |(_, value)| value)

@@ -19,20 +19,22 @@ use tokio::time::Instant;
 
 use crate::volume::{Format, MinioVolume, SYSTEM, VolumeError};
 
-/// MinIO skips a test that is due within 5 s of other work, and delays each by up to 1 s. So 21 s can pass without a write.
+/// The silence after which MinIO counts as stopped. MinIO skips a test write that is due within 5 s of other work, and
+/// delays each by up to 1 s, so 21 s can pass without a write.
 const IDLE_GAP_MAX: Duration = Duration::from_secs(22);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Notices the writes of a MinIO that no process or lock has revealed.
+/// Watches a volume for writes, to detect a running MinIO that no process or lock has revealed.
 pub struct WriteWatch {
     directory: PathBuf,
     last_write: SystemTime,
-    /// A running MinIO writes again before this time.
+    /// The time by which a running MinIO would have written again.
     silent_until: Instant,
 }
 
 impl MinioVolume {
-    /// Refuses a volume whose MinIO shows at once. The result must still be [awaited](WriteWatch::await_silence).
+    /// Refuses a volume on which a process or a lock shows that MinIO runs. The caller must still
+    /// [await](WriteWatch::await_silence) the returned watch.
     pub fn require_stopped(&self) -> Result<WriteWatch, VolumeError> {
         if let Some(process) = minio_process(&self.directory) {
             return Err(in_use(&self.directory, &format!("as process {process}")));
@@ -50,7 +52,7 @@ impl MinioVolume {
         })
     }
 
-    /// In the format `fs`, MinIO holds a shared lock on `format.json` for as long as it runs.
+    /// Whether `format.json` is locked. In the format `fs`, MinIO holds a shared lock on it for as long as it runs.
     fn is_locked(&self) -> bool {
         let file = self.files.file(&format!("{SYSTEM}/format.json")).ok().flatten();
         file.is_some_and(|file| flock(file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK))
@@ -104,13 +106,13 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|status| (status.dev(), status.ino()))
 }
 
-/// The id of the process.
+/// The id of a MinIO process that serves this directory, if one is visible.
 fn minio_process(directory: &Path) -> Option<u32> {
     let volume = identity(directory)?;
     fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
         let (process, id) = (entry.path(), entry.file_name().to_str()?.parse().ok()?);
         let program = process.join("exe");
-        // Holdfast may be called `minio`, too.
+        // Excludes our own executable, because Holdfast may be installed under the name `minio`, too.
         let is_minio = fs::read_link(&program)
             .ok()?
             .file_name()?

@@ -6,10 +6,10 @@ use crate::flaw::{FlawKind, VolumeFlaw};
 use crate::msgpack::Packed;
 use crate::volume::{MinioVolume, SYSTEM};
 
-/// The documents by the name of their S3 sub-resource.
+/// A bucket's configuration documents, by the name of their S3 sub-resource.
 pub(crate) type StoredSettings = BTreeMap<&'static str, Vec<u8>>;
 
-/// Each sub-resource with its field.
+/// Each S3 sub-resource, with the field of MinIO's `.metadata.bin` that holds its document.
 const FIELDS: [(&str, &str); 9] = [
     ("policy", "PolicyConfigJSON"),
     ("notification", "NotificationConfigXML"),
@@ -22,7 +22,7 @@ const FIELDS: [(&str, &str); 9] = [
     ("quota", "QuotaConfigJSON"),
 ];
 
-/// Early releases had a file for each setting.
+/// Each S3 sub-resource, with the separate file in which early releases of MinIO stored it.
 const EARLY_FILES: [(&str, &str); 3] = [
     ("policy", "policy.json"),
     ("notification", "notification.xml"),
@@ -44,7 +44,7 @@ pub(crate) fn read(volume: &MinioVolume, bucket: &str) -> Result<StoredSettings,
 }
 
 pub(crate) fn parse(stored: &[u8]) -> Option<StoredSettings> {
-    // The format and its version are both 1, in 16 bits each.
+    // `.metadata.bin` begins with its format and its version, which are both 1, in 16 bits each.
     let fields = Packed::read(&mut stored.strip_prefix(&[1, 0, 1, 0])?)?;
     fields.get("Name").bytes()?;
     let document = |(name, field)| Some((name, fields.get(field).bytes().filter(|it| !it.is_empty())?.to_vec()));

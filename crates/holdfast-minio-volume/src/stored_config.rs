@@ -12,35 +12,36 @@ use crate::volume::{MinioVolume, SYSTEM};
 
 const KEY: &str = "config/config.json";
 const DEFAULT_TARGET: &str = "_";
-/// With LDAP, MinIO does not load its own users. With a plugin, it ignores their policies (`IAMSys.IsAllowed`).
+/// The subsystems of MinIO that override its stored users. With LDAP, MinIO does not load its own users. With a plugin,
+/// it ignores their policies (`IAMSys.IsAllowed`).
 const OVERRIDING_USERS: [&str; 3] = ["identity_ldap", "policy_plugin", "policy_opa"];
 
 /// MinIO's stored settings. It holds secrets, so it has no `Debug`.
 #[derive(Default)]
 pub struct StoredConfig {
-    /// The values that are not empty, by the names of their variables.
+    /// The non-empty values of the stored settings, by the names of their environment variables.
     pub variables: BTreeMap<String, String>,
-    /// The subsystem and the key behind each variable.
+    /// For each environment variable's name, the subsystem and the key under which MinIO stores the setting.
     origins: BTreeMap<String, (String, String)>,
 }
 
 /// A stored setting that Holdfast cannot honour.
 #[derive(Debug, PartialEq, Eq)]
 pub struct UnsupportedSetting {
-    /// The word for `--leave-out` that accepts the loss.
+    /// The value for `--leave-out` by which the operator accepts losing this setting.
     pub word: String,
-    /// The setting, as the subject of a sentence.
+    /// The setting's name, worded as the subject of a sentence.
     pub name: String,
-    /// The setting, and what an import does without it.
+    /// A message that names the setting, and says what an import does without it.
     pub what: String,
-    /// MinIO's stored users had other rights than their policies say, or none.
+    /// Whether this setting gave MinIO's stored users other rights than their policies say, or none.
     pub overrides_users: bool,
-    /// MinIO refused its root user, and that user's service accounts.
+    /// Whether this setting made MinIO refuse its root user, and that user's service accounts.
     pub disables_root: bool,
 }
 
 impl MinioVolume {
-    /// It is empty if MinIO has stored no settings.
+    /// Reads the settings that MinIO has stored in the volume. The result is empty if there are none.
     pub fn stored_config(&self) -> Result<StoredConfig, VolumeFlaw> {
         let Some(stored) = self.system_object(KEY)? else {
             return Ok(StoredConfig::default());
@@ -72,7 +73,8 @@ impl StoredConfig {
         Some(config)
     }
 
-    /// The settings that would stop a start if they were variables.
+    /// The stored settings that Holdfast cannot honour: those that would stop its start if they were environment
+    /// variables.
     #[must_use]
     pub fn unsupported(&self) -> Vec<UnsupportedSetting> {
         let describe = |(name, advice): (&str, &str)| {

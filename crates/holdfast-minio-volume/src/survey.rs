@@ -1,6 +1,6 @@
 //! Counts what a bucket holds, and finds what cannot be imported, before anything is copied.
 //!
-//! **Weak**: it reads no body, so a flipped bit in one shows only during the copy.
+//! **Weak**: the survey reads no bodies, so a flipped bit in a body shows only during the copy.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub struct FlawList {
 
 #[derive(Clone, Default, Debug)]
 pub struct BucketSurvey {
-    /// The versions and delete markers that can be read, and the bytes of their bodies.
+    /// The number of versions and delete markers that can be read. `bytes` is the size of their bodies.
     pub versions: u64,
     pub bytes: u64,
     pub flaws: BTreeMap<FlawKind, FlawList>,
@@ -33,8 +33,8 @@ pub struct BucketSurvey {
 }
 
 impl MinioVolume {
-    /// Reads the metadata of every key. Of each kind of flaw, it keeps the first `flaws_max`. `progress` is called after
-    /// each key.
+    /// Surveys a bucket by reading the metadata of every key. Keeps the first `flaws_max` flaws of each kind, and calls
+    /// `progress` after each key.
     pub fn survey(&self, bucket: &str, flaws_max: usize, progress: &mut dyn FnMut(&BucketSurvey)) -> BucketSurvey {
         let mut survey = BucketSurvey::default();
         match settings::read(self, bucket) {
@@ -68,7 +68,7 @@ impl MinioVolume {
 impl BucketSurvey {
     fn add_flaw(&mut self, flaw: VolumeFlaw, flaws_max: usize) {
         let list = self.flaws.entry(flaw.kind).or_default();
-        // A directory that cannot be read fails as a key and as a folder.
+        // Counts a repeated flaw once, because an unreadable directory fails both as a key and as a folder.
         if list.first.last() == Some(&flaw) {
             return;
         }
@@ -79,7 +79,8 @@ impl BucketSurvey {
     fn add_version(&mut self, version: &StoredVersion) {
         self.versions += 1;
         self.bytes = self.bytes.saturating_add(version.size);
-        // If the settings are lost, an import without these two would drop old versions and locks.
+        // Infers versioning and object lock from the versions, because if the bucket's settings are lost, an import
+        // would drop old versions and locks.
         if version.id != NULL_VERSION {
             self.settings.entry("versioning").or_insert_with(|| VERSIONING.into());
             if version.has_lock() {

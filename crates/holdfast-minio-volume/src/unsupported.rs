@@ -1,7 +1,7 @@
-//! Finds the settings of MinIO that rely on something that Holdfast lacks. Ignoring them would let in whom MinIO kept out,
-//! or lose events, audit records or encryption without a sign.
+//! Finds the settings of MinIO that rely on something that Holdfast lacks. Ignoring them would admit users whom MinIO
+//! kept out, or silently lose events, audit records or encryption.
 //!
-//! It judges variables, and stored settings under the names of their variables, so both pass the same guard.
+//! Stored settings are checked under the names of their environment variables, so both kinds pass the same guard.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ const EVENTS: &str = "have the events sent to a webhook: set MINIO_NOTIFY_WEBHOO
 const AUDIT: &str = "set up the audit log with `holdfast audit`";
 const CLUSTER: &str = "connect several machines with `holdfast server --cluster-of N --join HOST`";
 
-/// Variables that count if they are on, each with the advice. MinIO appends `_ID` for a second target of a kind.
+/// MinIO's on/off variables that Holdfast cannot honour when they are on, each with advice. MinIO appends `_ID` for a
+/// second target of a kind.
 const SWITCHES: [(&str, &str); 16] = [
     ("MINIO_IDENTITY_TLS_ENABLE", SIGN_IN),
     ("MINIO_NOTIFY_AMQP_ENABLE", EVENTS),
@@ -39,7 +40,8 @@ const SWITCHES: [(&str, &str); 16] = [
     ("MINIO_WORM", "create the buckets with object lock"),
 ];
 
-/// Variables that count if they are set, as a subsystem and a key. `SUBSYSTEM_ENABLE` can turn them off.
+/// MinIO's variables that Holdfast cannot honour when they are set, each as a subsystem, a key and advice.
+/// `SUBSYSTEM_ENABLE` can turn them off.
 const SERVICES: [(&str, &str, &str); 10] = [
     ("MINIO_IDENTITY_LDAP", "SERVER_ADDR", SIGN_IN),
     ("MINIO_IDENTITY_OPENID", "CONFIG_URL", SIGN_IN),
@@ -53,7 +55,7 @@ const SERVICES: [(&str, &str, &str); 10] = [
     ("MINIO_ETCD", "ENDPOINTS", CLUSTER),
 ];
 
-/// Whether the value of a switch turns it on.
+/// Whether the value of one of MinIO's on/off variables means on.
 #[must_use]
 pub fn is_on(value: &str) -> bool {
     ON_WORDS.contains(&value.to_ascii_lowercase().as_str())
@@ -66,7 +68,8 @@ pub fn unsupported_variables(variables: &BTreeMap<String, String>) -> Vec<(&str,
     Vec::from_iter(judged.filter_map(|(name, value)| Some((name.as_str(), advice_for(name, value, variables)?))))
 }
 
-/// The switches that are neither on nor off. They count as off, so a typo would drop a protection or a webhook.
+/// The on/off variables whose values mean neither on nor off. They count as off, so a typo would drop a protection or a
+/// webhook.
 #[must_use]
 pub fn unclear_switches(variables: &BTreeMap<String, String>) -> Vec<&str> {
     let of_services = SERVICES.map(|(subsystem, ..)| format!("{subsystem}_ENABLE"));

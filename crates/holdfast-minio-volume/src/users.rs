@@ -1,6 +1,6 @@
 //! Reads MinIO's users, groups, service accounts and policies, as the files that `mc admin cluster iam export` makes.
 //!
-//! **Invariant**: it returns all of them or none, because a missing file could hold a `Deny`.
+//! **Invariant**: either all of them are returned or none, because a missing file could hold a `Deny`.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ const DIRECTORY: &str = "config/iam/";
 
 type Conversion = fn(Value) -> Option<Value>;
 
-/// Each file of the export, the keys of its entities before and after their names, and the form of an entity there.
+/// For each file of MinIO's IAM export: its name, the prefix and suffix of the keys under which its entities are
+/// stored, and their conversion to the export's form.
 const KINDS: [(&str, &str, &str, Conversion); 7] = [
     ("users.json", "users/", "/identity.json", user),
     ("svcaccts.json", "service-accounts/", "/identity.json", service_account),
@@ -29,13 +30,13 @@ const KINDS: [(&str, &str, &str, Conversion); 7] = [
 ];
 
 impl MinioVolume {
-    /// The text of each file of an export, by its name. `None`: MinIO had no key but its root's.
+    /// Builds the files of MinIO's IAM export, by name. Returns `None` if MinIO had no access key but its root's.
     pub fn users(&self) -> Result<Option<BTreeMap<&'static str, String>>, VolumeFlaw> {
         let mut files = BTreeMap::new();
         for (file, folder, suffix, convert) in KINDS {
             let (prefix, mut entities) = (format!("{DIRECTORY}{folder}"), json!({}));
             if file == "policies.json" {
-                // MinIO has these without storing them.
+                // Adds MinIO's built-in policies, which it does not store in the volume.
                 for policy in BUILT_IN.iter().filter(|policy| policy.dialect == Dialect::Minio) {
                     entities[policy.name] = serde_json::from_str(policy.text).unwrap_or_default();
                 }
@@ -63,7 +64,7 @@ impl MinioVolume {
     }
 }
 
-/// Early releases stored the credentials without a wrapper.
+/// The credentials in a stored identity. Early releases of MinIO stored them without a wrapper object.
 fn credentials(stored: &Value) -> &Value {
     stored.get("credentials").unwrap_or(stored)
 }
@@ -99,7 +100,7 @@ fn service_account(stored: Value) -> Option<Value> {
     }))
 }
 
-/// Early releases stored the policy without a wrapper.
+/// The document in a stored policy. Early releases of MinIO stored it without a wrapper object.
 fn policy(stored: Value) -> Option<Value> {
     Some(stored.get("Policy").unwrap_or(&stored).clone()).filter(Value::is_object)
 }

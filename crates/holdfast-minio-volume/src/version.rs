@@ -17,7 +17,7 @@ pub(crate) struct StoredVersion {
     /// MinIO's metadata by lower-case names: the ETag, headers, tags, locks, and its own notes.
     pub metadata: BTreeMap<String, Vec<u8>>,
     pub checksum: Option<Checksum>,
-    /// Their sizes add up to `size`.
+    /// The parts of the body, whose sizes add up to `size`.
     pub parts: Vec<BodyPart>,
     pub protection: Protection,
     /// Why the version cannot be imported, if its metadata shows that.
@@ -29,18 +29,18 @@ pub(crate) struct BodyPart {
     pub file: String,
     /// Where the part begins in the file.
     pub offset: u64,
-    /// Without hashes.
+    /// The part's size in bytes, without the hashes between its blocks.
     pub size: u64,
 }
 
-/// How damage to a body shows.
+/// The checksum, if any, by which damage to a body is detected.
 #[derive(Clone, Copy, Default, PartialEq, Debug)]
 pub(crate) enum Protection {
     #[default]
     None,
     /// The MD5 of the whole body.
     Md5([u8; 16]),
-    /// A hash stands before each block of a part.
+    /// Each block of a part is preceded by its hash.
     BlockHashes { block_bytes: u64 },
 }
 
@@ -58,7 +58,8 @@ impl StoredVersion {
         self.metadata.iter().any(is_lock)
     }
 
-    /// Why the stored bytes are not those that a client has sent. `file` holds the metadata.
+    /// The flaw of a version that MinIO has encrypted, compressed or moved to a tier, so that its stored bytes are not
+    /// the client's. `file` holds the metadata.
     pub(crate) fn transformation(&self, file: &str) -> Option<VolumeFlaw> {
         let has = |prefix| self.metadata.keys().any(|name| name.starts_with(prefix));
         let (kind, how) = if self.text("x-minio-internal-transition-status") == Some("complete") {

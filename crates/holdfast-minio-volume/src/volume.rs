@@ -17,17 +17,20 @@ use crate::version::StoredVersion;
 use crate::xl_meta::{self, XL_META};
 
 pub(crate) const SYSTEM: &str = ".minio.sys";
-/// The directory of the key `a/` is `a__XLDIR__`.
+/// The suffix that replaces a key's final slash on disk: the directory of the key `a/` is `a__XLDIR__`.
 const FOLDER_SUFFIX: &str = "__XLDIR__";
-/// A page of a listing has 1,000 keys, so reading a smaller directory again for each page keeps a listing linear.
+/// The fewest entries of a directory that is cached. A page of a listing has 1,000 keys, so reading a smaller directory
+/// again for each page keeps a listing linear.
 const CACHED_ENTRIES_MIN: usize = 1_000;
-/// A listing needs only the directories above its position. Without a limit, the names of all keys could stay in memory.
+/// Most cached directories. A listing needs only those above its position, and without a limit the names of all keys
+/// could stay in memory.
 const CACHED_DIRECTORIES_MAX: usize = 256;
-/// An import asks for each version, so a key with many would otherwise take quadratic time.
+/// The fewest versions of a key whose metadata is cached. An import requests each version, so without the cache a key
+/// with many would take quadratic time.
 const CACHED_VERSIONS_MIN: usize = 32;
-/// The cluster copies up to 64 keys at once.
+/// Most keys whose versions are cached. The cluster copies up to 64 keys at once.
 const CACHED_KEYS_MAX: usize = 128;
-/// How many subdirectories of a directory without `xl.meta` are searched for parts.
+/// Most subdirectories that are searched for orphaned parts when a key's directory has no `xl.meta`.
 const ORPHAN_PROBES_MAX: usize = 8;
 const UUID_CHARS: usize = 36;
 
@@ -43,9 +46,9 @@ pub struct VolumeError {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// A directory for each key, with an `xl.meta`.
+    /// MinIO's format `xl`: a directory for each key, with an `xl.meta`.
     Xl,
-    /// A plain file for each key.
+    /// MinIO's older format `fs`: a plain file for each key.
     Fs,
 }
 
@@ -53,7 +56,7 @@ pub(crate) enum Format {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EntryKind {
     Key,
-    /// Its name ends with a slash, so that it sorts where its keys do.
+    /// A directory that may hold further keys. Its name ends with a slash, so that it sorts where its keys do.
     Folder,
     NotUtf8,
     Foreign,
@@ -71,7 +74,7 @@ pub struct MinioVolume {
 }
 
 impl MinioVolume {
-    /// Reads only `format.json`, so it returns at once.
+    /// Opens a MinIO volume and checks its format. Reads only `format.json`, so it returns at once.
     pub fn open(directory: &Path) -> Result<Self, VolumeError> {
         let refuse = |why: &str, advice| VolumeError {
             what: format!("{} cannot be imported: {why}", directory.display()),
@@ -104,11 +107,12 @@ impl MinioVolume {
         format!("volume-{:08x}", self.id >> 32)
     }
 
-    /// The names of the buckets, in order, and those of the other directories, which MinIO ignores.
+    /// The sorted names of the buckets, and separately those of the directories that MinIO ignores because they are no
+    /// valid bucket names.
     pub fn buckets(&self) -> Result<(Vec<String>, Vec<String>), VolumeError> {
         let mut names = Vec::new();
         let mut visit = |name: &[u8], kind| {
-            // A symbolic link is listed, so that the survey reports it.
+            // Lists a symbolic link as a bucket, so that the survey reports it.
             if matches!(kind, FileType::Directory | FileType::Symlink) && name[0] != b'.' && name != b"lost+found" {
                 names.push(String::from_utf8_lossy(name).into_owned());
             }
@@ -123,7 +127,7 @@ impl MinioVolume {
         Ok(names.into_iter().partition(|name| is_bucket_name(name)))
     }
 
-    /// The versions of a key, the newest first. It is empty only if the key does not exist.
+    /// The versions of a key, the newest first. The list is empty only if the key does not exist.
     pub(crate) fn versions(&self, bucket: &str, key: &str) -> Result<Arc<[StoredVersion]>, VolumeFlaw> {
         match (self.format, key.strip_suffix('/')) {
             (Format::Xl, None) if key.ends_with(FOLDER_SUFFIX) => Ok(Arc::default()),
@@ -155,7 +159,8 @@ impl MinioVolume {
         Ok(Arc::default())
     }
 
-    /// An empty directory stands for the key that ends with a slash.
+    /// Reads the only version of a key in the format `fs`. An empty directory stands for the key that ends with a
+    /// slash.
     fn fs_version(&self, path: &str, is_folder: bool) -> Result<Option<StoredVersion>, VolumeFlaw> {
         let file = match is_folder {
             true if self.entries(path)?.is_empty() => self.files.directory(path)?,
@@ -224,7 +229,8 @@ impl Format {
             (Self::Xl, _)
                 if name.starts_with(XL_META) || name.starts_with("part.") && kind == FileType::RegularFile => {}
             (Self::Xl, FileType::RegularFile) => add(name, EntryKind::Foreign),
-            // Opening a link or a special file reports it. The name of a folder object would hide that.
+            // Lists a link or a special file under the key that it would hold, so that opening it reports the flaw. A
+            // name that ends in `__XLDIR__` would never be opened.
             (Self::Xl, _) => match name.strip_suffix(FOLDER_SUFFIX) {
                 Some(folder) => add(&format!("{folder}/"), EntryKind::Key),
                 None => add(name, EntryKind::Key),
@@ -234,7 +240,8 @@ impl Format {
     }
 }
 
-/// MinIO serves more names than it lets clients create (`CheckValidBucketName` in minio-go).
+/// Whether MinIO serves a directory of this name as a bucket. It serves more names than it lets clients create
+/// (`CheckValidBucketName` in minio-go).
 fn is_bucket_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric();
     (3..=63).contains(&name.len())

@@ -1,6 +1,7 @@
 //! Walks the keys of a bucket in S3's order, from any key on.
 //!
-//! It also descends into the directory of an object, so it finds `a/b` beside `a`, which MinIO's listings hide.
+//! The walk also descends into the directory of an object, so it finds the key `a/b` next to the key `a`, which MinIO's
+//! listings hide.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use crate::flaw::{FlawKind, VolumeFlaw};
 use crate::version::StoredVersion;
 use crate::volume::{DirectoryEntry, EntryKind, MinioVolume};
 
-/// The directory of a key at the limit still has a data directory.
+/// The longest path of a directory that the walk enters. It exceeds the longest key, because that key's directory still
+/// has a data directory.
 const FOLDER_BYTES_MAX: usize = KEY_BYTES_MAX + 64;
 
 /// A key with its versions, or a name below which nothing could be read.
@@ -20,7 +22,7 @@ pub(crate) struct KeyWalk<'a> {
     volume: &'a MinioVolume,
     bucket: &'a str,
     prefix: &'a str,
-    /// No smaller key is returned.
+    /// The walk's lower bound: no smaller key is returned.
     from: Vec<u8>,
     /// The directories that the walk is in: the prefix of their keys, their entries, and the index of the next one.
     open: Vec<(String, Arc<[DirectoryEntry]>, usize)>,
@@ -42,7 +44,8 @@ impl<'a> KeyWalk<'a> {
         self.skip_to([key.as_bytes(), &[0]].concat());
     }
 
-    /// Skips all keys that begin with this prefix. No UTF-8 has the byte 0xff.
+    /// Skips all keys that begin with this prefix, by seeking to the prefix followed by 0xff, a byte that UTF-8 never
+    /// has.
     pub(crate) fn skip_prefix(&mut self, prefix: &str) {
         self.skip_to([prefix.as_bytes(), &[0xff]].concat());
     }
@@ -53,7 +56,7 @@ impl<'a> KeyWalk<'a> {
         }
     }
 
-    /// The next entry that is or may hold a key within the bounds, with its whole name.
+    /// The next directory entry that is, or may hold, a key within the walk's bounds, with its full name.
     fn next_entry(&mut self) -> Option<(String, EntryKind)> {
         loop {
             let (folder, entries, next) = self.open.last_mut()?;

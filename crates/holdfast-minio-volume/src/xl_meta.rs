@@ -14,16 +14,17 @@ use crate::msgpack::Packed;
 use crate::version::{BodyPart, NULL_VERSION, Protection, StoredVersion};
 
 pub(crate) const XL_META: &str = "xl.meta";
-/// Each block is held in memory. MinIO writes blocks of 1 MiB.
+/// The largest block size that an `xl.meta` may state, because each block is held in memory. MinIO writes blocks of 1
+/// MiB.
 const BLOCK_BYTES_MAX: u64 = 16 << 20;
-/// The latest known layout of the entries.
+/// The newest known format version of the entries in `xl.meta`.
 const ENTRY_VERSION_MAX: u64 = 3;
 
 /// The offset of each inline body in the file, by the id of its version.
 type InlineOffsets = HashMap<Vec<u8>, u64>;
 
-/// The versions, the newest first. `directory` is the path of the key's directory, and `exists` tells whether the volume
-/// has a file.
+/// Reads the versions in an `xl.meta`, the newest first. `directory` is the path of the key's directory, and `exists`
+/// checks whether the volume has a file.
 pub(crate) fn read(
     file: &mut (impl Read + Seek),
     directory: &str,
@@ -32,13 +33,13 @@ pub(crate) fn read(
     let path = format!("{directory}/{XL_META}");
     let entries = read_entries(file, &path)?;
     let mut inline = InlineOffsets::new();
-    // Damage here concerns only the versions whose bodies are then missing.
+    // Tolerates damage among the inline bodies, because it affects only the versions whose bodies are then missing.
     if let Some(flaw) = find_inline(file, &mut inline).err().map(|error| failed(&path, &error))
         && flaw.kind != FlawKind::Damaged
     {
         return Err(flaw);
     }
-    // The checksum has matched, so MinIO has written whatever cannot be parsed.
+    // Entries that cannot be parsed are an unknown format and not damage, because their checksum has matched.
     parse_entries(&entries, directory, &inline, exists)
         .ok_or_else(|| FlawKind::UnknownFormat.at(&path, "lists versions in an unknown format"))
 }
@@ -57,7 +58,7 @@ fn io_error(error: ValueReadError) -> io::Error {
     }
 }
 
-/// Memory grows with the bytes that are there, whatever length a damaged file states.
+/// Reads exactly `length` bytes. Memory grows only with the bytes that exist, whatever length a damaged file states.
 fn read_bytes(file: &mut impl Read, length: u32) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(METADATA_BYTES_MAX.min(length.into()))
@@ -114,7 +115,7 @@ fn parse_entries(
     }
     let mut versions = Vec::new();
     for _ in 0..count {
-        // The header only repeats some fields of the entry.
+        // Ignores each version's header, which only repeats some fields of its entry.
         let (_header, entry) = (next()?, Packed::read(&mut next()?.bytes()?)?);
         let version = match entry.get("Type").number()? {
             1 => parse_object(entry.get("V2Obj"), directory, inline, exists)?,
@@ -124,9 +125,10 @@ fn parse_entries(
             },
             _ => return None,
         };
-        // Such a marker only reminds MinIO to delete a body in a remote tier. No client sees it.
+        // Skips MinIO's "free versions": markers that only remind it to delete a body in a remote tier, and that no
+        // client sees.
         let is_free = version.metadata.contains_key("x-minio-internal-free-version");
-        // A version that a client has deleted stays until MinIO has replicated the deletion.
+        // Skips a version that a client has deleted, which MinIO keeps until it has replicated the deletion.
         let purge = version.text("x-minio-internal-purgestatus").unwrap_or_default();
         let is_deleted = purge.contains("PENDING") || purge.contains("FAILED");
         if !is_free && !is_deleted {
@@ -136,14 +138,14 @@ fn parse_entries(
     Some(versions)
 }
 
-/// The fields that objects and markers share.
+/// Parses the fields of an `xl.meta` entry that objects and delete markers share.
 fn parse_version(entry: &Packed<'_>) -> Option<StoredVersion> {
     let mut pairs = Vec::from_iter(
         ["MetaUsr", "MetaSys"]
             .into_iter()
             .flat_map(|map| entry.get(map).pairs()),
     );
-    // Of two spellings of a name, the one in lower case wins.
+    // Sorts the metadata, so that of two spellings of a name the one in lower case comes last and wins.
     pairs.sort_by_key(|(name, _)| *name);
     let pair = |(name, value): &(&[u8], Packed<'_>)| {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
@@ -169,7 +171,7 @@ fn parse_object(
         return Some(version);
     }
     let number = |name| entry.get(name).number();
-    // One data shard without parity, hashed by HighwayHash.
+    // Accepts only the layout of a single drive: one data shard without parity, hashed by HighwayHash.
     let is_plain = [number("EcM")?, number("EcN")?, number("CSumAlgo")?] == [1, 0, 1];
     let block_bytes = number("EcBSize").filter(|bytes| is_plain && (1..=BLOCK_BYTES_MAX).contains(bytes))?;
     version.protection = Protection::BlockHashes { block_bytes };
@@ -184,7 +186,8 @@ fn parse_object(
         version.size = version.size.checked_add(size)?;
         let part_file = format!("{directory}/{data_directory}/part.{number}");
         let inline_offset = inline.get(version.id.as_bytes());
-        // MinIO's CopyObject can lose the flag, or keep that of its source. Then the file of the part decides.
+        // MinIO's CopyObject can lose the flag for inline data, or keep that of its source. If flag and data disagree,
+        // the body is inline unless the part's file exists.
         let is_inline = match (has_flag, inline_offset) {
             (true, Some(_)) => true,
             (false, None) => false,
@@ -213,7 +216,8 @@ fn uuid(value: &Packed<'_>) -> Option<String> {
     Some([0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&id[group])).join("-"))
 }
 
-/// Reads the checksum that a client has sent: flags, the digest, and the number of parts if it had several.
+/// Parses the S3 checksum that MinIO has stored for a client: flags, the digest, and the number of parts if it had
+/// several.
 fn checksum(mut stored: &[u8]) -> Option<Checksum> {
     const MULTIPART: u64 = 1 << 6;
     const FULL_OBJECT: u64 = 1 << 9;
@@ -227,7 +231,7 @@ fn checksum(mut stored: &[u8]) -> Option<Checksum> {
     let flags = varint(&mut stored)?;
     let (_, algorithm, length) = ALGORITHMS.into_iter().find(|(flag, ..)| flags & flag != 0)?;
     let mut value = base64(stored.split_off(..length)?);
-    // S3 has no composite form of CRC-64.
+    // Appends the number of parts to a composite checksum, except for CRC-64, of which S3 has no composite form.
     if flags & (MULTIPART | FULL_OBJECT) == MULTIPART && algorithm != Algorithm::Crc64Nvme {
         value = format!("{value}-{}", varint(&mut stored)?);
     }

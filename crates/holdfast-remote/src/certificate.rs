@@ -1,4 +1,4 @@
-//! Reads from an X.509 certificate when it is valid (RFC 5280, §4.1).
+//! Reads the validity period of an X.509 certificate (RFC 5280, §4.1).
 
 use serde::{Deserialize, Serialize};
 use yasna::tags::TAG_UTCTIME;
@@ -12,13 +12,14 @@ pub struct CertificateValidity {
 }
 
 impl CertificateValidity {
-    /// `None` if the bytes are no certificate.
+    /// Reads the validity period from a certificate in DER. Returns `None` if the bytes are no certificate.
     pub fn of(der: &[u8]) -> Option<Self> {
         let elements =
             |der: &[u8]| yasna::parse_der(der, |reader| reader.collect_sequence_of(|element| element.read_der())).ok();
         let fields = elements(elements(der)?.first()?)?;
         let first = yasna::parse_der(fields.first()?, |reader| reader.read_tagged_der()).ok()?;
-        // The optional version, the serial number, the algorithm and the issuer come first.
+        // Skips the fields before the validity period: the optional version, the serial number, the algorithm and the
+        // issuer.
         let validity = fields.get(3 + usize::from(first.tag() == Tag::context(0)))?;
         let times = yasna::parse_der(validity, |reader| reader.collect_sequence_of(unix_seconds)).ok()?;
         let [not_before_s, not_after_s] = times.try_into().ok()?;

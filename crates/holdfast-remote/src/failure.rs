@@ -12,7 +12,7 @@ use http::{HeaderMap, StatusCode};
 
 use crate::tls_fault::TlsFault;
 
-/// A store's texts are cut to this length before they reach logs and status.
+/// Another store's error codes and messages are cut to this length before they reach logs and status.
 const TEXT_CHARS_MAX: usize = 200;
 
 /// What a refusal means for the caller.
@@ -20,7 +20,7 @@ const TEXT_CHARS_MAX: usize = 200;
 pub enum FailureClass {
     /// The store asks for fewer requests.
     Throttled,
-    /// The store, or a proxy before it, serves nobody now.
+    /// The store, or a proxy in front of it, serves no requests at the moment.
     Unavailable,
     /// This attempt has failed, and the next may succeed.
     Transient,
@@ -36,7 +36,8 @@ pub enum FailureClass {
 }
 
 impl FailureClass {
-    /// `code` is empty if the answer has no error document.
+    /// Classifies a refusal by its HTTP status and S3 error code. `code` is empty if the response has no error
+    /// document.
     #[must_use]
     pub fn of(status: StatusCode, code: &str) -> Self {
         match (status.as_u16(), code) {
@@ -47,7 +48,7 @@ impl FailureClass {
             | (_, "InternalError" | "RequestTimeout" | "PriorRequestNotComplete" | "IncompleteBody" | "BadDigest") => {
                 Self::Transient
             }
-            // MinIO cannot have keys such as `a//b` or `a/../b`.
+            // MinIO's invalid-name errors also prove absence, because it cannot have keys such as `a//b` or `a/../b`.
             (_, "NoSuchKey" | "NoSuchVersion" | "XMinioInvalidObjectName" | "XMinioInvalidResourceName") => {
                 Self::Absent
             }
@@ -65,18 +66,18 @@ impl FailureClass {
     }
 }
 
-/// An answer that is no success. Its status may be 200, because S3 reports late failures in the body.
+/// An error response of another store. Its status may be 200, because S3 reports late failures in the body.
 #[derive(Debug)]
 pub struct StoreRefusal {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
-    /// Empty without an error document, as in the answer to a HEAD.
+    /// The S3 error code. It is empty without an error document, as in the response to a HEAD.
     pub code: String,
     pub message: String,
-    /// The region that the store expects, if that is why it has refused.
+    /// The region that the store expects, if a wrong region is why it has refused.
     pub region: Option<String>,
-    /// Whether an earlier attempt may have taken effect.
+    /// Whether this refusal answers a retry whose earlier attempt may have taken effect.
     pub is_of_retry: bool,
 }
 
@@ -91,7 +92,8 @@ impl StoreRefusal {
                 && (code.is_empty() || code.starts_with("Authorization") || code == "InvalidRegion");
         let region = value(&headers, "x-amz-bucket-region");
         let region = region.as_deref().or_else(|| document.child_text("Region"));
-        // The region becomes part of a command that we advise.
+        // Accepts only a plain name as the region, because it becomes part of a command that we advise the operator to
+        // run.
         let is_name = |name: &&str| {
             (1..=64).contains(&name.len()) && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
         };
@@ -112,14 +114,15 @@ impl StoreRefusal {
         FailureClass::of(self.status, &self.code)
     }
 
-    /// Whether the store has no tags. R2 and Garage answer 501, and B2 `InvalidArgument`.
+    /// Whether the store has refused because it does not support tags. R2 and Garage answer 501, and B2
+    /// `InvalidArgument`.
     #[must_use]
     pub fn is_about_tags(&self) -> bool {
         (self.class() == FailureClass::Unimplemented || self.message.starts_with("Unsupported header"))
             && self.message.to_ascii_lowercase().contains("tagging")
     }
 
-    /// The code and the message for a status line. The message names the remedy if that is a setting of the remote.
+    /// The error's code and message for a status line. The message names the remedy if that is a setting of the remote.
     #[must_use]
     pub fn summary(&self) -> (String, String) {
         let cut = |text: &str| String::from_iter(text.trim_end_matches('.').chars().take(TEXT_CHARS_MAX));
@@ -133,7 +136,8 @@ impl StoreRefusal {
         (cut(&self.code), message)
     }
 
-    /// `Retry-After` is a number of seconds or a date (RFC 9110 §10.2.3). A date counts from the store's own clock.
+    /// The pause that the store demands in `Retry-After`, which is a number of seconds or a date (RFC 9110 §10.2.3). A
+    /// date counts from the store's own clock.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         let date_s = |name| parse_http_date(&value(&self.headers, name)?);
         let seconds = number(value(&self.headers, "retry-after")?.trim());
@@ -148,7 +152,7 @@ impl StoreRefusal {
 pub enum RemoteError {
     #[error("the key or its metadata cannot be sent in an HTTP request")]
     Unsendable,
-    /// The answer is missing, incomplete or too long.
+    /// The store's response is missing, incomplete or too long.
     #[error("{cause}")]
     NoAnswer {
         cause: String,
@@ -179,7 +183,7 @@ impl RemoteError {
 
 impl From<reqwest::Error> for RemoteError {
     fn from(error: reqwest::Error) -> Self {
-        // reqwest's own text stops at "error sending request".
+        // Reports the innermost cause, because reqwest's own text stops at "error sending request".
         let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
         Self::NoAnswer {
             cause: cause.map_or_else(|| error.to_string(), ToString::to_string),

@@ -26,7 +26,7 @@ pub enum HttpError {
     Failed(reqwest::Error),
 }
 
-/// `ca` is the only authority to trust, in PEM.
+/// Starts an HTTP client without a proxy or redirects. `ca`, if given, is the only authority to trust, in PEM.
 pub fn builder(ca: Option<&str>, needs_tls: bool) -> Result<ClientBuilder, HttpError> {
     let builder = Client::builder()
         .no_proxy()
@@ -35,19 +35,20 @@ pub fn builder(ca: Option<&str>, needs_tls: bool) -> Result<ClientBuilder, HttpE
     match ca {
         Some(pem) => trusting(builder, pem.as_bytes(), SystemAuthorities::Ignored, &[]),
         None if needs_tls => Ok(builder),
-        // Plain HTTP works without the system's certificates.
+        // Loads no certificates for plain HTTP, so that it works on a system that has none.
         None => Ok(builder.tls_certs_only([])),
     }
 }
 
-/// Whether the system's authorities count beside the given certificates.
+/// Whether the system's certificate authorities are trusted in addition to the given certificates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SystemAuthorities {
     Ignored,
     Trusted,
 }
 
-/// Makes a client trust the certificates in `pem`. The `local_hosts` may show one of them even if it has other names.
+/// Makes a client trust the certificates in `pem`. The `local_hosts` may present one of them even if it names other
+/// hosts.
 pub fn trusting(
     builder: ClientBuilder,
     pem: &[u8],
@@ -62,16 +63,16 @@ pub fn trusting(
     Ok(builder.tls_backend_preconfigured(tls.with_no_client_auth()))
 }
 
-/// Trusts certificates that the given ones have signed, and the given ones themselves.
+/// A verifier that trusts the given certificates, and those that they have signed.
 ///
-/// `openssl req -x509` marks a self-signed certificate as an authority, and WebPKI refuses an authority
-/// as a server's certificate. Its name and dates are still checked here, and the handshake proves
-/// that the server has its key.
+/// `openssl req -x509` marks a self-signed certificate as an authority, and WebPKI refuses an authority as a server's
+/// certificate. Its name and dates are still checked here, and the handshake proves that the server has its key.
 #[derive(Debug)]
 struct GivenAuthorities {
     certificates: Vec<CertificateDer<'static>>,
     chains: Arc<dyn ServerCertVerifier>,
-    /// Commands reach the node on their machine by an address that its certificate rarely names.
+    /// Hosts that skip the name check for a given certificate, because commands reach the node on their machine by an
+    /// address that its certificate rarely names.
     local_hosts: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
-//! Finds out whether a store keeps an unusual key apart from others, and whether it encrypts (rule M13).
+//! Probes whether a store keeps an unusual key distinct from similar keys, and whether it encrypts (rule M13).
 //!
-//! Stores answer 200 in either case, and a check after the put would come too late: another key would be overwritten, or
-//! the plain text stored. So an empty object, the *probe*, is written first, examined, and deleted.
+//! Stores answer 200 in either case, and a check after the put would come too late: another key would be overwritten,
+//! or the plain text stored. So an empty object, the *probe*, is written first, examined, and deleted.
 //!
 //! **Weak**: a bucket with versioning keeps the deleted probe. Stores that ignore the case of letters are not detected.
 
@@ -13,19 +13,21 @@ use crate::client::RemoteClient;
 use crate::failure::RemoteError;
 use crate::request::RemoteRequest;
 
-/// MinIO stores the key `a/` under `a` with this suffix, and takes either name for it.
+/// MinIO stores the key `a/` under `a` with this suffix, and treats both names as the same key.
 const MINIO_FOLDER_SUFFIX: &str = "__XLDIR__";
-/// A bucket with object lock takes no put without an MD5.
+/// The `Content-MD5` of an empty probe, because a bucket with object lock accepts no put without an MD5.
 const MD5_OF_NOTHING: &str = "1B2M2Y8AsgTpgAmY7PhCfg==";
-/// A probe takes this much of its key, so that its name stays within the 1,024 bytes that S3 allows.
+/// Most bytes of a key that its probe's name keeps, so that the name stays within the 1,024 bytes that S3 allows.
 const KEPT_KEY_BYTES: usize = 950;
 
-/// Why a store may take a key for another. The result of a probe holds for all keys with the same oddities.
+/// The oddities for which a store may confuse a key with another. The result of a probe holds for all keys with the
+/// same oddities.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct KeyOddities([bool; 4]);
 
 impl KeyOddities {
-    /// MinIO, Garage and SeaweedFS drop a leading slash. SeaweedFS also joins slashes, and takes a backslash for one.
+    /// The oddities of a key, or `None` if it has none. MinIO, Garage and SeaweedFS drop a leading slash. SeaweedFS
+    /// also joins slashes, and treats a backslash as one.
     #[must_use]
     pub fn of(key: &str) -> Option<Self> {
         let all = [
@@ -38,8 +40,9 @@ impl KeyOddities {
     }
 }
 
-/// A probe has the folder of its key, and so the same oddities. Its name also begins alike, because the remote's rights
-/// may be limited to a prefix. It takes only 32 characters, so that it still fits a file name.
+/// The name of the probe object for a key. It lies in the key's folder, and so has the same oddities. It also begins
+/// like the key, because the remote's rights may be limited to a prefix, but keeps only 32 characters of its last
+/// segment, so that it still fits a file name.
 #[must_use]
 pub fn probe_name(key: &str, id: u128) -> String {
     let kept = key.char_indices().take_while(|(index, _)| *index < KEPT_KEY_BYTES);
@@ -74,10 +77,11 @@ fn request(method: Method, bucket: &str, key: &str) -> RemoteRequest {
 }
 
 impl RemoteClient {
-    /// Writes the probe of this [`probe_name`], and says whether the store has kept its spelling.
+    /// Writes an empty object under a [`probe_name`], and returns whether the store has kept that exact spelling.
     pub async fn keeps_apart(&self, bucket: &str, probe: &str) -> Result<bool, RemoteError> {
         let examine = async {
-            // The listing alone will not do, because SeaweedFS repeats the prefix in the keys that it lists.
+            // First checks whether the probe appears under its normalised name. A listing alone proves nothing, because
+            // SeaweedFS repeats the requested prefix in the keys that it lists.
             match self.send(request(Method::HEAD, bucket, &folded(probe))).await {
                 Err(RemoteError::Refused(refusal)) if matches!(refusal.status.as_u16(), 403 | 404) => {}
                 alias => return alias.map(|_| false),
@@ -93,7 +97,7 @@ impl RemoteClient {
         self.with_probe(request(Method::PUT, bucket, probe), examine).await
     }
 
-    /// Writes the probe of this [`probe_name`] with SSE-S3, and says whether the store has encrypted it.
+    /// Writes an empty object under a [`probe_name`] with SSE-S3, and returns whether the store has encrypted it.
     pub async fn encrypts(&self, bucket: &str, probe: &str) -> Result<bool, RemoteError> {
         let mut put = request(Method::PUT, bucket, probe);
         put.headers.push((SSE_HEADER.into(), "AES256".into()));
@@ -113,7 +117,8 @@ impl RemoteClient {
         put.headers.push(("content-md5".into(), MD5_OF_NOTHING.into()));
         let is_plain = put.headers.iter().all(|(name, _)| name != SSE_HEADER);
         match self.send(put.clone()).await {
-            // A bucket's policy may deny every put that does not ask for encryption. Other stores refuse that header.
+            // Retries a forbidden probe with encryption, because a bucket's policy may deny every other put. The first
+            // attempt omits the header, which other stores refuse.
             Err(RemoteError::Refused(refusal)) if is_plain && refusal.status == StatusCode::FORBIDDEN => {
                 put.headers.push((SSE_HEADER.into(), "AES256".into()));
                 self.send(put).await?
@@ -122,7 +127,7 @@ impl RemoteClient {
         };
         let found = examine.await;
         match self.send(delete).await {
-            // An access key that may not delete leaves the probe behind.
+            // Ignores a refused deletion, so an access key that may not delete leaves the probe behind.
             Ok(_) | Err(RemoteError::Refused(_)) => found,
             Err(error) => Err(error),
         }

@@ -1,4 +1,4 @@
-//! A request to another store, and who signs it.
+//! A request to another store, and the trait that signs it.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -15,18 +15,18 @@ use crate::failure::RemoteError;
 #[derive(Clone, Default)]
 pub struct RemoteRequest {
     pub method: Method,
-    /// Empty for the list of buckets.
+    /// The bucket's name, or empty for a request that lists the buckets.
     pub bucket: String,
-    /// Empty for the bucket itself.
+    /// The object's key, or empty for a request about the bucket itself.
     pub key: String,
     pub query: Vec<(String, String)>,
-    /// Names are in lower case.
+    /// The request's headers, with names in lower case.
     pub headers: Vec<(String, String)>,
     pub body: Vec<Bytes>,
 }
 
 impl RemoteRequest {
-    /// The form in which a gateway has a node sign a read.
+    /// Converts the request to the form that a gateway sends to a node to have a read signed.
     #[must_use]
     pub fn to_read(&self) -> SourceRead {
         SourceRead {
@@ -44,7 +44,7 @@ impl RemoteRequest {
     }
 }
 
-/// Signs each attempt anew. A gateway has no secret, and asks a node.
+/// Signs each attempt of a request to another store. A gateway has no secret, so its signer asks a node.
 pub trait RemoteSigner: Send + Sync {
     fn region(&self) -> &str;
 

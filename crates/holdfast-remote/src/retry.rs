@@ -5,27 +5,30 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::Instant;
 
-/// Jitter lengthens each pause by up to its own length.
+/// The exponential backoff between retries. Jitter lengthens each pause by up to its own length.
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_secs(5))
     .with_jitter()
     .without_max_times();
-/// A store may restart or throttle for this long without failing a command. It also limits `Retry-After`.
+/// How long a request is retried, so that a store may restart or throttle without failing a command. It also caps
+/// `Retry-After`.
 pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// A store that has never answered more likely has a wrong address than an outage.
+/// How long a request is retried at a store that has never answered, which more likely has a wrong address than an
+/// outage.
 const FIRST_CONTACT_MAX: Duration = Duration::from_secs(3);
-/// One timeout can outlast [`OUTAGE_MAX`]. These retries then wait longer for the answer.
+/// The retries that every request gets, because one timeout can outlast [`OUTAGE_MAX`]. They then wait longer for the
+/// answer.
 const RETRIES_MIN: u32 = 2;
 
 /// The delay before the next attempt of a background job, which retries without a limit.
 #[must_use]
 pub fn backoff(retries: u32) -> Duration {
-    // The pauses stop growing long before the sixteenth.
+    // Caps the count of retries, because the pauses stop growing long before the sixteenth.
     BACKOFF.build().nth(retries.min(16) as usize).unwrap_or(OUTAGE_MAX)
 }
 
-/// The retries of one request.
+/// The backoff state of one request to another store.
 pub struct RetrySchedule {
     pauses: ExponentialBackoff,
     begun: Instant,
@@ -42,7 +45,8 @@ impl RetrySchedule {
         }
     }
 
-    /// The pause before the next attempt, or `None` to give up. Without `is_patient` that happens within seconds.
+    /// The pause before the next attempt, or `None` to give up. Without `is_patient` the schedule gives up within
+    /// seconds.
     pub fn next_pause(&mut self, is_patient: bool) -> Option<Duration> {
         let limit = if is_patient { OUTAGE_MAX } else { FIRST_CONTACT_MAX };
         self.retries += 1;

@@ -11,7 +11,8 @@ use crate::request::StoreKey;
 
 const NAME_BYTES_MAX: usize = 64;
 
-/// Commands take `NAME:BUCKET/KEY`, so a name must not look like an option or a path.
+/// Whether a remote may have this name. Commands accept `NAME:BUCKET/KEY`, so it must not look like an option or a
+/// path.
 #[must_use]
 pub fn is_remote_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX
@@ -92,7 +93,8 @@ pub fn normalize_settings(
     Ok(())
 }
 
-/// The pool for settings that [`normalize_settings`] has accepted. `ca` is the only authority to trust, in PEM.
+/// Creates the pool of connections for settings that [`normalize_settings`] has accepted. `ca` is the only authority to
+/// trust, in PEM.
 pub fn open_connection(
     url: &str,
     ca: Option<&str>,
@@ -108,7 +110,7 @@ pub fn open_connection(
     RemoteConnection::new(builder, url, options.clone()).map_err(HttpError::Failed)
 }
 
-/// A client with a pool of its own, for settings that are not checked yet.
+/// Checks a remote's settings, and creates a client with its own pool of connections.
 pub fn connect(
     mut url: String,
     ca: Option<&str>,

@@ -1,4 +1,5 @@
-//! Ends a request during which no byte moves. There is no total timeout, because a body may have any size.
+//! Idle timeouts, which end a request during which no byte moves. There is no total timeout, because a body may have
+//! any size.
 //!
 //! A large folder of MinIO takes minutes to list. So each timeout doubles the limit for requests of its kind, whichever
 //! caller retries them.
@@ -13,14 +14,16 @@ use tokio::time::{Instant, timeout_at};
 use crate::failure::RemoteError;
 use crate::request::RemoteRequest;
 
-/// A HEAD probes a store, so one that hangs soon shows as a failure.
+/// The idle timeout of a HEAD. It is short because a HEAD probes a store, and a hung store should soon show as a
+/// failure.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// A store works on a listing, a put or a completion before it sends a byte.
+/// The idle timeout of a listing, a put or a multipart completion, on which a store works before it sends a byte.
 const WORK_TIMEOUT: Duration = Duration::from_secs(90);
-/// A listing gets up to 24 minutes.
+/// The largest factor by which repeated timeouts raise an idle timeout. A listing then gets up to 24 minutes.
 const GROWTH_MAX: u32 = 16;
-/// A raised limit lapses after this time, so that one outage does not slow the detection of all later ones.
+/// A raised idle timeout returns to normal after this time, so that one outage does not slow the detection of all later
+/// ones.
 const RAISED_FOR: Duration = Duration::from_secs(3600);
 
 /// For each kind of request, the raised limit and the time of the timeout that raised it.
@@ -28,7 +31,8 @@ const RAISED_FOR: Duration = Duration::from_secs(3600);
 pub(crate) struct IdleTimeouts([Mutex<Option<(Duration, Instant)>>; 3]);
 
 impl IdleTimeouts {
-    /// Runs an exchange, which sets `moved_at` whenever bytes move.
+    /// Runs an HTTP exchange, and fails it after the idle timeout. The exchange must set `moved_at` whenever bytes
+    /// move.
     pub(crate) async fn watch<T>(
         &self,
         request: &RemoteRequest,

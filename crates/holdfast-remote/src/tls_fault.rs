@@ -5,7 +5,7 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, InvalidMessage};
 
-/// The failures of a handshake for which a client has advice.
+/// The failures of a TLS handshake for which a client has advice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TlsFault {
     /// The port speaks another protocol, such as plain HTTP.
@@ -18,7 +18,7 @@ pub enum TlsFault {
 }
 
 impl TlsFault {
-    /// `None` if the error has another cause.
+    /// Finds the TLS failure in a chain of errors. Returns `None` if the error has another cause.
     pub fn of(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut causes = std::iter::successors(Some(error), |error| cause_of(*error));
         match causes.find_map(|cause| cause.downcast_ref::<rustls::Error>())? {
@@ -37,7 +37,8 @@ impl TlsFault {
     }
 }
 
-/// `source` skips the error that an `io::Error` wraps, and that is where tokio-rustls puts the error of rustls.
+/// The next error in a chain. Unlike `source`, it does not skip the error that an `io::Error` wraps, which is where
+/// tokio-rustls puts the error of rustls.
 fn cause_of<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
     match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
         Some(wrapped) => Some(wrapped),

@@ -21,13 +21,13 @@ pub trait RemoteTransport: Send + Sync {
     fn exchange(&self, request: Request<BodyPieces>) -> BoxFuture<'_, Result<Response<BodyPieces>, RemoteError>>;
 }
 
-/// Unlike `Body::wrap_stream`, this keeps `Response::content_length`.
+/// Wraps a stream as a body of known length. Unlike `Body::wrap_stream`, this keeps `Response::content_length`.
 pub(crate) fn sized_body(pieces: BoxStream<'static, Result<Bytes, RemoteError>>, bytes_left: Option<u64>) -> Body {
     let pieces = Mutex::new(pieces);
     Body::wrap(SizedBody { pieces, bytes_left })
 }
 
-/// The mutex only makes the stream `Sync`.
+/// A streamed body that knows its remaining length. The mutex only makes the stream `Sync`.
 struct SizedBody {
     pieces: Mutex<BoxStream<'static, Result<Bytes, RemoteError>>>,
     bytes_left: Option<u64>,

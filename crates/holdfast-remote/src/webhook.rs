@@ -35,8 +35,8 @@ pub enum WebhookError {
 }
 
 impl WebhookSender {
-    /// Checks a new webhook. A stored one may have both a password and a token, or a token that begins with its own
-    /// scheme, such as `Basic `, so [`Self::new`] accepts that.
+    /// Checks the settings of a new webhook. It is stricter than [`Self::new`], because a stored webhook may have both
+    /// a password and a token, or a token that begins with its own scheme, such as `Basic `.
     pub fn validate(url: &str, token: Option<&str>, ca: Option<&str>) -> Result<(), WebhookError> {
         let has_user = Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
         if has_user && token.is_some() {
@@ -48,7 +48,7 @@ impl WebhookSender {
         Self::new(url, token, ca).map(drop)
     }
 
-    /// `ca` is the only authority to trust, in PEM.
+    /// Creates the sender for a webhook. `ca`, if given, is the only authority to trust, in PEM.
     pub fn new(url: &str, token: Option<&str>, ca: Option<&str>) -> Result<Self, WebhookError> {
         let parsed = Url::parse(url)
             .ok()

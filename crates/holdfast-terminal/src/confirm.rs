@@ -10,7 +10,7 @@ pub fn can_ask() -> bool {
     stdin().is_terminal() && stderr().is_terminal()
 }
 
-/// `otherwise` is the advice for a user who declines.
+/// Shows a warning, and fails unless the user types yes. `otherwise` is the advice for a user who declines.
 pub fn confirm(warning: &str, otherwise: &str) -> Result<(), Failure> {
     if !can_ask() {
         return Err(Failure::usage(warning, "add --yes if you mean that"));

@@ -1,6 +1,6 @@
-//! Decides which cluster a client command talks to, and with which keys: flags first, then
-//! `HOLDFAST_…` and `AWS_…` variables, then the node on this machine. `AWS_ENDPOINT_URL` counts only without a node and
-//! without a REST endpoint. It may name another store, and one command would then talk to two.
+//! Decides which cluster a client command talks to, and with which keys: flags first, then `HOLDFAST_…` and `AWS_…`
+//! variables, then the node on this machine. `AWS_ENDPOINT_URL` counts only without a local node and without a REST
+//! endpoint, because it may name another store, and one command would then talk to two stores.
 
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -145,7 +145,7 @@ pub struct RestArgs {
     pub ca_bundle: Option<PathBuf>,
 }
 
-/// Adds to an advice how to set everything at once.
+/// Extends the advice for a missing connection setting by how to set all of them at once.
 fn or_use_env(advice: &str) -> String {
     format!(
         "{advice}. Or set everything at once: on a node's machine with `eval \"$(holdfast env --data DIR)\"`, for `holdfast dev` with \
@@ -225,12 +225,14 @@ impl RestUrlArgs {
             || LocalNode::in_environment().is_some()
     }
 
-    /// For routes that only operators may call. It signs with the admin token, if the environment has one.
+    /// A REST client for routes that only operators may call. It signs with the admin token, if the environment has
+    /// one.
     pub fn operator_client(&self, s3: &S3Args) -> Result<RestClient, Failure> {
         let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
         let token = match (variable("HOLDFAST_ADMIN_TOKEN_FILE"), variable("HOLDFAST_ADMIN_TOKEN")) {
             (Some(path), _) => secret_file::read(path.as_ref())?,
-            // The environment of a node may still hold a token that was replaced. Its root key is current.
+            // On a node's machine, prefers its root key, which is current, because its environment may still hold a
+            // replaced admin token.
             (None, Some(token)) if LocalNode::in_environment().is_none() => token,
             _ => return self.client(s3),
         };
@@ -240,7 +242,7 @@ impl RestUrlArgs {
         )?)
     }
 
-    /// For requests that take as long as a copy of an object.
+    /// A REST client without a timeout, for requests that take as long as a copy of an object.
     pub fn client_without_timeout(&self, s3: &S3Args) -> Result<RestClient, Failure> {
         let key = Authentication::AccessKey(s3.credentials()?);
         Ok(RestClient::without_timeout(&self.endpoints(s3)?, key)?)
@@ -265,7 +267,8 @@ impl RestArgs {
         self.client_at(self.endpoints()?)
     }
 
-    /// For commands that users may run, too. Without an admin token, it signs with the access key of the environment.
+    /// A REST client for commands that ordinary users may run, too. Without an admin token, it signs with the access
+    /// key of the environment.
     pub fn client_or_key(&self) -> Result<RestClient, Failure> {
         let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
         let (Err(_), Some(key_id)) = (self.authentication(), variable("AWS_ACCESS_KEY_ID")) else {
@@ -279,7 +282,7 @@ impl RestArgs {
             secret_key_from_file: secret_path.map(|path| secret_file::read(path.as_ref())).transpose()?,
             secret_key: variable("AWS_SECRET_ACCESS_KEY"),
             session_token: variable("AWS_SESSION_TOKEN"),
-            // The REST port accepts any region.
+            // Signs for a fixed region, because the REST port accepts any.
             region: "us-east-1".to_owned(),
             ca_bundle: None,
         };
@@ -295,7 +298,7 @@ impl RestArgs {
         Ok(RestClient::new(&endpoints, self.authentication()?)?.on_warning(note_once))
     }
 
-    /// For requests that take as long as a copy of an object.
+    /// A REST client without a timeout, for requests that take as long as a copy of an object.
     pub fn client_without_timeout(&self) -> Result<RestClient, Failure> {
         self.client_without_timeout_at(self.endpoints()?)
     }
@@ -313,7 +316,7 @@ impl RestArgs {
         present(self.to.root_key_file.as_deref()).map(Path::new)
     }
 
-    /// Signs with the root key in this file, even if an admin token is set.
+    /// A REST client that signs with the root key in this file, even if an admin token is set.
     pub fn client_with_root_key(&self, path: &Path) -> Result<RestClient, Failure> {
         let endpoints = with_trust(self.endpoints()?, self.ca_bundle.as_deref())?;
         Ok(RestClient::new(&endpoints, root_key(path)?)?)
@@ -332,7 +335,8 @@ impl RestArgs {
     }
 
     fn token(&self) -> Result<String, Failure> {
-        // The environment of a node may still hold a token that was replaced. Its file is current.
+        // Prefers the local node's token file, which is current, because its environment may still hold a replaced
+        // admin token.
         let is_local = parse_endpoints(self.to.rest_endpoint.as_deref(), self.to.rest_endpoints.as_deref()).is_none();
         if is_local
             && !has_token_flag()
@@ -366,14 +370,15 @@ fn note_once(warning: &str) {
     NOTED.call_once(|| note(format_args!("note: {warning}")));
 }
 
-/// Trusts only the given bundle. Without one, it trusts the system and the node on this machine.
+/// Chooses the certificates to trust for these URLs: only the given bundle or, without one, the system's and that of
+/// the node on this machine.
 pub fn with_trust(urls: Vec<Url>, bundle: Option<&Path>) -> Result<Endpoints, Failure> {
     let endpoints = Endpoints::new(urls);
     if !endpoints.uses_tls() {
         return Ok(endpoints);
     }
     let local_node = LocalNode::in_environment();
-    // The node's own certificate vouches for nothing but the node's own ports.
+    // Trusts the local node's own certificate only if all URLs are that node's own ports.
     let addressed = local_node.filter(|node| endpoints.urls().iter().all(|url| node.serves(url)));
     let hosts = addressed.map(LocalNode::hosts).unwrap_or_default();
     let trusted = if let Some(path) = bundle.filter(|path| !path.as_os_str().is_empty()) {
@@ -394,7 +399,7 @@ fn present(text: Option<&str>) -> Option<&str> {
     text.map(str::trim).filter(|text| !text.is_empty())
 }
 
-/// `None` if neither flag is set.
+/// Parses the flag for one endpoint or, failing that, the flag for several. Returns `None` if neither is set.
 pub fn parse_endpoints(one: Option<&str>, many: Option<&str>) -> Option<Result<Vec<Url>, Failure>> {
     let parsed = Endpoints::parse(present(one).or(present(many))?);
     Some(parsed.map(|endpoints| endpoints.urls().to_vec()).map_err(Failure::from))

@@ -16,16 +16,17 @@ pub use holdfast_client::Changes;
 /// Why a command failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// What happened.
+    /// The message that says what went wrong.
     pub what: String,
-    /// What to do next.
+    /// The advice on what the user should do next.
     pub advice: String,
-    /// Whether anything changed. A worker does not tell that to its launcher.
+    /// Whether the failed command has changed anything. It is not serialised, so a worker does not report it to its
+    /// launcher.
     #[serde(skip, default = "no_changes")]
     pub changes: Changes,
     /// The exit code of the process.
     pub exit: Exit,
-    /// Whether a disk without room caused it. A worker tells its launcher that as the cause of its end.
+    /// Whether a full disk caused the failure. A worker reports that to its launcher as the cause of its exit.
     #[serde(skip)]
     pub is_disk_full: bool,
 }
@@ -42,13 +43,13 @@ pub enum Exit {
     Usage = 2,
     /// The bucket, object, key, node or cluster does not exist.
     NotFound = 3,
-    /// No node could be reached, or too few.
+    /// No node, or too few nodes, could be reached.
     Unavailable = 4,
-    /// Wrong key, wrong token, or not permitted.
+    /// The access key or token is wrong, or the action is not permitted.
     Denied = 5,
-    /// Done on some nodes. The others could not be reached.
+    /// The command succeeded on some nodes, and the remaining nodes could not be reached.
     Partly = 6,
-    /// The cluster differs from a declared file.
+    /// The cluster's settings differ from those that a file declares.
     Differs = 7,
     /// The user stopped waiting; the work goes on. Shells use this code for SIGINT.
     Interrupted = 130,
@@ -66,7 +67,8 @@ impl Failure {
         }
     }
 
-    /// The command's own output has said what is wrong, so only the exit code is left.
+    /// A failure that prints nothing and only sets the exit code, because the command's own output has said what is
+    /// wrong.
     pub fn already_reported(exit: Exit) -> Self {
         Self::new("", "").exit(exit)
     }

@@ -1,5 +1,5 @@
-//! The node that runs on this machine: its ports, and the keys in its data directory. Commands that run beside a node
-//! use these, so they need no flags.
+//! The node that runs on this machine: its ports, and the keys in its data directory. Commands on the same machine use
+//! these, so they need no flags.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -13,19 +13,20 @@ use crate::input::root_key_file;
 /// Limits how much of a key or token file is used. Real ones are far shorter.
 const FILE_BYTES_MAX: usize = 4096;
 
-/// Finds the node that the environment describes. The program supplies this, because only it can read the settings of a
-/// server.
+/// A function that finds the node that the environment describes. The program supplies it, because only the program can
+/// read the settings of a server.
 pub type FindLocalNode = fn() -> Option<LocalNode>;
 
-/// It is static like the environment that it reads, because the flags of every command fall back on the local node.
+/// The function that finds the local node. It is global like the environment that it reads, because the flags of every
+/// command fall back on the local node.
 static FIND: OnceLock<FindLocalNode> = OnceLock::new();
 
 pub struct LocalNode {
-    /// Of several directories, the one with the most current secrets.
+    /// The node's data directory. If it has several, this is the one with the most current secrets.
     pub data: PathBuf,
-    /// The file exists only if the node runs with `--tls-auto`.
+    /// The path of the node's CA certificate, which exists only if the node runs with `--tls-auto`.
     pub authority_file: PathBuf,
-    /// The file of `--tls-cert`.
+    /// The node's TLS certificate, as given by `--tls-cert`.
     pub certificate_file: Option<PathBuf>,
     pub s3_bind: SocketAddr,
     pub rest_bind: SocketAddr,
@@ -34,14 +35,15 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    /// Each entry point of `holdfast-cli` calls this before its command runs.
+    /// Registers the function that finds the local node. Each entry point of `holdfast-cli` calls this before its
+    /// command runs.
     pub fn find_with(find: FindLocalNode) {
         FIND.get_or_init(|| find);
     }
 
-    /// `None` unless the environment names the data directory or configuration file of a node.
+    /// The node on this machine, or `None` unless the environment names its data directory or configuration file.
     pub fn in_environment() -> Option<&'static Self> {
-        // The result is cached, or each lookup of one command would wait for a hung disk's timeout again.
+        // Caches the local node, so that a command does not wait for a hung disk's timeout at every lookup.
         static FOUND: OnceLock<Option<LocalNode>> = OnceLock::new();
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_named = is_set("HOLDFAST_DATA") || is_set("HOLDFAST_CONFIG");
@@ -61,7 +63,7 @@ impl LocalNode {
         Ok(self.read("admin-token")?.trim().to_owned())
     }
 
-    /// The id and the secret.
+    /// Reads the id and the secret of the root key from the node's data directory.
     pub fn root_key(&self) -> Result<(String, String), Failure> {
         root_key_file::parse(&self.read("root-key")?).ok_or_else(|| {
             Failure::new(
@@ -77,14 +79,15 @@ impl LocalNode {
         std::fs::canonicalize(&self.authority_file).ok()
     }
 
-    /// The file of `--tls-cert`. If this user may not read it, the system's authorities may still vouch for the node.
+    /// The node's certificate file (`--tls-cert`), if this user may read it. If not, the system's authorities may still
+    /// vouch for the node.
     pub fn readable_certificate(&self) -> Option<&PathBuf> {
         self.certificate_file
             .as_ref()
             .filter(|path| std::fs::File::open(path).is_ok())
     }
 
-    /// Whether this is the node's S3 or REST port, at one of its [`Self::hosts`].
+    /// Whether a URL names the local node's S3 or REST port, at one of its [`Self::hosts`].
     pub fn serves(&self, url: &Url) -> bool {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let has_port = |bound: &SocketAddr| url.port_or_known_default() == Some(bound.port());

@@ -16,15 +16,15 @@ use serde_json::Value;
 use crate::failure::Failure;
 
 pub struct Printer {
-    /// `None` once the reader is gone.
+    /// Buffered standard output, or `None` once its reader has closed the pipe.
     out: Option<BufWriter<Stdout>>,
     json: bool,
-    /// The command must go on without a reader.
+    /// Whether the command changes something, and so must continue after the reader of its output has gone.
     changes_something: bool,
 }
 
 impl Printer {
-    /// For a command that only prints.
+    /// A printer for a command that only prints, and so exits when the reader of its output goes away.
     pub fn new(json: bool) -> Self {
         Self {
             out: Some(BufWriter::new(std::io::stdout())),
@@ -33,7 +33,7 @@ impl Printer {
         }
     }
 
-    /// For a command that changes something.
+    /// A printer for a command that changes something, and so continues when the reader of its output goes away.
     pub fn for_changes(json: bool) -> Self {
         Self {
             changes_something: true,
@@ -106,7 +106,7 @@ pub fn print_warnings(warnings: &[String]) {
     }
 }
 
-/// `2026-11-22T03:04:05.678Z` as `2026-11-22 03:04:05`.
+/// Shortens a date such as `2026-11-22T03:04:05.678Z` to `2026-11-22 03:04:05`.
 pub fn short_date(date: &str) -> String {
     date.get(..19).unwrap_or(date).replace('T', " ")
 }
@@ -123,7 +123,7 @@ impl TextTable {
 
 impl std::fmt::Display for TextTable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The table pads both ends of every line.
+        // Trims each line, because the table library pads both ends.
         let lines: Vec<String> = self.0.lines().map(|line| line.trim().to_owned()).collect();
         f.write_str(&lines.join("\n"))
     }

@@ -14,15 +14,15 @@ use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressFinish, 
 pub struct TransferBar {
     bar: ProgressBar,
     wanted: bool,
-    /// The bar of all files together, if there are several.
+    /// The progress bar for all files together, if there are several.
     total: Option<ProgressBar>,
 }
 
-/// Shorter transfers end before anybody could read a bar.
+/// The smallest transfer that gets a progress bar. Shorter ones end before anybody could read it.
 const SHOWN_FROM_BYTES: u64 = 4 << 20;
 
 impl TransferBar {
-    /// `None`: the length is not known.
+    /// Creates the progress bar of one transfer. `total_bytes` is `None` if the length is not known.
     pub fn new(what: &str, total_bytes: Option<u64>, quiet: bool) -> Self {
         let bar = match total_bytes {
             Some(total) => ProgressBar::new(total),
@@ -56,7 +56,7 @@ impl TransferBar {
         }
     }
 
-    /// The handle by which a transfer moves this bar.
+    /// The handle through which a transfer advances this progress bar.
     pub fn progress(&self) -> Progress {
         Progress::new(self.clone())
     }
@@ -67,7 +67,7 @@ impl TransferBar {
 }
 
 impl ProgressObserver for TransferBar {
-    /// A bar that has a length keeps it.
+    /// Sets the bar's length once the transfer knows it, unless the bar has one already.
     fn expect(&self, total_bytes: u64) {
         if self.bar.length().is_none() {
             self.bar.disable_steady_tick();
@@ -94,14 +94,14 @@ impl ProgressObserver for TransferBar {
 const BYTES_TEMPLATE: &str =
     "{msg:.bold} {bar:32.green/dim} {binary_bytes:>11} of {binary_total_bytes}  {binary_bytes_per_sec:>13}  {eta} left";
 
-/// If the constant template were wrong, the default bar would do.
+/// Sets a bar's style. An invalid template is ignored, because the default style would do.
 fn set_template(bar: &ProgressBar, template: &str) {
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style.progress_chars("━━─"));
     }
 }
 
-/// One bar for each file that is moving, and one for all.
+/// One progress bar for each file that is being transferred, and one for the total.
 #[derive(Clone)]
 pub struct ProgressBars {
     bars: MultiProgress,
@@ -126,12 +126,12 @@ impl ProgressBars {
         Self::new("", 0, true)
     }
 
-    /// Small files only move the bar of all files.
+    /// Adds the progress bar of one file. A small file gets no visible bar, and only advances the total.
     pub fn file(&self, name: &str, bytes: u64) -> TransferBar {
         let bar = if bytes >= SHOWN_FROM_BYTES {
             let bar = self.bars.insert_before(&self.total, ProgressBar::new(bytes));
             set_template(&bar, BYTES_TEMPLATE);
-            // All bars begin at the same column.
+            // Pads the name to a fixed width, so that all bars begin at the same column.
             bar.set_message(fixed_width(name, NAME_CHARS));
             bar
         } else {
@@ -186,18 +186,18 @@ impl Spinner {
         self.0.tick();
     }
 
-    /// Hides the line while something is printed.
+    /// Hides the spinner while something is printed.
     pub fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
         self.0.suspend(print)
     }
 }
 
-/// One bar for several nodes that work at the same time, and a line for each.
+/// One progress bar for several nodes that work concurrently, with a status line for each node.
 pub struct StatusBoard {
     bar: ProgressBar,
 }
 
-/// The bar moves in steps of a tenth of a percent.
+/// The resolution of the status board's bar, which moves in steps of a tenth of a percent.
 const BOARD_PARTS: u64 = 1_000;
 
 impl StatusBoard {
@@ -208,9 +208,9 @@ impl StatusBoard {
         } else {
             ProgressDrawTarget::hidden()
         });
-        // The lines are part of the bar's message, so that they are always drawn together.
+        // The nodes' status lines are part of the bar's message, so that they are always drawn together with it.
         let template = "{prefix:.bold} {bar:32.green/dim} {percent:>3} %  {elapsed}\n{msg}";
-        // If the constant template were wrong, the default bar would do.
+        // Ignores an invalid template, because the default style would do.
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style.progress_chars("━━─"));
         }
@@ -218,7 +218,7 @@ impl StatusBoard {
         Self { bar }
     }
 
-    /// The bar never goes back, even if the percentage does.
+    /// Updates the bar and the nodes' status lines. The bar never goes back, even if the percentage does.
     pub fn show(&self, percent: f64, lines: &[String]) {
         let parts = (percent * BOARD_PARTS as f64 / 100.0) as u64;
         self.bar

@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 
-/// Random characters of an alphabet of at most 256. Bytes that would favour some characters are
+/// Draws `length` random characters from an alphabet of at most 256. Random bytes that would bias the choice are
 /// skipped.
 pub fn random_text(length: usize, alphabet: &[u8]) -> Result<String, Failure> {
     let fair = 256 - 256 % alphabet.len();

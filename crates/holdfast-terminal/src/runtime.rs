@@ -1,4 +1,4 @@
-//! The runtime of commands that are no server.
+//! The tokio runtime of client commands.
 
 use crate::failure::Failure;
 

@@ -1,11 +1,12 @@
 //! Puts counts and durations into words, and holds the lines that one command prints and another reads.
 
-/// `import DIR` notes this once all buckets and keys exist. A server that runs the command lets its clients in then.
+/// The message that `import DIR` prints once all buckets and keys exist. A server that runs the command admits its
+/// clients when it reads this.
 pub const DIRECTORY_IS_SERVED: &str = "the buckets are served from now on, while their objects are copied";
-/// `import DIR --keep-serving` notes this after its failure, instead of ending.
+/// The message that `import DIR --keep-serving` prints after a failure, instead of exiting.
 pub const DIRECTORY_STAYS_SERVED: &str = "the directory stays served, so that its buckets remain readable";
 
-/// `1,204,311`.
+/// Formats a count with separators of thousands, such as `1,204,311`.
 pub fn grouped(count: u64) -> String {
     match count {
         ..1_000 => count.to_string(),
@@ -13,12 +14,13 @@ pub fn grouped(count: u64) -> String {
     }
 }
 
-/// `1 key`, `1,200 keys`.
+/// Formats a count with its noun in singular or plural, such as `1 key` or `1,200 keys`.
 pub fn amount(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 
-/// `a, b`, or `a, b, c, d, e and 995 more`. A long list would bury the rest of a message.
+/// Joins at most five names, such as `a, b, c, d, e and 995 more`, because a long list would bury the rest of a
+/// message.
 pub fn some_of(names: &[String]) -> String {
     const NAMED_MAX: usize = 5;
     match names.split_at_checked(NAMED_MAX) {
@@ -27,7 +29,7 @@ pub fn some_of(names: &[String]) -> String {
     }
 }
 
-/// An estimate is rough, so it gets one unit.
+/// Formats an estimated duration in a single unit, such as `3 min`, because an estimate is rough.
 pub fn rough_duration(seconds: u64) -> String {
     match seconds {
         ..90 => format!("{seconds} s"),

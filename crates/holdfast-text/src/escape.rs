@@ -1,7 +1,7 @@
-//! The one escape for text that reaches a terminal or a log.
+//! Escapes control characters in all text that reaches a terminal or a log.
 //!
-//! Keys, paths and names come from clients. Unescaped, they could clear a screen, type into a
-//! terminal, forge a log line, or make a name read backwards.
+//! Keys, paths and names come from clients. Unescaped, they could clear a screen, type into a terminal, forge a log
+//! line, or make a name read backwards.
 
 use std::borrow::Cow;
 
@@ -14,21 +14,22 @@ pub fn escape_control(text: &str) -> Cow<'_, str> {
     })
 }
 
-/// Escapes the same characters in serialised JSON, whose own rules cover only those below U+0020.
-/// A parser reads the same values as before.
+/// Escapes in serialised JSON the characters that [`escape_control`] does, because JSON's own rules cover only those
+/// below U+0020. A parser reads the same values as before.
 #[must_use]
 pub fn escape_control_in_json(json: &str) -> Cow<'_, str> {
     replace(json, |c| c >= ' ' && is_unsafe(c), |code| format!("\\u{code:04x}"))
 }
 
-/// Control characters, Unicode's line separators, and its overrides of the writing direction.
+/// Whether a character must be escaped: control characters, Unicode's line separators, and its overrides of the writing
+/// direction.
 fn is_unsafe(c: char) -> bool {
     (c.is_control() && c != '\t') || matches!(c, '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
 }
 
 fn replace(text: &str, must_escape: impl Fn(char) -> bool, escape: impl Fn(u32) -> String) -> Cow<'_, str> {
-    // Every line of the access log passes here, and nearly all are printable ASCII. Without an early exit, the
-    // compiler checks many bytes at once.
+    // A fast path for printable ASCII, which nearly all lines of the access log are. The fold has no early exit, so
+    // that the compiler checks many bytes at once.
     let is_printable = text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
     if is_printable || !text.contains(&must_escape) {
         return Cow::Borrowed(text);

@@ -1,4 +1,4 @@
-//! Text from outside has one way in and one way out, for servers and commands alike.
+//! Reads text files, and escapes text for output, in the same way for servers and commands.
 #![forbid(unsafe_code)]
 
 pub mod escape;

@@ -16,20 +16,20 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
     read_from(File::open(path)?, bytes_max)
 }
 
-/// Like [`read`], for standard input and other streams.
+/// Reads text from standard input or another stream, as [`read`] does from a file.
 pub fn read_from(source: impl Read, bytes_max: u64) -> io::Result<String> {
     let message = "it is not text in UTF-8 or UTF-16; save it as UTF-8";
     decode(&bounded(source, bytes_max)?).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, message))
 }
 
-/// Like [`read`], but returns a file that is not text unchanged. A secret may be random bytes, and
-/// a PEM file may have comments in any encoding.
+/// Reads a file like [`read`], but returns its bytes unchanged if it is not text. A secret may be random bytes, and a
+/// PEM file may have comments in any encoding.
 pub fn read_or_raw(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let bytes = bounded(File::open(path)?, bytes_max)?;
     Ok(decode(&bytes).map_or(bytes, String::into_bytes))
 }
 
-/// Stops at the limit, so that a wrong path such as a device cannot fill the memory.
+/// Reads a stream, and fails beyond `bytes_max`, so that a wrong path such as a device cannot fill the memory.
 fn bounded(source: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     source.take(bytes_max + 1).read_to_end(&mut bytes)?;
@@ -42,14 +42,14 @@ fn bounded(source: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
 
 fn decode(bytes: &[u8]) -> Option<String> {
     let text = match bytes {
-        // UTF-16 without a mark shows by the zero bytes of its first two characters. With only one, a
-        // secret of random bytes would pass for UTF-16 once in a few hundred times, and change.
+        // Recognises UTF-16 without a byte order mark by the zero bytes of its first two characters. Testing only one
+        // would misread, and so change, one in a few hundred random secrets.
         [0xFF, 0xFE, ..] | [1..=0x7F, 0, _, 0, ..] => from_utf16(bytes, u16::from_le_bytes)?,
         [0xFE, 0xFF, ..] | [0, 1..=0x7F, 0, ..] => from_utf16(bytes, u16::from_be_bytes)?,
         _ => str::from_utf8(bytes).ok()?.to_owned(),
     };
     let text = text.trim_start_matches('\u{FEFF}');
-    // UTF-32 and binary files can pass for either encoding, but then they have zeros.
+    // Rejects text with NUL characters, which reveal UTF-32 and binary files that passed for UTF-8 or UTF-16.
     (!text.contains('\0')).then(|| text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 

@@ -14,7 +14,8 @@ impl Code {
     pub const K_MAX: u8 = 12;
     pub const M_MAX: u8 = 4;
 
-    /// `None`: k is not between 2 and 12, or m not between 1 and 4 (rule E1).
+    /// The code with k data and m parity fragments, or `None` unless k is between 2 and 12, and m between 1 and 4 (rule
+    /// E1).
     #[must_use]
     pub const fn new(k: u8, m: u8) -> Option<Self> {
         if k >= Self::K_MIN && k <= Self::K_MAX && m >= 1 && m <= Self::M_MAX {
@@ -42,7 +43,7 @@ impl Code {
         self.k + self.m
     }
 
-    /// `None`: the code has fewer fragments.
+    /// The code's fragment with this index, or `None` if the code has fewer fragments.
     #[must_use]
     pub const fn fragment(self, index: u8) -> Option<Fragment> {
         if index < self.width() {
@@ -52,7 +53,7 @@ impl Code {
         }
     }
 
-    /// All fragments, the data first.
+    /// All fragments of the code, the data fragments first.
     pub fn fragments(self) -> impl Iterator<Item = Fragment> + Clone {
         (0..self.width()).map(move |index| Fragment { code: self, index })
     }
@@ -77,7 +78,7 @@ impl Fragment {
         self.code
     }
 
-    /// Counted from 0. The data fragments come first.
+    /// The fragment's position in its stripe, counted from 0. The data fragments come first.
     #[must_use]
     pub const fn index(self) -> u8 {
         self.index
@@ -89,14 +90,14 @@ impl Fragment {
     }
 }
 
-/// Why a code does not fit a bucket (rule E1).
+/// Why an erasure code does not fit a bucket (rule E1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CodeMisfit {
-    /// m is below W - 1, so a write would survive fewer lost disks than this W promises.
+    /// The code has fewer than W - 1 parity fragments, so a write would survive fewer lost disks than this W promises.
     TooLittleParity { w: u8 },
-    /// m is above N - 1, so the records would be lost before the bodies.
+    /// The code has more than N - 1 parity fragments, so the records would be lost before the bodies.
     TooMuchParity { n: u8 },
-    /// The bucket has object lock, and m is 1 (rule V8).
+    /// The bucket has object lock, and the code has only one parity fragment (rule V8).
     Locked,
 }
 

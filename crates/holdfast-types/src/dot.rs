@@ -1,7 +1,8 @@
 //! Dots, which name the writes of a key (rules D1, D2), and their parts.
 
 id!(
-    /// One life of a node's disk: new whenever the data directory is new, restored or found damaged (rule S1).
+    /// One incarnation of a node's disk. The id is new whenever the data directory is new, restored or found damaged
+    /// (rule S1).
     ActorId(u64), "{:016x}"
 );
 
@@ -11,15 +12,16 @@ id!(
     Tick(u64), "{:016x}"
 );
 
-/// The actor of every sibling that a round makes. With the actor of a home, that home's next plain
-/// put would cover a sibling that is chosen and not yet committed (rule C2).
+/// The actor of every sibling that a Paxos round writes. If rounds used a home's actor, that home's next plain put
+/// would supersede a sibling that is chosen and not yet committed (rule C2).
 pub const ROUND_ACTOR: ActorId = ActorId(u64::MAX);
 
-/// Imports take ticks below this one, which a clock showed in 1987. In a bucket with a source, clients' writes take
-/// ticks from here on (rule M1).
+/// The import boundary: imported versions have ticks below this one, which a clock showed in 1987. In a bucket with a
+/// source, clients' writes have ticks from here on (rule M1).
 pub const LINE: Tick = Tick(1 << 55);
 
-/// The life of every imported dot. A low tick alone would also match the writes of a node whose clock shows 1970.
+/// The life that marks a dot as imported. A low tick alone would also match the writes of a node whose clock shows
+/// 1970.
 pub const IMPORTED_LIFE: Life = Tick(LINE.0 - 1);
 
 impl Tick {
@@ -40,8 +42,8 @@ impl Tick {
     }
 }
 
-/// A life of one copy of one key. Its name is the time when it began, as a tick that no other life
-/// of its node has (rule D2).
+/// One incarnation of a node's copy of a key. It is named by the time when it began, as a tick that no other life of
+/// that node has (rule D2).
 pub type Life = Tick;
 
 /// The name of one write of one key, for ever (rule D1).
@@ -49,11 +51,11 @@ pub type Life = Tick;
 /// Ordered by (tick, actor, life): `newest` chooses between siblings in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Dot {
-    /// The disk that issued it.
+    /// The disk that issued this dot.
     pub actor: ActorId,
-    /// The life of that disk's copy of the key.
+    /// The incarnation of the issuing disk's copy of the key.
     pub life: Life,
-    /// Above every tick that its coordinator had seen for the key.
+    /// The write's logical time, which is above every tick that its coordinator had seen for the key.
     pub tick: Tick,
 }
 

@@ -7,7 +7,7 @@ pub const FORMAT_LEVEL: u16 = DAMAGE_LEVEL;
 /// home (rule Q6), a layout with recalled members (rule L5), and the messages of rules X1, X3 and Z1.
 pub const DAMAGE_LEVEL: u16 = 8;
 
-/// The level of release 0.4.0, which has messages and settings that older members would drop or ignore.
+/// The format level of release 0.4.0, which has messages and settings that older members would drop or ignore.
 pub const EVIDENCE_LEVEL: u16 = 7;
 
 /// The first level with users, groups and named policies (rule I7).
@@ -22,5 +22,5 @@ pub const DISKS_LEVEL: u16 = VERSIONS_LEVEL;
 /// The level from which a member reads codes in a layout, and fragments on its disk (rule E10).
 pub const ERASURE_LEVEL: u16 = 6;
 
-/// The level of release 0.3.0, which enforces settings that older members would ignore or misread.
+/// The format level of release 0.3.0, which enforces settings that older members would ignore or misread.
 pub const SHARING_LEVEL: u16 = 4;

@@ -12,7 +12,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RetentionMode {
-    /// Clients with the right to bypass it may remove the version or shorten the retention.
+    /// Only clients with the right to bypass governance may remove the version or shorten the retention.
     Governance,
     /// Nobody may remove the version or shorten the retention.
     Compliance,
@@ -21,7 +21,7 @@ pub enum RetentionMode {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Retention {
     pub mode: RetentionMode,
-    /// In Unix milliseconds.
+    /// When the retention ends, in Unix milliseconds.
     pub until_ms: u64,
 }
 
@@ -32,7 +32,8 @@ pub enum RetentionPeriod {
 }
 
 impl RetentionPeriod {
-    /// A year includes its share of leap days, rounded up, so a period is never shorter than that many calendar years.
+    /// The retention period in days. A year includes its share of leap days, rounded up, so a period is never shorter
+    /// than that many calendar years.
     #[must_use]
     pub fn days(self) -> u64 {
         match self {
@@ -52,9 +53,9 @@ pub struct DefaultRetention {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lock {
     pub retention: Option<Retention>,
-    /// `None`: it was never set.
+    /// Whether the legal hold is on, or `None` if it was never set.
     pub legal_hold: Option<bool>,
-    /// The retention is the bucket's default, with this period.
+    /// The period of the bucket's default retention, if the version's retention came from that default.
     pub by_default: Option<RetentionPeriod>,
 }
 
@@ -65,7 +66,7 @@ impl Lock {
         let mut lock = Self::default();
         let words = text.unwrap_or_default().split(' ');
         for (name, value) in words.filter_map(|word| word.split_once('=')) {
-            // A date that cannot be read must not unlock the version.
+            // Treats an unreadable date as for ever, so that it cannot unlock the version.
             let until_ms = value.parse().unwrap_or(u64::MAX);
             let retention = |mode| Some(Retention { mode, until_ms });
             match name {
@@ -100,7 +101,7 @@ impl Lock {
             .join(" ")
     }
 
-    /// The lock of a version that is committed now in a bucket with this default.
+    /// Applies the bucket's default retention, counted from `now_ms`, if this lock has no retention of its own.
     #[must_use]
     pub fn or_default(self, default: Option<DefaultRetention>, now_ms: u64) -> Self {
         let (None, Some(DefaultRetention { mode, period })) = (self.retention, default) else {
@@ -133,7 +134,7 @@ impl Lock {
         self.legal_hold != Some(true) && self.allows_retention(None, now_ms, bypasses_governance)
     }
 
-    /// Whether this lock forbids every removal that the other one forbids, from now on.
+    /// Whether this lock forbids, from now on, every removal that `other` forbids.
     #[must_use]
     pub fn is_as_strong_as(&self, other: &Self, now_ms: u64) -> bool {
         let covers = |theirs: Retention| {

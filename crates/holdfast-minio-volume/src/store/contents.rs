@@ -1,4 +1,4 @@
-//! What the store shows of a volume, and what its requests have found unreadable.
+//! The state that the S3 store of a MinIO volume shares between requests: its buckets, and what was found unreadable.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,9 @@ use crate::survey::BucketSurvey;
 use crate::version::StoredVersion;
 use crate::volume::MinioVolume;
 
-/// It begins the id of a marker that replaces an unreadable version. The cluster never gives an id other content (rule
-/// M5), so a marker with the version's own id would make every later run fail, even after the file is restored.
+/// The prefix of the id of a delete marker that replaces an unreadable version. The cluster never gives an id other
+/// content (rule M5), so a marker with the version's own id would make every later run fail, even after the file is
+/// restored.
 pub(super) const UNREADABLE_PREFIX: &str = "unreadable-";
 
 /// `BUCKET/KEY`, and the id of the version. The id is empty if the flaw concerns the whole key.
@@ -24,7 +25,7 @@ pub(super) struct StoreContents {
     pub content_type: fn(&str) -> &'static str,
     pub secret: String,
     flaws: Mutex<BTreeMap<VersionPath, VolumeFlaw>>,
-    /// For the kinds that may concern every object, the first flaw in each bucket.
+    /// The first flaw in each bucket, for the kinds that may concern every object: encrypted, compressed and tiered.
     examples: Mutex<BTreeMap<(String, FlawKind), (String, VolumeFlaw)>>,
 }
 
@@ -45,7 +46,8 @@ impl StoreContents {
         }
     }
 
-    /// Records a flaw, and returns the refusal of a request. Its status tells the cluster that no retry helps.
+    /// Records a flaw, and returns the S3 error for the request that met it. The error's status tells the cluster not
+    /// to retry.
     pub(super) fn record(&self, bucket: &str, key: &str, version_id: &str, flaw: VolumeFlaw) -> S3Error {
         let (refusal, path) = (InvalidRequest.because(flaw.to_string()), format!("{bucket}/{key}"));
         match flaw.kind {

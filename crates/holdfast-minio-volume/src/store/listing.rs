@@ -41,7 +41,8 @@ pub(super) fn page(contents: &StoreContents, bucket: &str, query: &Parameters) -
     }
     let (mut xml, mut entries, mut keys_read, mut last, mut is_truncated) = (String::new(), 0, 0, String::new(), false);
     while let Some((key, versions)) = walk.next() {
-        // With a delimiter, a marker within a folder would skip the rest of that folder.
+        // Applies the limit on keys read only without a delimiter, because a marker within a folder would make the next
+        // page skip the rest of that folder.
         is_truncated = entries >= entries_max || keys_read >= KEYS_READ_MAX && delimiter.is_empty();
         if is_truncated {
             break;
@@ -77,8 +78,8 @@ pub(super) fn page(contents: &StoreContents, bucket: &str, query: &Parameters) -
     ))
 }
 
-/// The entries of one key. If its current version cannot be read, a delete marker takes its place, because an older
-/// version would otherwise become the current one.
+/// The XML entries of one key in a listing. If its current version cannot be read, a delete marker takes its place, so
+/// that no older version becomes the current one.
 fn list_key(
     contents: &StoreContents,
     bucket: &str,

@@ -1,8 +1,8 @@
-//! A read-only S3 store that shows a volume. It answers the requests of an import, and few others.
+//! A read-only S3 store that serves a MinIO volume. It answers the requests of an import, and few others.
 //!
-//! **Invariants.** Every request must be signed with the store's random key. What cannot be read is left out of listings
-//! and recorded, and a get of it is refused. So the import neither copies it nor takes it for deleted (rule M7), and the
-//! caller must look at [`VolumeStore::flaws`] before it finishes the import.
+//! **Invariants.** Every request must be signed with the store's random key. What cannot be read is left out of
+//! listings and recorded, and a get of it is refused. So the import neither copies it nor treats it as deleted (rule
+//! M7), and the caller must check [`VolumeStore::flaws`] before it finishes the import.
 //!
 //! **Weak**: there is no TLS.
 
@@ -34,12 +34,13 @@ use crate::survey::BucketSurvey;
 use crate::volume::MinioVolume;
 use contents::StoreContents;
 
-/// Longer than the cluster keeps an idle connection, so that it never sends a request on one that is closing.
+/// How long an idle connection stays open. It is longer than the cluster keeps one, so that the cluster never sends a
+/// request on a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// After a failed `accept`, such as for a lack of file descriptors.
+/// The pause after a failed `accept`, such as for a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Dropping it closes the port and all connections.
+/// A running S3 server for a MinIO volume. Dropping it closes the port and all connections.
 pub struct VolumeStore {
     pub address: SocketAddr,
     contents: Arc<StoreContents>,
@@ -75,8 +76,8 @@ impl VolumeStore {
         &self.contents.secret
     }
 
-    /// What requests have run into, each with its `BUCKET/KEY`. Of encrypted, compressed and tiered objects, which may be
-    /// millions, it has one for each bucket.
+    /// The flaws that requests have met, each with its `BUCKET/KEY`. For encrypted, compressed and tiered objects,
+    /// which may be millions, there is one example of each kind in each bucket.
     #[must_use]
     pub fn flaws(&self) -> Vec<(String, VolumeFlaw)> {
         self.contents.flaws()
@@ -91,7 +92,7 @@ async fn serve(listener: TcpListener, contents: Arc<StoreContents>) {
             continue;
         };
         while connections.try_join_next().is_some() {}
-        // Without it, answers are only slower.
+        // Ignores a failure to set `TCP_NODELAY`, without which answers are only slower.
         let _ = socket.set_nodelay(true);
         let contents = Arc::clone(&contents);
         let service = service_fn(move |request: http::Request<_>| {

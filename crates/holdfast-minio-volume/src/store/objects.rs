@@ -38,14 +38,16 @@ impl Download {
         self.reader.is_done()
     }
 
-    /// After a failure, the store refuses the version. So the cluster learns the reason when it resumes the body.
+    /// Reads the next block of the download. A failure is recorded, so the store refuses the version from then on, and
+    /// the cluster learns the reason when it resumes the body.
     pub(super) fn read(&mut self) -> S3Result<Bytes> {
         let read = self.reader.read(&self.contents.volume.files);
         read.map_err(|flaw| self.contents.record(&self.bucket, &self.key, &self.version_id, flaw))
     }
 }
 
-/// The answer has the first bytes of the body, and the download the rest.
+/// Answers a request for an object. The response has the first bytes of the body, and the returned download has the
+/// rest.
 pub(super) fn answer(
     contents: &Arc<StoreContents>,
     head: &Parts,
@@ -118,7 +120,7 @@ pub(super) fn answer(
     Ok((response, Some(download)))
 }
 
-/// An error has the name of a header that HTTP cannot carry.
+/// Sets the response headers from a version's metadata. Fails with the name of a header that HTTP cannot carry.
 fn describe<'a>(version: &'a StoredVersion, headers: &mut HeaderMap) -> Result<(), &'a str> {
     for (name, value) in &version.metadata {
         let value = match name.starts_with("x-amz-object-lock-") {
@@ -136,7 +138,8 @@ fn describe<'a>(version: &'a StoredVersion, headers: &mut HeaderMap) -> Result<(
     Ok(())
 }
 
-/// `None`: the whole body. Parts count from 1 without gaps, whatever numbers the upload gave them.
+/// The byte range that a request asks for by `partNumber` or `Range`, or `None` for the whole body. Parts count from 1
+/// without gaps, whatever numbers the upload gave them.
 fn asked_range(version: &StoredVersion, head: &Parts, query: &Parameters) -> S3Result<Option<Range<u64>>> {
     if let Some(number) = query.get("partNumber") {
         let index = usize::from(part_number(number)? - 1);

@@ -1,4 +1,4 @@
-//! Authenticates a request, and hands it to its answer. Files are read off the runtime's threads.
+//! Authenticates a request, and routes it to its handler. Files are read on blocking threads, not on the runtime's.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::survey::BucketSurvey;
 
 type AnswerBody = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 
-/// An error closes the connection.
+/// Answers one HTTP request. S3 errors become responses, while a returned error closes the connection.
 pub(super) async fn respond(contents: Arc<StoreContents>, head: Parts) -> io::Result<Response<AnswerBody>> {
     let answered = spawn_blocking(move || {
         answer(&contents, &head).unwrap_or_else(|error| (response::error(&error, head.uri.path(), "0"), None))
@@ -63,7 +63,7 @@ fn answer(contents: &Arc<StoreContents>, head: &Parts) -> S3Result<(S3Response, 
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     let document: Bytes = match (bucket, key) {
         ("", "") => buckets(contents).into(),
-        // MinIO reserves the bucket name `minio` for its own routes.
+        // Serves MinIO's admin routes under the bucket name `minio`, which MinIO reserves for them.
         ("minio", "admin/v3/datausageinfo") => usage(contents).into(),
         ("minio", "admin/v3/get-bucket-quota") => {
             let bucket = query.get("bucket").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! One attempt of a request: it is addressed, signed and sent, and its answer is told from a refusal.
+//! Makes one attempt of a request: addresses, signs and sends it, and classifies the answer as a success or a refusal.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,9 +20,11 @@ use crate::failure::{RemoteError, StoreRefusal};
 use crate::request::RemoteRequest;
 use crate::transport::{BodyPieces, sized_body};
 
-/// A replica's page of 1,000 versions with the longest keys and headers is shorter.
+/// The longest document that is accepted from a store. A replica's page of 1,000 versions with the longest keys and
+/// headers is shorter.
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
-/// Real error documents are far shorter, also with the spaces that keep a slow completion alive.
+/// The longest error document that is parsed. Real ones are far shorter, even with the spaces that keep a slow
+/// multipart completion alive.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Request bodies are sent in slices of this size. Progress shows only between slices, so they must be short.
 const PIECE_BYTES: usize = 256 << 10;
@@ -76,7 +78,7 @@ impl RemoteClient {
                 request.body.iter().map(Bytes::len).sum::<usize>().into(),
             );
         }
-        // This header stays unsigned, because Google's front end changes it.
+        // Adds `Accept-Encoding` after signing, because Google's front end changes that header.
         if coding == AcceptedCoding::Gzip {
             head.headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
@@ -127,7 +129,7 @@ async fn read_document(
     Err(RemoteError::Refused(Box::new(refusal)))
 }
 
-/// A copy of an answer, which can be given another body.
+/// Copies the status, URL and headers of a response, so that it can be given another body.
 pub(super) fn head_of(response: &Response) -> http::Response<()> {
     let head = http::Response::builder().url(response.url().clone()).body(());
     let mut head = head.unwrap_or_default();

@@ -19,13 +19,13 @@ use crate::timeouts::IdleTimeouts;
 use crate::transport::{BodyPieces, RemoteTransport};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shorter pauses are routine, and are not reported.
+/// The shortest backoff that is reported to `on_retry`. Shorter pauses are routine.
 const REPORTED_PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// The pool of connections to a store, and what its answers have shown.
+/// The pool of connections to a store, with its adaptive timeouts and whether it has ever answered.
 pub struct RemoteConnection {
     pub http: Client,
-    /// Without a final slash.
+    /// The store's scheme, host and port, without a final slash.
     pub origin: String,
     pub options: RemoteOptions,
     timeouts: IdleTimeouts,
@@ -33,9 +33,9 @@ pub struct RemoteConnection {
 }
 
 impl RemoteConnection {
-    /// `builder` says which certificates to trust.
+    /// Creates the pool of connections to a store. `builder` says which certificates to trust.
     pub fn new(builder: ClientBuilder, origin: &str, options: RemoteOptions) -> reqwest::Result<Arc<Self>> {
-        // An object with a `Content-Encoding` must arrive as it is stored.
+        // Disables automatic decompression, because an object with a `Content-Encoding` must arrive as it is stored.
         let builder = builder.no_gzip().no_brotli().no_zstd().no_deflate();
         let mut builder = builder
             .http1_only()
@@ -54,12 +54,12 @@ impl RemoteConnection {
     }
 }
 
-/// A store, and a way to sign for it. Clones share the connections.
+/// A client for another S3 store: its connections, and a signer for its requests. Clones share the connections.
 #[derive(Clone)]
 pub struct RemoteClient {
     pub connection: Arc<RemoteConnection>,
     signer: Arc<dyn RemoteSigner>,
-    /// `None`: the network.
+    /// A simulated transport, or `None` for the real network.
     transport: Option<Arc<dyn RemoteTransport>>,
     retries: bool,
     on_retry: fn(&RemoteError),
@@ -88,22 +88,23 @@ impl RemoteClient {
         Self { transport, ..self }
     }
 
-    /// For jobs, which show each failure in their status and then retry by themselves. A failure is returned only when
-    /// its `Retry-After` has passed, and bodies are still resumed.
+    /// Turns retries off, for jobs that show each failure in their status and then retry by themselves. A failure is
+    /// returned only when its `Retry-After` has passed, and bodies are still resumed.
     #[must_use]
     pub fn without_retries(self) -> Self {
         Self { retries: false, ..self }
     }
 
-    /// `on_retry` is told why a long backoff begins.
+    /// Sets a callback that receives the error whenever a long backoff begins.
     #[must_use]
     pub fn reporting(self, on_retry: fn(&RemoteError)) -> Self {
         Self { on_retry, ..self }
     }
 
-    /// Returns the answer if it is a success. A document has arrived completely, whereas an object is streamed.
+    /// Sends a request with retries, and returns the response if it is a success. A document has then arrived
+    /// completely, whereas an object is streamed.
     pub async fn send(&self, request: RemoteRequest) -> Result<Response, RemoteError> {
-        // The boxes keep the futures of all callers small.
+        // Boxes the large futures, so that those of all callers stay small.
         if request.reads_object() {
             return Box::pin(self.read_object(request)).await;
         }

@@ -23,7 +23,7 @@ use crate::retry::backoff;
 use crate::timeouts::{READ_TIMEOUT, silence};
 use crate::transport::sized_body;
 
-/// A body fails after so many resumptions in a row that brought no byte.
+/// The read of an object fails after this many resumptions in a row that brought no byte.
 const FRUITLESS_RESUMES_MAX: u32 = 5;
 
 impl RemoteClient {
@@ -66,7 +66,8 @@ fn may_be_transcoded(headers: &HeaderMap) -> bool {
         || is_stored_as_gzip && !headers.contains_key(CONTENT_ENCODING)
 }
 
-/// A header may hold any bytes above 127, which once meant ISO-8859-1 (RFC 9110 §5.5). Holdfast stores UTF-8.
+/// Converts a header that is not UTF-8 from ISO-8859-1, the traditional meaning of its bytes above 127 (RFC 9110 §5.5).
+/// Holdfast stores UTF-8.
 fn latin1_to_utf8(header: &mut HeaderValue) {
     if str::from_utf8(header.as_bytes()).is_err()
         && let Ok(text) = String::from_iter(header.as_bytes().iter().copied().map(char::from)).try_into()
@@ -75,7 +76,8 @@ fn latin1_to_utf8(header: &mut HeaderValue) {
     }
 }
 
-/// The bytes of the object that an answer carries. `None` if it does not tell, or has no ETag to compare.
+/// The range of the object that a response carries. `None` if the response does not say, or has no strong ETag to
+/// compare when the read resumes.
 fn range_of(request: &RemoteRequest, response: &Response) -> Option<Range<u64>> {
     value(response.headers(), ETAG).filter(|etag| !etag.starts_with("W/"))?;
     let (offset, size) = match value(response.headers(), CONTENT_RANGE) {
@@ -91,7 +93,7 @@ struct ResumedRead {
     request: RemoteRequest,
     coding: AcceptedCoding,
     response: Response,
-    /// `None`: the body cannot be resumed.
+    /// The range of the object that has not arrived yet, or `None` if the body cannot be resumed.
     missing: Option<Range<u64>>,
 }
 
@@ -125,7 +127,8 @@ impl ResumedRead {
         outcome
     }
 
-    /// We compare the ETags ourselves, because SeaweedFS applies `If-Match` to the current version only.
+    /// Continues the body with a resumed response, if it has the same object and exactly the missing range. We compare
+    /// the ETags ourselves, because SeaweedFS applies `If-Match` to the current version only.
     fn continue_with(&mut self, rest: Response) -> Result<(), RemoteError> {
         let differs = |name| rest.headers().get(name) != self.response.headers().get(name);
         if differs("etag") || differs("x-amz-version-id") {

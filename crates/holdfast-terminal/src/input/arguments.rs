@@ -1,4 +1,4 @@
-//! Reads the arguments that several commands take: names, paths and limits.
+//! Parses the arguments that several commands share: names, paths and limits.
 
 use std::str::FromStr;
 
@@ -10,7 +10,7 @@ use crate::input::byte_size::ByteSize;
 
 pub const OFF: &str = "off";
 
-/// One end of a copy.
+/// The source or target of a copy: an object's URI, a local path, or a standard stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathOrUri {
     Uri(HfUri),
@@ -66,7 +66,7 @@ pub fn policy_name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// A value, or `off`.
+/// An argument that is either a value, or `off`, which is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrOff<T>(pub Option<T>);
 

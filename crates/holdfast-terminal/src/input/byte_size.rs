@@ -34,7 +34,7 @@ impl<'de> Deserialize<'de> for ByteSize {
 }
 
 impl Serialize for ByteSize {
-    /// As text, because the integers of TOML end at 63 bits.
+    /// Serialises the size as a string, because the integers of TOML end at 63 bits.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
     }
@@ -101,7 +101,7 @@ impl fmt::Display for ByteSizeError {
 
 impl std::error::Error for ByteSizeError {}
 
-/// `1.23 GiB`: three digits and a binary unit. Exact below 1 KiB.
+/// Formats a size like `1.23 GiB`, with three digits and a binary unit. Sizes below 1 KiB are exact.
 pub fn show_bytes(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {

@@ -7,7 +7,7 @@ use holdfast_text::text_file;
 
 use crate::failure::{Exit, Failure};
 
-/// A system's whole bundle has some hundred KiB.
+/// The longest CA bundle that is read. A system's whole bundle has some hundred KiB.
 const BUNDLE_BYTES_MAX: u64 = 16 << 20;
 
 pub fn read(path: &Path) -> Result<CaBundle, Failure> {

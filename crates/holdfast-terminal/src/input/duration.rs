@@ -10,18 +10,19 @@ pub const DAY_S: u64 = 24 * 3600;
 const MONTH_DAYS: i64 = 30;
 const YEAR_DAYS: i64 = 365;
 
-/// `None` if the text is no duration. It is negative with `ago` or a minus.
+/// Parses a duration, which is negative with `ago` or a minus. Returns `None` if the text is no duration.
 pub fn span(text: &str) -> Result<Option<Span>, String> {
     let read = |text: &str| {
         let words = text.trim().to_ascii_lowercase();
         match words.strip_prefix("an ").or_else(|| words.strip_prefix("a ")) {
-            // Jiff reads `14:30:00` as a duration, but people mean a time of day.
+            // Rejects a text with a colon: Jiff reads `14:30:00` as a duration, but people mean a time of day.
             _ if words.contains(':') => None,
             Some(unit) => format!("1 {unit}").parse::<Span>().ok(),
             None => words.parse().ok(),
         }
     };
-    // A wrong guess would lock data for months or leave it unprotected. `1H30M` and `5M30S` leave no doubt.
+    // Rejects a capital `M` that could mean months or minutes, because a wrong guess would lock data for months or
+    // leave it unprotected. `1H30M` and `5M30S` leave no doubt.
     let has_capital_m = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
     let as_months = text.replace('M', "mo");
     if has_capital_m && read(&as_months).is_some_and(|span| span.get_seconds() == 0) {
@@ -33,20 +34,20 @@ pub fn span(text: &str) -> Result<Option<Span>, String> {
     Ok(read(text))
 }
 
-/// A positive number of whole seconds.
+/// Parses a duration that must be a positive number of whole seconds.
 pub fn seconds(text: &str) -> Result<u64, String> {
     length_s(text)?
         .filter(|seconds| *seconds > 0)
         .ok_or_else(|| "write a duration such as 30m, 12h, \"30 days\" or 1y".to_owned())
 }
 
-/// A positive number of whole days.
+/// Parses a duration that must be a positive number of whole days.
 pub fn days(text: &str) -> Result<u64, String> {
     let seconds = length_s(text)?.filter(|seconds| *seconds > 0 && seconds.is_multiple_of(DAY_S));
     Ok(seconds.ok_or("write whole days, such as 30d, 2w, 6mo or 1y")? / DAY_S)
 }
 
-/// The years of a duration that has no other unit.
+/// The number of years in a duration that is written in years only.
 pub fn years(text: &str) -> Option<u32> {
     let span = span(text).ok()??;
     u32::try_from(span.get_years())
@@ -54,13 +55,13 @@ pub fn years(text: &str) -> Option<u32> {
         .filter(|years| *years > 0 && span.years(0).is_zero())
 }
 
-/// For a setting whose name says that a bare number means seconds.
+/// Parses a duration in seconds, for a setting whose name says that a bare number means seconds.
 pub fn setting_s(text: &str) -> Result<u64, String> {
     let seconds = text.parse().ok().or(length_s(text)?);
     seconds.ok_or_else(|| "write a number of seconds, or a duration such as 30m or 7d".to_owned())
 }
 
-/// The same in a configuration file.
+/// Deserialises a duration in seconds from a configuration file, where a bare number means seconds.
 pub fn deserialize_setting_s<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let read = |value| match value {
         serde_json::Value::String(text) => setting_s(&text),
@@ -73,7 +74,7 @@ pub fn deserialize_setting_s<'de, D: Deserializer<'de>>(deserializer: D) -> Resu
 }
 
 fn length_s(text: &str) -> Result<Option<u64>, String> {
-    // A lifecycle rule may have more days than a `Span` holds, and an export writes them.
+    // Parses plain days without Jiff, because an exported lifecycle rule may have more days than a `Span` holds.
     if let Some(Ok(days)) = text.strip_suffix('d').map(str::parse::<u64>) {
         return Ok(days.checked_mul(DAY_S));
     }

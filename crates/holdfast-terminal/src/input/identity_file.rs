@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::{Exit, Failure};
 
-/// An identity has some KiB, and its list of members grows with the cluster.
+/// The longest identity file that is read. An identity has some KiB, and its list of members grows with the cluster.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// A copy of a node's directory `identity`, and what a client needs to reach its cluster.
@@ -16,15 +16,15 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub struct IdentityFile {
     pub cluster_id: String,
     pub node: String,
-    /// The content of each file in Base64, by its name.
+    /// The files of the node's directory `identity` by name, with their contents in Base64.
     pub files: BTreeMap<String, String>,
-    /// URLs, separated by commas.
+    /// The URLs of the cluster's S3 endpoints, separated by commas.
     pub s3_endpoints: String,
     pub rest_endpoints: String,
     pub region: String,
     pub root_key_id: String,
     pub root_secret: String,
-    /// In PEM. Only a node with `--tls-auto` has it.
+    /// The cluster's CA certificate in PEM. Only a node with `--tls-auto` has one.
     pub authority: Option<String>,
 }
 
@@ -42,7 +42,8 @@ impl IdentityFile {
         })
     }
 
-    /// These names become paths, which must not leave their directory.
+    /// Whether the file names, cluster id and node name are plain file names. They become paths, which must not leave
+    /// their directory.
     fn has_plain_names(&self) -> bool {
         let mut names = self.files.keys().chain([&self.cluster_id, &self.node]);
         names.all(|name| Path::new(name).file_name() == Some(name.as_ref()))

@@ -40,18 +40,18 @@ impl fmt::Display for Moment {
     }
 }
 
-/// Reads the time of a view of the past. A whole second includes its versions.
+/// Parses the time for a view of the past. A time in whole seconds includes the versions written during that second.
 pub fn past(text: &str) -> Result<Moment, String> {
     past_from(text, Timestamp::now(), WrittenTime::last_unix_ms)
 }
 
-/// Like [`past`], where a wrong unit does no harm: `10M` is ten minutes.
+/// Parses a past time like [`past`], but reads `10M` as ten minutes. For commands in which a wrong unit does no harm.
 pub fn lenient_past(text: &str) -> Result<Moment, String> {
     past(&with_m_as_minutes(text))
 }
 
-/// Reads a time that divides the past into before and since. A whole second as listings print it, without a zone or
-/// with `UTC`, divides at its end. Any other time is exact.
+/// Parses a time that divides the past into before and since. A whole second as listings print it, without a zone or
+/// with `UTC`, means the end of that second. Any other time is exact.
 pub fn boundary(text: &str) -> Result<Moment, String> {
     let (now, bare) = (Timestamp::now(), text.trim().trim_end_matches("UTC"));
     let Ok(written) = absolute(bare, now) else {
@@ -62,7 +62,8 @@ pub fn boundary(text: &str) -> Result<Moment, String> {
     Ok(Moment(start.0 + if is_as_listed { 999 } else { 0 }))
 }
 
-/// Like [`boundary`], where a wrong unit does no harm: `10M` is ten minutes.
+/// Parses a dividing time like [`boundary`], but reads `10M` as ten minutes. For commands in which a wrong unit does no
+/// harm.
 pub fn lenient_boundary(text: &str) -> Result<Moment, String> {
     boundary(&with_m_as_minutes(text))
 }
@@ -75,7 +76,7 @@ fn with_m_as_minutes(text: &str) -> String {
     }
 }
 
-/// Reads a time to come: a date, or a duration from now.
+/// Parses a future time: a date, or a duration from now.
 pub fn future(text: &str) -> Result<Moment, String> {
     future_from(text, Timestamp::now())
 }

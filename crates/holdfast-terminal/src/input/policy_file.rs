@@ -9,15 +9,15 @@ use serde_json::Value;
 
 use crate::failure::{Exit, Failure};
 
-/// Far more than any policy. A wrong path must not fill the memory.
+/// The longest policy file that is read: far more than any policy, but a wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The text of a valid policy. The path `-` is standard input.
+/// Reads and validates a policy file, and returns the policy's text. The path `-` is standard input.
 pub fn read(path: &Path, holder: PolicyHolder<'_>) -> Result<String, Failure> {
     policy_in(&text(path)?, holder).map_err(|why| invalid(path, &why))
 }
 
-/// Like [`read`], for a named policy.
+/// Reads and validates the file of a named policy in the given dialect. See [`read`].
 pub fn read_named(path: &Path, dialect: Dialect) -> Result<String, Failure> {
     let text = unwrapped(&text(path)?).map_err(|why| invalid(path, &why))?;
     let Err(error) = translate(&text, dialect) else {
@@ -37,9 +37,9 @@ fn invalid(path: &Path, why: &str) -> Failure {
     )
 }
 
-/// The text of a policy or of another small document.
+/// Reads the text of a policy or of another small document. The path `-` is standard input.
 pub fn text(path: &Path) -> Result<String, Failure> {
-    // The aws cli names files like this.
+    // Accepts the prefix `file://`, with which the aws cli names files.
     let path = path
         .to_str()
         .and_then(|path| path.strip_prefix("file://"))
@@ -62,7 +62,7 @@ fn policy_in(file: &str, holder: PolicyHolder<'_>) -> Result<String, String> {
     Ok(text)
 }
 
-/// The policy's own text, also if the file is the saved output of a command.
+/// Extracts the policy's text from a file, which may also be the saved output of a command.
 fn unwrapped(file: &str) -> Result<String, String> {
     let mut text = AccessPolicy::text_of(file.as_bytes())
         .map_err(|error| error.message)?

@@ -12,7 +12,7 @@ pub fn text(id: &str, secret: &str) -> String {
     format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}\n")
 }
 
-/// The id and the secret.
+/// Parses the id and the secret of the root key from the text of a file `root-key`.
 pub fn parse(text: &str) -> Option<(String, String)> {
     let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     Some((
@@ -21,7 +21,7 @@ pub fn parse(text: &str) -> Option<(String, String)> {
     ))
 }
 
-/// The id and the secret.
+/// Reads the id and the secret of the root key from a file.
 pub fn read(path: &Path) -> Result<(String, String), Failure> {
     let wrong = |problem: String| {
         let advice = "name a copy of the file root-key in a node's data directory, which this user may read";

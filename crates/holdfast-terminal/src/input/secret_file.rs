@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// The one line of a file, without what editors put around it.
+/// Reads a secret from a file of one line, without the white space that editors put around it.
 pub fn read(path: &Path) -> Result<String, Failure> {
     let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
         let problem = match error.kind() {
@@ -35,9 +35,10 @@ pub fn read(path: &Path) -> Result<String, Failure> {
     Ok(secret.to_owned())
 }
 
-/// For clap, which calls it once: a pipe cannot be read again.
+/// The value parser with which clap reads a secret's file. clap calls it only once, which matters because a pipe cannot
+/// be read again.
 pub fn read_argument(path: &str) -> Result<String, String> {
-    // An empty variable counts as not set.
+    // An empty path, as from an empty environment variable, counts as not set.
     if path.is_empty() {
         return Ok(String::new());
     }
@@ -49,7 +50,8 @@ pub fn read_argument(path: &str) -> Result<String, String> {
     Ok(secret)
 }
 
-/// A warning if every user may read or write the file. A group may: that is how a service gets it.
+/// A warning if every user may read or write a secret's file. Group access is fine, because that is how a service gets
+/// the secret.
 pub fn open_to_others(path: &Path) -> Option<String> {
     let found = std::fs::metadata(path).ok()?;
     let path = path.display();
@@ -57,12 +59,13 @@ pub fn open_to_others(path: &Path) -> Option<String> {
         .then(|| format!("INSECURE: {path} holds a secret and is open to every user: run `chmod o-rw {path}`"))
 }
 
-/// Replaces a file atomically. Only this user can read it.
+/// Replaces a file atomically with one that only this user can read.
 pub fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
     let write_failed = |error| Failure::io(format!("{} cannot be written", path.display()), &error);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let aside = path.with_file_name(format!(".{name}.{}", std::process::id()));
-    // An existing file would keep its mode and its owner, and a symbolic link would be followed.
+    // Removes a leftover temporary file first, because an existing file would keep its mode and its owner, and a
+    // symbolic link would be followed.
     let _ = std::fs::remove_file(&aside);
     let written = OpenOptions::new()
         .create_new(true)
@@ -77,7 +80,7 @@ pub fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
     written.map_err(write_failed)
 }
 
-/// Replaces a file atomically. Every user can read it, whatever the umask is.
+/// Replaces a file atomically with one that every user can read, whatever the umask is.
 pub fn write_public(path: &Path, text: &str) -> Result<(), Failure> {
     write_secret(path, text)?;
     std::fs::set_permissions(path, Permissions::from_mode(0o644))
