@@ -215,7 +215,7 @@ impl<'a> PackReader<'a> {
         }
     }
 
-    /// Reads some bytes of an extent, after the first `done_bytes`.
+    /// Reads the next bytes of the pack extent `index`, after its first `done_bytes`.
     pub(crate) async fn read(&mut self, index: usize, done_bytes: u64) -> Result<Bytes, Error> {
         let extent = self.extents[index];
         let wanted = extent.offset + done_bytes..extent.range().end;

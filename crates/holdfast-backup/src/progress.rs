@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 
 #[derive(Clone, Default, Debug)]
 pub struct WorkCounts {
-    /// The bucket that is being read or written.
+    /// The bucket that is being backed up or restored.
     pub bucket: String,
     pub expected_versions: u64,
     pub expected_bytes: u64,

@@ -149,7 +149,7 @@ impl Stitched {
         self.tail[..tail.len()].copy_from_slice(tail);
     }
 
-    /// The state after the padding: a set bit, zeros, and the length in bits at the end of a block.
+    /// The hash state after the final padding: a set bit, zeros, and the length in bits at the end of a block.
     fn padded(&self, encode: fn(u64) -> [u8; 8]) -> State {
         let zeros = (self.bytes + 9).wrapping_neg() as usize % BLOCK_BYTES;
         let mut padded = self.clone();

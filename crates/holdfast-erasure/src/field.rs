@@ -54,7 +54,7 @@ pub(crate) fn decoding_rows(code: Code, indexes: &[u8]) -> Option<Vec<Vec<u8>>> 
     if indexes.len() != k || indexes.iter().any(|index| *index >= code.width()) {
         return None;
     }
-    // Gauss-Jordan elimination turns the left half into the identity, and so the right half into the inverse.
+    // Inverts the fragments' matrix by Gauss-Jordan elimination, with the identity matrix appended on its right.
     let beside_identity = |(at, index): (u8, &u8)| [row(code, *index), row(code, at)].concat();
     let mut rows: Vec<Vec<u8>> = (0..).zip(indexes).map(beside_identity).collect();
     for column in 0..k {

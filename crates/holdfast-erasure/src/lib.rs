@@ -28,7 +28,7 @@ pub fn run_in(job: &CodingJob, allocate: &dyn Fn(usize) -> Box<dyn Buffer>) -> C
     carry_out(job, allocate, &mut |_| {})
 }
 
-/// Like [`run`], for tests: `fault` may change each computed block before its check.
+/// Carries out a coding job like [`run`], for tests: `fault` may change each computed block before its check.
 #[must_use]
 pub fn run_with_fault(job: &CodingJob, fault: &mut dyn FnMut(&mut [u8])) -> CodingResult {
     carry_out(job, &allocate_zeroed, fault)

@@ -17,7 +17,7 @@ use crate::flaw::{FlawKind, VolumeFlaw};
 use crate::version::{BodyPart, Protection, StoredVersion};
 
 const HASH_BYTES: usize = 32;
-/// How much of a plain file is read at once.
+/// Bytes that are read at once from a MinIO object that is a plain file, without block hashes.
 const PLAIN_BLOCK_BYTES: u64 = 1 << 20;
 
 /// The key of MinIO's HighwayHash checksums: the hash of the first 100 decimals of π, under a key of zeros.

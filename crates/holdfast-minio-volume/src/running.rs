@@ -66,7 +66,7 @@ impl WriteWatch {
         self.silent_until.saturating_duration_since(Instant::now())
     }
 
-    /// Returns once the volume has been unchanged for longer than a running MinIO leaves it.
+    /// Waits until the volume has been unchanged for longer than a running MinIO would leave it. Fails if it changes.
     pub async fn await_silence(&self) -> Result<(), VolumeError> {
         while !self.remaining().is_zero() {
             tokio::time::sleep(self.remaining().min(POLL_INTERVAL)).await;

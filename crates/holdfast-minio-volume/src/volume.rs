@@ -1,4 +1,4 @@
-//! A volume: its format, its buckets, and the versions of a key.
+//! A MinIO volume: its format, its buckets, and the versions of a key.
 
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ pub(crate) enum Format {
     Fs,
 }
 
-/// What a name in a directory may stand for.
+/// What an entry in a MinIO volume's directory may stand for: a key, a folder, or something unusable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EntryKind {
     Key,

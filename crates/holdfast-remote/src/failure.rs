@@ -27,7 +27,7 @@ pub enum FailureClass {
     /// The store has proved that the key or version does not exist (rule M7). A bare 404 proves nothing: it may come
     /// from a proxy, or mean that the bucket is gone.
     Absent,
-    /// The store lacks the feature.
+    /// The other store does not implement the requested feature.
     Unimplemented,
     /// The remote's address, region, bucket or key is wrong, so all requests fail.
     Misconfigured,
@@ -86,7 +86,8 @@ impl StoreRefusal {
     pub fn new(status: StatusCode, headers: HeaderMap, body: Bytes) -> Self {
         let document = xml::parse(&body, "Error").unwrap_or_default();
         let [code, message] = ["Code", "Message"].map(|name| document.child_text(name).unwrap_or_default().to_owned());
-        // Stores also send their region with unrelated errors, so its presence alone proves no wrong region.
+        // Counts a refusal as a wrong region only by its status and code, because stores also send their region with
+        // unrelated errors.
         let is_about_region = status.is_redirection()
             || status == StatusCode::BAD_REQUEST
                 && (code.is_empty() || code.starts_with("Authorization") || code == "InvalidRegion");

@@ -26,7 +26,7 @@ const GROWTH_MAX: u32 = 16;
 /// ones.
 const RAISED_FOR: Duration = Duration::from_secs(3600);
 
-/// For each kind of request, the raised limit and the time of the timeout that raised it.
+/// For each kind of request to a store: its raised idle timeout, and when that was raised.
 #[derive(Default)]
 pub(crate) struct IdleTimeouts([Mutex<Option<(Duration, Instant)>>; 3]);
 

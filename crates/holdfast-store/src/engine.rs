@@ -75,7 +75,7 @@ struct Shared {
     /// The generation counter that pairs the data disk with its metadata device. `None` without such a device.
     generation: Option<Arc<Generation>>,
     distrusts_page_cache: bool,
-    /// The threads that load rows.
+    /// The thread pool that preloads rows from the disk for the core's steps.
     loaders: ReadPool,
     loads_from_disk: AtomicU64,
     blocking_reads: AtomicU64,
@@ -362,7 +362,7 @@ impl Engine {
     /// Clears the marker of lost writes. Call this when everything that follows from the loss is
     /// durable.
     pub fn forget_loss(&self) {
-        // Keeps the marker if this run has failed too, because the next start must learn of that failure.
+        // Keeps the loss marker if this run has failed too, because the next start must learn of that failure.
         if !self.shared.syncer.has_failed() {
             self.shared.loss.clear();
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::rows::RowStore;
 use crate::space::{DiskBytes, FreeSpace};
 
-/// The unit of `st_blocks`.
+/// The size in bytes of the blocks that `st_blocks` counts.
 pub(crate) const BLOCK_BYTES: u64 = 512;
 
 /// A read-only handle that measures the disk usage of an engine.

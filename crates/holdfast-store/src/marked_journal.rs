@@ -25,7 +25,7 @@ const SURVEY_EVERY: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 struct Baseline {
     file_bytes: u64,
-    /// The bytes that this run had written when `file_bytes` was measured.
+    /// The bytes that the store had written to the journal when `file_bytes` was measured.
     written_bytes: u64,
 }
 
@@ -73,8 +73,8 @@ impl MarkedJournal {
             .retain(|id, _| existing.iter().any(|state| state.id == *id));
         marked.sync(rows).map_err(StoreFailure::into_io)?;
         marked.file.write_all_at(&marked.mark.encode(), 0)?;
-        // Syncs the mark once at the start, because without a mark the next start could not distinguish a power cut
-        // from damage.
+        // Makes the sync mark durable once at the start, because without it the next start could not distinguish a
+        // power cut from damage.
         disk.sync_data(WhichSync::FormatData, &path, &marked.file)?;
         disk.sync_dir(WhichSync::Root, directory)?;
         Ok(marked)
@@ -84,7 +84,7 @@ impl MarkedJournal {
     pub(crate) fn sync(&mut self, rows: &RowStore) -> Result<(), StoreFailure> {
         let failed = |error| StoreFailure::of_io("syncing the journal", &error);
         let (now, mut is_new_file) = (Instant::now(), self.baseline.is_none());
-        // Measures again if fjall has switched to a new journal file meanwhile, because the mark's claims refer to the
+        // Measures again if fjall has switched to a new journal file meanwhile, because the sync mark describes the
         // current file.
         let ((synced_bytes, last_seqno), keyspaces) = loop {
             let keyspaces = (now >= self.next_survey).then(|| rows.keyspace_states());
@@ -169,8 +169,8 @@ impl MarkedJournal {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
             };
-            // Never lowers what the mark claimed while the file was growing, in case the file has lost some of those
-            // batches meanwhile.
+            // Never lowers the synced length that the sync mark recorded while the journal file was growing, in case
+            // the file has lost some of those batches meanwhile.
             let sealed = self.mark.journals.entry(number).or_default();
             sealed.first_seqno = sealed.first_seqno.or(journal::first_seqno(&file)?);
             sealed.synced_bytes = sealed.synced_bytes.max(journal::used_bytes(&file)?);

@@ -161,7 +161,7 @@ impl OpenError {
     pub(crate) fn from_fjall(path: &Path, error: fjall::Error) -> Self {
         match error {
             fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
-                // The directory exists, so a missing file in it is damage, not a wrong path.
+                // Counts a missing file as damage and not as a wrong path, because the store's directory exists.
                 if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) {
                     return Self::damaged(path, format!("a file of the row store is missing or short ({error})"));
                 }

@@ -122,7 +122,7 @@ pub(crate) fn guard_metadata(disk: &Disk, data_dir: &DataDir, options: &Options)
     Ok(options.ballast.then(|| open_ballast(home)))
 }
 
-/// The directory of the store, or that of its rows on a metadata device, if its disk has only the reserve left.
+/// The store's directory, or its rows' directory on a metadata device, if that disk has only its reserve left.
 pub(crate) fn full_device(directory: &Path) -> Option<PathBuf> {
     let mut devices = std::iter::once(directory.to_owned()).chain(rows_home(directory).ok());
     devices.find(|path| DiskBytes::of(path).is_some_and(DiskBytes::has_only_reserve))

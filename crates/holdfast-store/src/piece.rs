@@ -1,5 +1,5 @@
-//! Checks a piece that is to be written, and compares it with the stored one. Both stores decide by this
-//! module, so that they cannot differ (rule E4).
+//! Checks a piece that is to be written, and compares it with the stored one. The engine and the in-memory store share
+//! this module, so that they decide alike (rule E4).
 
 use bytes::Bytes;
 use holdfast_core::types::erasure::{Checksums, ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId};
@@ -9,7 +9,7 @@ use holdfast_core::types::storage::{ChunkHeader, ChunkWriteError, StoredChunk, S
 /// The unverified body of a copy or fragment that a writer has handed to the store.
 #[derive(Clone, Debug)]
 pub(crate) enum NewBody {
-    /// A copy, whose checksums the store computes.
+    /// A full copy of a chunk, whose checksums the store computes.
     Copy(Bytes),
     Piece(PieceBody),
 }

@@ -86,7 +86,7 @@ impl MergeOutcome {
 
 #[derive(Default)]
 pub(crate) struct Reclaimer {
-    /// Whether nothing has woken the reclaimer since its last measurement began.
+    /// Whether nothing has woken the reclaimer since it last began to measure dead bytes.
     is_idle: AtomicBool,
     is_stopping: Arc<AtomicBool>,
     is_requested: Mutex<bool>,
@@ -135,7 +135,8 @@ impl Reclaimer {
         }
     }
 
-    /// Waits until a measurement is due, and returns its urgency. Returns `None` when the store closes.
+    /// Waits until the reclaimer should measure dead bytes, and returns the urgency. Returns `None` when the store
+    /// closes.
     fn await_work(&self, space: &FreeSpace) -> Option<Urgency> {
         let mut guard = self.is_requested.lock();
         let is_asleep = |is_requested: &mut bool| !*is_requested && self.is_idle.load(Ordering::SeqCst);

@@ -44,7 +44,7 @@ fn checksum(space: u8, key: &[u8], value: &[u8]) -> u32 {
     digest.update(&[space]);
     digest.update(key);
     digest.update(value);
-    // A 32-bit checksum is in the lower half of the result.
+    // Truncates the result to the CRC-32C, which is in its lower 32 bits.
     digest.finalize() as u32
 }
 

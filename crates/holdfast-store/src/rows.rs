@@ -510,7 +510,7 @@ fn keep_last_of_each_key<K: AsRef<[u8]>>(changes: &mut Vec<(KeyspaceId, K, Optio
     if keep.iter().all(|keep| *keep) {
         return;
     }
-    // `keep` was filled from the back, so popping it goes forward.
+    // Pops the flags in `keep` from the end, which is the order of `changes`, because they were collected in reverse.
     changes.retain(|_| keep.pop().unwrap_or(true));
 }
 
@@ -541,7 +541,7 @@ fn corrupt(id: KeyspaceId, key: &[u8]) -> ReadError {
 
 fn read_error(error: &fjall::Error) -> ReadError {
     match error {
-        // A table file that is missing or too short is damage: the row was there.
+        // Counts a missing or short table file as corruption, because it once held the row.
         fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => match error.kind() {
             std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::NotFound => ReadError::Corrupt,
             _ => ReadError::Io,

@@ -25,7 +25,7 @@ const BELIEVED_MS: u64 = 1000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskBytes {
-    /// Bytes that are in use or reserved for other users.
+    /// The bytes of the file system that are in use, or reserved for other users.
     pub used: u64,
     pub total: u64,
 }
@@ -167,8 +167,8 @@ impl FreeSpace {
         DiskBytes::of(&self.path)
     }
 
-    /// Counts written bytes towards the next measurement, so that a fast writer cannot use up the reserve within a
-    /// second.
+    /// Counts written bytes, which trigger an early check of the free space, so that a fast writer cannot use up the
+    /// reserve within a second.
     pub(crate) fn wrote(&self, bytes: u64) {
         self.written.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -186,8 +186,8 @@ impl FreeSpace {
                 let free = free + self.ballast.as_ref().map_or(0, |ballast| ballast.adjust(free, reserve));
                 self.refuses_deletions
                     .store(free < DELETION_BYTES_MIN, Ordering::Relaxed);
-                // Only clients must leave the room that merges need. Deletes must continue, or
-                // nothing would ever free space.
+                // Applies the headroom for merges only to clients' writes. Deletes must continue, or nothing would ever
+                // free space.
                 let headroom = self.reserve_bytes.unwrap_or_else(|| (self.headroom)(reserve));
                 (free < headroom, free < reserve / 2)
             }

@@ -316,7 +316,7 @@ impl Syncer {
                 self.wake.wait(&mut state);
             } else {
                 let timeout = self.wake.wait_for(&mut state, self.idle_flush_after);
-                // Nobody has woken the thread for the whole timeout, so there was no write and the store is idle.
+                // Nobody has woken the sync thread for the whole timeout, so there was no write and the store is idle.
                 if timeout.timed_out() && state.sleeping {
                     state.sleeping = false;
                     return match std::mem::replace(&mut state.idle, Idle::Done) {

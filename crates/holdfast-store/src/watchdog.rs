@@ -126,7 +126,7 @@ impl Watchdog {
         }
     }
 
-    /// From now on, failed reads do not stop the store.
+    /// Makes the watchdog keep the store running even if many reads fail.
     pub(crate) fn tolerate_failed_reads(&self) {
         if let Some(shared) = &self.0 {
             shared.state.lock().tolerates_failed_reads = true;

@@ -10,7 +10,7 @@ use reqwest::Url;
 use crate::failure::Failure;
 use crate::input::root_key_file;
 
-/// Limits how much of a key or token file is used. Real ones are far shorter.
+/// Most bytes that are used of the local node's key or token file. Real ones are far shorter.
 const FILE_BYTES_MAX: usize = 4096;
 
 /// A function that finds the node that the environment describes. The program supplies it, because only the program can

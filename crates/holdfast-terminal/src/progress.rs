@@ -9,7 +9,7 @@ use holdfast_client::transfer::{Progress, ProgressObserver};
 use holdfast_text::escape::escape_control;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-/// The progress of one file.
+/// The progress bar for the transfer of one file.
 #[derive(Clone)]
 pub struct TransferBar {
     bar: ProgressBar,
@@ -166,7 +166,7 @@ fn fixed_width(name: &str, chars: usize) -> String {
     format!("…{tail}")
 }
 
-/// One line for work whose end is not known, such as a listing. Dropping it clears the line.
+/// A spinner: a progress line for work whose end is not known, such as a listing. Dropping it clears the line.
 pub struct Spinner(ProgressBar);
 
 impl Spinner {

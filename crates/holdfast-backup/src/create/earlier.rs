@@ -126,7 +126,8 @@ impl BucketBodies<'_> {
             self.begun.push(list);
         }
         self.begun.retain(|list| list.last_key >= first.key);
-        // For a key with very many versions, starting at the last list avoids reading all its lists for every page.
+        // Resumes at the earlier backup's list that was read last, so that a key with very many versions does not cause
+        // all its lists to be read for every page.
         let resumed = (self.loaded.as_ref()).and_then(|(loaded, _)| self.begun.iter().position(|list| list == loaded));
         self.begun.rotate_left(resumed.unwrap_or_default());
         let has_body = |version: &PortableVersion| !version.is_marker && !self.erased.contains(&version.stamp);
@@ -138,7 +139,8 @@ impl BucketBodies<'_> {
             }
             let versions = match self.loaded.take() {
                 Some((loaded, versions)) if loaded == address => versions,
-                // The bodies of a damaged list are read from the cluster again.
+                // Treats a damaged list of an earlier backup as empty, so that its bodies are read from the cluster
+                // again.
                 _ => split_damage(self.earlier.archive.read::<VersionList>(&address.file).await)?
                     .map_or_else(|_| Vec::new(), |list| list.versions),
             };

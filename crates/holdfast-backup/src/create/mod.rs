@@ -164,7 +164,8 @@ async fn remember(archive: &BackupArchive, nodes: &ClusterNodes, dry_run: bool) 
     };
     let known = nodes.ask(ANSWER_TIMEOUT, async |node| {
         match node.remember_archive(&request).await {
-            // Falls back to the last backups' archives, because release 0.3.0 remembers no others.
+            // A node of release 0.3.0 lacks this route, so this checks whether one of its last backups went to this
+            // archive.
             Err(error) if error.has_code("no_such_resource") => {
                 let status = node.last_backup().await?;
                 Ok((status.last.iter().chain(&status.last_whole)).any(|last| last.archive == archive.name))
@@ -218,7 +219,8 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
         began_ms: settings.now_ms,
         ended_ms: settings.now_ms,
         is_partial: !options.buckets.is_empty(),
-        // These settings decide which buckets are saved, so their gaps count even if the final read of settings has none.
+        // Keeps the gaps of the first read of the cluster's settings even if the final read has none, because the first
+        // decides which buckets are saved.
         gaps: settings.gaps.clone(),
         ..BackupSummary::default()
     }

@@ -96,7 +96,8 @@ pub struct RestoreTarget<'a> {
 }
 
 impl BackupRestore<'_> {
-    /// Adds all keys, roles and the like, or only the encryption keys that these buckets need.
+    /// Restores all keys, roles and other access settings or, with `only_for`, only the encryption keys that those
+    /// buckets need.
     pub async fn add_access(
         &self,
         only_for: Option<&[RestoreTarget<'_>]>,

@@ -31,7 +31,8 @@ impl ArchiveBucket {
         let mut files = FirstVersions::new();
         for folder in [BACKUPS, RECEIPTS, LISTS, PACKS] {
             self.walk(folder, Listing::Versions, |entry, _| {
-                // The versions of a key are listed newest first, so the oldest one stays in the map.
+                // Lets each version overwrite the previous entry: a key's versions are listed newest first, so the
+                // oldest remains.
                 if let Some(name) = entry.key.strip_prefix(&self.root.key) {
                     files.insert(name.to_owned(), (entry.version_id, entry.size));
                 }

@@ -13,7 +13,7 @@ use super::contents::{StoreContents, UNREADABLE_PREFIX};
 use crate::version::{NULL_VERSION, StoredVersion};
 use crate::walk::KeyWalk;
 
-/// A page ends after this many keys, even if none of them is listed, so that its request does not time out.
+/// Most keys that one page of a listing reads, even if it lists none of them, so that its request does not time out.
 const KEYS_READ_MAX: u64 = 10_000;
 
 pub(super) fn page(contents: &StoreContents, bucket: &str, query: &Parameters) -> S3Result<String> {

@@ -141,7 +141,8 @@ impl BufferedStore {
         match failure.filter(|_| !has_stopped) {
             None => Ok(()),
             Some(at) if resume.as_slice() <= at => Err(ReadError::Io),
-            // The visitor seeked past the position where the load failed, so the scan continues from its target.
+            // The scan's visitor has skipped past the key at which the load failed, so the scan continues from the
+            // visitor's target.
             Some(_) => self.scan(space, &resume, end, visit),
         }
     }

@@ -26,7 +26,7 @@ const COUNTER_COUNT: usize = 1 << 18;
 /// use.
 const READS_PER_PERIOD: usize = COUNTER_COUNT / 8;
 
-/// Counts the recent reads of each range.
+/// Counts the recent reads of each range of a chunk, to decide which ranges enter the page cache.
 #[derive(Default)]
 pub(super) struct CacheAdmission(Mutex<ReadCounts>);
 

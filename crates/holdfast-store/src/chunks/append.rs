@@ -54,7 +54,7 @@ enum Job {
     Remove(RemoveJob),
     /// A removal that returns from its thread pool, having erased its records or failed.
     Removed(RemoveJob, Removal),
-    /// The engine has become idle.
+    /// Asks the appender thread to release its memory, because the engine has become idle.
     Idle,
 }
 
@@ -157,7 +157,7 @@ impl ChunkAppender {
         self.wake_up(&mut queue);
     }
 
-    /// Adds a removal to the queue, without waiting for the disk.
+    /// Queues a removal of chunks or pieces for the appender thread, without waiting for the disk.
     pub(crate) fn push_removal(&self, job: RemoveJob) {
         self.push_job(Job::Remove(job));
     }
@@ -369,8 +369,8 @@ impl ChunkAppender {
         order.begin(&[(piece.header.partition, piece.header.id)]);
         self.queue.lock().deferred.push_back((token, piece));
         let appender = Arc::clone(self);
-        // Runs the job even if the pool refuses it, because the queue's limit of bytes already bounds the deferred
-        // writes.
+        // Runs the deferred write even if its thread pool refuses the job, because the appender's limit of queued bytes
+        // already bounds such writes.
         self.deferrals
             .submit(DiskClass::Background, move |_| appender.grant_deferred());
     }

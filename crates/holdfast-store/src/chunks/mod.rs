@@ -81,7 +81,7 @@ pub(crate) struct ChunkLocation {
     pub segment: SegmentNumber,
     /// Offset of the record in its segment.
     pub offset: u64,
-    /// Length of the record before the body.
+    /// The length of the record's header, which precedes the body.
     pub header_bytes: u32,
     pub header: ChunkHeader,
     pub piece: Piece,

@@ -10,10 +10,11 @@ use holdfast_core::types::ids::{ChunkId, Partition};
 /// Identifies a chunk on this disk by its partition and id.
 pub(super) type ChunkPlace = (Partition, ChunkId);
 
-/// The jobs that run on other threads, and those that must wait for them.
+/// Orders the appender's jobs by chunk: tracks the jobs that run on other threads, and holds back later jobs for the
+/// same chunks.
 pub(super) struct ChunkOrder<Job> {
     running_count: usize,
-    /// The chunks of the running jobs.
+    /// The chunks for which a job is running on another thread.
     running: HashSet<ChunkPlace>,
     /// The jobs that wait for an earlier job on the same chunk, oldest first.
     held: Vec<Job>,

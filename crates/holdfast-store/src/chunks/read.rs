@@ -301,7 +301,7 @@ fn read_buffered(file: &File, place: u64, bytes: usize) -> io::Result<BodyBuffer
 /// The whole blocks that cover a range of a piece. Reads need them, because each checksum covers a whole block.
 struct Blocks<'a> {
     bytes: usize,
-    /// Offset of the first block in the segment.
+    /// The offset in the segment of the first block that the read covers.
     place: u64,
     /// The piece's block checksums, starting with the first block that the range touches.
     checksums: &'a [u64],

@@ -96,7 +96,7 @@ pub fn piece_body_offset(owner: &ObjectKey, piece: Piece, chunk_length: u32) -> 
     body_offset(owner, chunk_length as usize) + parity_block_count(piece, chunk_length) * 8
 }
 
-/// The header of a record. The body follows it directly.
+/// Encodes the header of a piece's record in a segment. The body follows it directly.
 pub(super) fn encode_header(salt: u64, location: &ChunkLocation, checksums: &PieceChecksums) -> Vec<u8> {
     let header = &location.header;
     let mut bytes = Vec::with_capacity(location.header_bytes as usize);

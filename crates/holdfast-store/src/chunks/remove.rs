@@ -64,7 +64,7 @@ impl RemoveJob {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum RemovalTarget {
-    /// All pieces of a chunk.
+    /// Removes all pieces of a chunk.
     Chunk(ChunkPlace),
     Piece(PieceId),
 }

@@ -79,7 +79,7 @@ pub(super) struct DiskShare {
     running: VecDeque<Access>,
     last_id: AccessId,
     lanes: [LaneState; Lane::COUNT],
-    /// The clock of start-time fair queueing, which gives each busy lane the same disk time.
+    /// The virtual clock of start-time fair queueing, which gives each busy kind of background work the same disk time.
     virtual_time: Duration,
     /// The disk time that background work has earned and not spent, in microseconds.
     balance_us: i64,

@@ -14,7 +14,8 @@ use crate::disk::{Disk, WhichSync};
 use crate::fields::Fields;
 use crate::open_error::{OpenError, read_twice};
 
-/// The file that fjall creates last in a keyspace.
+/// The name of the file that points to a keyspace's current version. fjall creates it last, so it marks a complete
+/// keyspace.
 pub(super) const CURRENT_FILE: &str = "current";
 /// Bytes that the check at a start reads from the end of each file. They cover the table of contents and the trailer of
 /// any table.

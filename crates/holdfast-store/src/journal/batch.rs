@@ -50,7 +50,7 @@ pub(crate) enum Parsed {
     },
     /// The bytes are not the start of a well-formed batch.
     Broken,
-    /// The bytes end before the batch does.
+    /// The input ends in the middle of a journal batch.
     Truncated,
 }
 

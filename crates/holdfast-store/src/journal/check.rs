@@ -148,7 +148,7 @@ fn read_contents(path: &Path) -> io::Result<JournalContents> {
             }
             Parsed::Truncated => {
                 buffer.drain(..std::mem::take(&mut at));
-                // The buffer doubles, so that a large batch is parsed only a few times.
+                // Doubles the buffer with each read, so that a large journal batch is parsed only a few times.
                 let wanted = buffer.len().max(STEP_BYTES) as u64;
                 if file.by_ref().take(wanted).read_to_end(&mut buffer)? == 0 {
                     return Ok(found);

@@ -53,7 +53,7 @@ impl MemoryStore {
         block_start.map_or(Ok(()), |_| Err(ReadError::Corrupt))
     }
 
-    /// The keys of the damaged block, if it overlaps this range.
+    /// The key range of the simulated damaged block, if it overlaps `from..to`.
     #[must_use]
     pub fn damaged_block_in(&self, space: Space, from: &[u8], to: &[u8]) -> Option<&Range<Vec<u8>>> {
         let (of, block) = self.damaged_block.as_ref()?;

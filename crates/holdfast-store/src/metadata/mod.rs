@@ -290,7 +290,7 @@ impl RowsPlacer<'_> {
             return Ok(());
         };
         // Syncs the data directory before it removes the old rows, because a killed process may not have synced the
-        // link that marks them as garbage.
+        // file `METADATA` that marks them as garbage.
         let synced = self.disk.sync_dir(WhichSync::Root, self.root);
         synced.map_err(|error| OpenError::from_io(self.root, error))?;
         match files::remove_rows(self.disk, self.root, garbage) {

@@ -21,7 +21,7 @@ pub struct Damage {
 pub enum RowLoss {
     /// The damage has cost no rows.
     None,
-    /// Rows of any age may be lost.
+    /// The damage may have cost rows of any age.
     Rows,
     /// The writes in one part of the journal may be lost. `before` and `after` are the values of the nearest rows of
     /// `Space::Rows` around that gap, from which the core can date it.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::journal::data_end;
 
-/// The unit in which disks fail reads.
+/// The size of a page, which is the unit in which disks fail reads.
 const PAGE_BYTES: usize = 4096;
 const STEP_BYTES: usize = 1 << 20;
 /// Length that a chain of intact frames must reach to be trusted after damage. It is twice the longest run of client

@@ -20,9 +20,9 @@ const RELOCATED_COUNT_MAX: u64 = 4 << 20;
 pub(crate) struct KeyspaceUsage {
     pub(crate) disk_bytes: u64,
     pub(crate) dead_bytes: u64,
-    /// The part of `dead_bytes` that merges have counted exactly.
+    /// The part of the estimated `dead_bytes` that merges have counted exactly.
     pub(crate) known_dead_bytes: u64,
-    /// The deletions that have not been merged with the rows that they hide.
+    /// The number of tombstones that have not been merged with the rows that they hide.
     pub(crate) tombstones: u64,
 }
 

@@ -12,10 +12,11 @@ use parking_lot::Mutex;
 /// The size of the merge backlog at which writers stall. It lies 32 MiB below fjall's threshold, for writes that have
 /// already passed the check.
 pub(super) const BACKLOG_BYTES_MAX: u64 = if cfg!(test) { 32 << 20 } else { 224 << 20 };
-/// A merge begins only with a small backlog, so that it usually ends before writers have to wait.
+/// The largest backlog of unmerged writes with which a merge begins, so that it usually ends before writers have to
+/// stall.
 const INITIAL_BYTES_MAX: u64 = BACKLOG_BYTES_MAX / 4;
 
-/// The keyspace that is being merged, and the upper of the two levels.
+/// The keyspace that the store is merging, if any, and the level that it merges into the next.
 #[derive(Default)]
 pub(super) struct MergeBacklog(Mutex<Option<(Keyspace, u8)>>);
 

@@ -38,7 +38,7 @@ const LAST_LEVEL: u8 = 6;
 /// The number of runs in level 0 at which we merge it ourselves during a long merge. fjall slows writers down from 20
 /// runs on, and cannot merge them into a level that we are merging.
 const LEVEL_0_RUNS_MAX: usize = 8;
-/// fjall does not notify us of the end of a flush, so we poll.
+/// How often a merge polls for the end of a flush, because fjall does not notify us.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The sleep before we check again whether a merge or a scan has ended.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
