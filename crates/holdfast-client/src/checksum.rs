@@ -19,17 +19,17 @@ pub fn crc_of(bytes: &[u8]) -> u64 {
     crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes)
 }
 
-/// The CRC64-NVME of a body as a header has it.
+/// The CRC64-NVME of a body, encoded as the value of [`CRC_HEADER`].
 pub fn crc_text(body: &[u8]) -> String {
     crc_base64(crc_of(body))
 }
 
-/// Base64 of the eight bytes, big-endian.
+/// Encodes a CRC as the Base64 of its eight big-endian bytes.
 pub fn crc_base64(crc: u64) -> String {
     base64(&crc.to_be_bytes())
 }
 
-/// The CRC64-NVME of consecutive pieces.
+/// The CRC64-NVME of consecutive byte ranges, combined from the CRC of each.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CombinedCrc {
     crc: u64,
@@ -55,7 +55,7 @@ impl CombinedCrc {
     }
 }
 
-/// Fails if the file ends before the range does.
+/// Computes the CRC64-NVME of a byte range of a file. Fails if the file ends before the range does.
 pub fn crc_of_range(file: &File, offset: u64, length: u64) -> Result<u64> {
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
     read_in_blocks(file, offset, length, |piece| digest.update(piece))?;

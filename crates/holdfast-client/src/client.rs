@@ -9,7 +9,7 @@ use crate::rest::{Authentication, RestClient};
 use crate::s3::S3Client;
 use crate::transfer::TransferClient;
 
-/// Requests at a time for all transfers together. Each needs 4 to 8 MiB of memory.
+/// The most concurrent requests of all transfers together. Each request needs 4 to 8 MiB of memory.
 const PARALLEL: usize = 4;
 
 /// The clients for one cluster. Creating them sends no request.
@@ -20,7 +20,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Signs all requests with one access key. Administration needs the root key.
+    /// Creates clients that sign all requests with one access key. Administration needs the root key.
     pub fn new(s3: &Endpoints, rest: &Endpoints, credentials: Credentials) -> Result<Self, Error> {
         let s3 = Arc::new(S3Client::new(s3, credentials.clone())?);
         Ok(Self {
@@ -45,7 +45,7 @@ impl Client {
 
     /// Like [`Client::from_env`], with variables from another source.
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
-        // An empty variable counts as not set.
+        // An empty environment variable counts as not set.
         let get = |name: &str| Some(variable(name)?.trim().to_owned()).filter(|value| !value.is_empty());
         let (Some(key_id), Some(secret)) = (get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY")) else {
             return Err(Error::usage(
@@ -68,7 +68,7 @@ impl Client {
         };
         let rest = endpoints(get("HOLDFAST_REST_ENDPOINT").or_else(|| get("HOLDFAST_REST_ENDPOINTS")))?;
         let s3 = get("HOLDFAST_ENDPOINT").or_else(|| get("HOLDFAST_S3_ENDPOINTS"));
-        // Beside a REST endpoint, AWS's variables may name another store.
+        // Ignores AWS's endpoint variables if a REST endpoint is set, because they may name another store.
         let s3 = s3.or_else(|| aws_endpoint(get).filter(|_| rest.urls().is_empty()));
         let mut client = Self::new(&endpoints(s3)?, &rest, credentials)?;
         if let Some(token) = get("HOLDFAST_ADMIN_TOKEN") {

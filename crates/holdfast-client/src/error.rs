@@ -9,9 +9,9 @@ pub const CHANGED_MEANWHILE: &str = "ChangedMeanwhile";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// What happened.
+    /// The message that says what went wrong.
     pub message: String,
-    /// What a person can do next. It names the commands, flags and variables of `holdfast`.
+    /// What a person can do about the error, in terms of the commands, flags and variables of `holdfast`.
     pub advice: String,
     pub kind: ErrorKind,
     pub changes: Changes,
@@ -20,20 +20,20 @@ pub struct Error {
     pub code: Option<String>,
 }
 
-/// The causes that a caller may want to tell apart.
+/// The causes of an error that a caller may want to distinguish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
     /// An argument or a setting of the client is wrong.
     Usage,
     /// The bucket, object, key or node does not exist.
     NotFound,
-    /// No node could be reached, or too few. A retry may succeed.
+    /// No node, or too few nodes, could be reached. A retry may succeed.
     Unavailable,
     /// The key or token is wrong, or lacks the right.
     Denied,
     /// A download went into a pipe whose reader has gone away.
     OutputClosed,
-    /// Any other cause.
+    /// The call failed for a cause that no other kind covers.
     Failed,
 }
 
@@ -41,14 +41,14 @@ pub enum ErrorKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Changes {
     None,
-    /// The change may have been made, or may still be made.
+    /// The failed call may have made its change, or the cluster may still make it.
     Unknown,
-    /// Some changes were made. The text says which.
+    /// The failed call has made some changes, which the text describes.
     Partial(String),
 }
 
 impl Error {
-    /// Whether a server has refused the request with this error code.
+    /// Whether a server has refused the request with the error code `code`.
     pub fn has_code(&self, code: &str) -> bool {
         self.code.as_deref() == Some(code)
     }
@@ -68,7 +68,7 @@ impl Error {
         Self::new(format!("{what}: {error}"), advice)
     }
 
-    /// `name` is the file or object that another program has written or deleted.
+    /// The error for a file or object `name` that another program wrote or deleted after this command had read it.
     #[doc(hidden)]
     pub fn changed_meanwhile(name: impl fmt::Display) -> Self {
         Self::new(
@@ -78,7 +78,7 @@ impl Error {
         .with_code(CHANGED_MEANWHILE)
     }
 
-    /// A failure that changed nothing.
+    /// Creates the error of a call that changed nothing.
     pub(crate) fn new(message: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
             message: message.into(),

@@ -26,8 +26,8 @@ pub fn reason_of_problem(headers: &HeaderMap, problem: &ProblemJson) -> Option<E
     of_older_server.or_else(|| reason_of(headers, &problem.message))
 }
 
-/// The fallback for release 0.3.0 and older ones, which never send the header. It holds only their wording, which
-/// cannot change: a new cause needs a new reason.
+/// Infers the reason from the message of a server of release 0.3.0 or older, which never sends the reason header. Only
+/// the fixed wording of those releases belongs here: a new cause needs a new `ErrorReason`.
 fn reason_of_older_server(message: &str) -> Option<ErrorReason> {
     if message.starts_with("the signature is invalid") || message.starts_with("the request is not signed as it must be")
     {
@@ -41,7 +41,8 @@ fn reason_of_older_server(message: &str) -> Option<ErrorReason> {
     if message == "Invalid version id specified" {
         return Some(ErrorReason::InvalidVersion);
     }
-    // The order matters: a write that a change of object lock has stopped is `Unchanged`, and not `Locked`.
+    // The order of the phrases matters: a write that a change of object lock has stopped is `Unchanged`, and not
+    // `Locked`.
     let phrases = [
         (" may not s3:listbucket ", ErrorReason::ListDenied),
         (" may not s3:", ErrorReason::ActionDenied),

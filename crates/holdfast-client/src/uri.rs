@@ -15,13 +15,14 @@ use crate::shell_quote::quote;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HfUri {
     pub bucket: String,
-    /// Everything after the bucket's slash. Empty for the bucket itself.
+    /// The object key or prefix: everything after the bucket's slash. Empty if the URI names the bucket itself.
     pub key: String,
-    /// The version to read or to remove. `None`: the current one. It is not part of the text form.
+    /// The id of the version to read or to remove, or `None` for the current version. It is not part of the URI's text
+    /// form.
     pub version: Option<String>,
 }
 
-/// A text that names no bucket or object.
+/// Why a text cannot be parsed as the URI of a bucket or object.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UriError {
     #[error("write a path or hf://BUCKET/KEY")]
@@ -32,14 +33,14 @@ pub enum UriError {
     NoBucket(String),
 }
 
-/// A key that no URL can carry.
+/// Why an object key cannot be used in a URL.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error("the key is empty")]
     Empty,
     #[error("a key has at most {KEY_BYTES_MAX} bytes")]
     TooLong,
-    /// URLs resolve such segments.
+    /// The key has a segment `.` or `..`, which URL normalisation would remove.
     #[error("a URL cannot have `.` or `..` between slashes")]
     DotSegment,
 }
@@ -79,7 +80,7 @@ impl HfUri {
         quote(&self.to_string())
     }
 
-    /// The key, if this names an object.
+    /// The object key. Fails if the URI does not name an object.
     pub fn object(&self) -> Result<&str, Error> {
         check_key(&self.key).map_err(|why| {
             Error::usage(
@@ -90,7 +91,7 @@ impl HfUri {
         Ok(&self.key)
     }
 
-    /// The bucket, if this names a whole bucket.
+    /// The bucket's name. Fails if the URI also has a key.
     pub fn whole_bucket(&self) -> Result<&str, Error> {
         if self.key.is_empty() {
             return Ok(&self.bucket);
@@ -106,7 +107,7 @@ impl HfUri {
     }
 }
 
-/// Whether a URL with this key reaches the object.
+/// Checks that a URL can carry `key` and still reach that object.
 pub fn check_key(key: &str) -> Result<(), KeyError> {
     if key.is_empty() {
         return Err(KeyError::Empty);

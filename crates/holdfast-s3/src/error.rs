@@ -55,31 +55,31 @@ error_codes! {
     INTERNAL_SERVER_ERROR: InternalError;
     NOT_IMPLEMENTED: NotImplemented;
     SERVICE_UNAVAILABLE: ServiceUnavailable SlowDown;
-    // Temporary keys, and the Security Token Service.
+    // The error codes of temporary keys, and of the Security Token Service.
     BAD_REQUEST: ExpiredToken ExpiredTokenException IDPCommunicationError InvalidAction InvalidIdentityToken
         InvalidToken MalformedPolicyDocument PackedPolicyTooLarge ValidationError;
     FORBIDDEN: InvalidClientTokenId MissingAuthenticationToken;
-    // IAM.
+    // The error codes of the IAM API.
     BAD_REQUEST: InvalidInput;
     NOT_FOUND: NoSuchEntity;
     CONFLICT: DeleteConflict EntityAlreadyExists LimitExceeded;
 }
 
-/// Carries the name of an [`ErrorReason`].
+/// The response header that carries the name of an [`ErrorReason`].
 pub const REASON_HEADER: &str = "x-holdfast-reason";
 
-/// Tells apart errors to which S3 or REST gives one code, so that no client has to read their messages.
+/// Distinguishes errors that share one S3 or REST code, so that no client has to parse their messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorReason {
     /// `AccessDenied`: a retention or a legal hold protects the version.
     Locked,
-    /// `InvalidArgument`: no version can have this id.
+    /// `InvalidArgument`: the request names a version id that no version can have.
     InvalidVersion,
-    /// A status of 500 or above, which leaves open whether a write took effect: this one certainly did not.
+    /// The write certainly had no effect, although its status of 500 or above would leave that open.
     Unchanged,
     /// `AccessDenied`: the client may not list these keys.
     ListDenied,
-    /// `AccessDenied`: the client lacks the right to another action.
+    /// `AccessDenied`: the client lacks the right to an action other than listing.
     ActionDenied,
     /// `AccessDenied`: only an operator may delete this bucket.
     BucketProtected,
@@ -113,7 +113,7 @@ impl ErrorReason {
         Self::AdviceNamesRoute,
     ];
 
-    /// Clients of other releases branch on this name, so it must not change.
+    /// The reason's name in [`REASON_HEADER`]. Clients of other releases branch on it, so it must not change.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -132,7 +132,7 @@ impl ErrorReason {
         }
     }
 
-    /// `None` for the reason of a later release.
+    /// Parses the name of a reason. Returns `None` for an unknown one, such as that of a later release.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| reason.name() == name)
@@ -140,7 +140,7 @@ impl ErrorReason {
 }
 
 impl ErrorCode {
-    /// An error with this code.
+    /// Creates an [`S3Error`] with this code and `message`.
     #[must_use]
     pub fn because(self, message: impl Into<String>) -> S3Error {
         S3Error {
@@ -151,7 +151,7 @@ impl ErrorCode {
     }
 }
 
-/// A request that is refused or has failed.
+/// The error of an S3 request that is refused or has failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct S3Error {
@@ -189,7 +189,7 @@ impl S3Error {
         self
     }
 
-    /// A header, parameter or field whose value breaks `rule`.
+    /// The `InvalidArgument` error for a header, parameter or field whose value breaks `rule`.
     #[must_use]
     pub fn invalid_argument(name: &str, value: &str, rule: &str) -> Self {
         let error = ErrorCode::InvalidArgument.because(format!("{name} {rule}."));

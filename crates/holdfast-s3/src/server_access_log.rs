@@ -16,7 +16,7 @@ use crate::signature::{AuthType, SignatureFacts};
 const IN_QUOTES: &AsciiSet = &CONTROLS.add(b'"').add(b'\\');
 const BARE: &AsciiSet = &IN_QUOTES.add(b' ');
 
-/// An empty text and a zero stand for a field that is unknown or does not apply.
+/// One line of the server access log. An empty text or a zero stands for a field that is unknown or does not apply.
 #[derive(Default)]
 pub struct ServerAccessLine<'a> {
     pub bucket_owner: &'a str,
@@ -25,10 +25,10 @@ pub struct ServerAccessLine<'a> {
     pub address: &'a str,
     pub requester: &'a str,
     pub request_id: &'a str,
-    /// As [`logged_operation`] names it.
+    /// The operation's name in the log, as [`logged_operation`] returns it.
     pub operation: &'a str,
     pub key: &'a str,
-    /// Method, target and version of HTTP. The target must have passed [`without_credentials`].
+    /// The HTTP request line: method, target and version. The target must have passed [`without_credentials`].
     pub request: &'a str,
     pub status: u16,
     pub error: &'a str,
@@ -40,7 +40,7 @@ pub struct ServerAccessLine<'a> {
     pub version: &'a str,
     pub signature: Option<SignatureFacts>,
     pub host: &'a str,
-    /// Such as `1.3`.
+    /// The connection's TLS version, such as `1.3`.
     pub tls_version: Option<&'a str>,
 }
 
@@ -62,7 +62,7 @@ impl ServerAccessLine<'_> {
             bare(self.requester),
             bare(self.request_id),
             bare(self.operation),
-            // A key that is a single dash must not read as no key.
+            // Percent-encodes a key that is a single dash, which the log would otherwise show as no key.
             bare(&if self.key == "-" {
                 "%2D".into()
             } else {
@@ -74,20 +74,20 @@ impl ServerAccessLine<'_> {
             bare(&number(Some(self.bytes_sent).filter(|bytes| *bytes > 0))),
             bare(&number(self.object_size)),
             bare(&number(self.total_ms)),
-            // Turn-around time.
+            // The field for the turn-around time stays empty.
             bare(""),
             quoted(self.referer),
             quoted(self.user_agent),
             bare(self.version),
-            // Host id.
+            // The field for the host id stays empty.
             bare(""),
             bare(signature_version.unwrap_or_default()),
-            // Cipher suite.
+            // The field for the cipher suite stays empty.
             bare(""),
             bare(authentication.unwrap_or_default()),
             bare(self.host),
             bare(&tls_version.unwrap_or_default()),
-            // Access point, and whether an ACL was required.
+            // The fields for the access point and for whether an ACL was required stay empty.
             bare(""),
             bare(""),
         ];

@@ -21,12 +21,13 @@ use crate::policy::{AccessPolicy, PolicyHolder};
 use crate::signature::{CONTENT_SHA256, SECURITY_TOKEN, Signature, v4};
 
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
-/// The longest that MinIO's clients ask for.
+/// The longest lifetime of a temporary key: the longest that MinIO's clients ask for.
 pub const DURATION_S_MAX: u64 = 7 * 24 * 3600;
-/// Without white space. The policy travels in the token of every request.
+/// The largest session policy, not counting white space. It is small because the policy travels in the token of every
+/// request.
 pub const SESSION_POLICY_BYTES_MAX: usize = 2048;
 const WEB_TOKEN_BYTES_MAX: usize = 20_000;
-/// The parameters of a presigned URL.
+/// The query parameters that presigning adds to a URL.
 const PRESIGNING: &str = "X-Amz-Algorithm X-Amz-Credential X-Amz-Date X-Amz-Expires X-Amz-SignedHeaders X-Amz-Signature \
                           X-Amz-Security-Token X-Amz-Content-Sha256";
 
@@ -57,10 +58,12 @@ pub struct StsRequest {
     pub action: StsAction,
     pub action_name: &'static str,
     pub duration_s: u64,
-    /// `None`: `RoleArn` is absent, or a placeholder such as MinIO's `arn:xxx:xxx:xxx:xxxx`.
+    /// The name of the role to assume. `None` if `RoleArn` is absent, or a placeholder such as MinIO's
+    /// `arn:xxx:xxx:xxx:xxxx`.
     pub role: Option<String>,
     pub session_name: String,
-    /// JSON of a permitted size. [`session_policy`] reads it once the client, and so its dialect, is known.
+    /// The session policy, checked only to be JSON of a permitted size. [`session_policy`] parses it once the client,
+    /// and so its dialect, is known.
     pub policy: Option<String>,
     pub web_token: String,
 }
@@ -80,7 +83,7 @@ impl StsRequest {
             if given.get(name) != Some(value) {
                 return Err(ValidationError.because(format!("Send the parameter {name:.64} only once.")));
             }
-            // An empty value is how the protocol writes an empty list.
+            // Tolerates an unknown parameter with an empty value, which is how the STS protocol writes an empty list.
             let mut kept = kept
                 .split(' ')
                 .chain(["Action", "Version"])
@@ -99,7 +102,7 @@ impl StsRequest {
         if !is_name(session_name) {
             return Err(ValidationError.because(format!("RoleSessionName must have {NAME_RULE}.")));
         }
-        // A token from a file ends in a newline.
+        // Trims the web identity token, because a token from a file ends in a newline.
         let web_token = given.get("WebIdentityToken").unwrap_or_default();
         let web_token = web_token.trim_start_matches('\u{FEFF}').trim();
         if action == StsAction::AssumeRoleWithWebIdentity && !(1..=WEB_TOKEN_BYTES_MAX).contains(&web_token.len()) {
@@ -116,12 +119,14 @@ impl StsRequest {
         })
     }
 
-    /// The signature always covers the body, or somebody on the way could take the policy out.
+    /// Reads the signature of an STS request. It always covers the body, because an attacker in between could otherwise
+    /// remove the session policy.
     pub fn signature(head: &Parts, body: &[u8], now_s: u64) -> S3Result<Signature> {
         let query = Parameters::parse(head.uri.query())?;
         let declared = headers::value(&head.headers, CONTENT_SHA256);
         let declared = declared.as_deref().or_else(|| query.get("X-Amz-Content-Sha256"));
-        // Signers that were written for S3 may declare this. Without a body, nothing stays unsigned.
+        // Accepts `UNSIGNED-PAYLOAD`, which signers written for S3 may declare, only for an empty body, where nothing
+        // stays unsigned.
         let payload = match declared {
             Some(unsigned @ "UNSIGNED-PAYLOAD") if body.is_empty() => unsigned.to_owned(),
             _ => hex(&Sha256::digest(body)),
@@ -148,7 +153,8 @@ pub fn is_name(name: &str) -> bool {
     name.len() <= 64 && name.bytes().all(is_allowed) && name.bytes().any(|byte| byte != b'.')
 }
 
-/// A mistyped ARN of a role must not pass for a placeholder, which has all rights of the caller.
+/// The role's name in `RoleArn`, or `None` for a placeholder. A mistyped ARN of a role is refused, because a
+/// placeholder has all rights of the caller.
 fn role_in(arn: &str) -> S3Result<Option<String>> {
     match arn.split_once(":role/").and_then(|(_, path)| path.rsplit('/').next()) {
         Some(name) if is_name(name) => Ok(Some(name.to_owned())),

@@ -1,9 +1,8 @@
-//! Sends a large body, and notices when the node stops taking bytes.
+//! Sends a large body, and detects when the node stops reading it.
 //!
-//! A slow connection may need minutes, while a frozen node takes nothing. So progress decides, not
-//! time. reqwest's own read timeout starts with the request and would end every long upload, so the
-//! caller needs a client without one
-//! ([`http_without_timeout`](super::Endpoints::http_without_timeout)).
+//! A slow connection may need minutes, while a frozen node reads nothing, so the timeouts limit stalls and not the
+//! total time. reqwest's own read timeout starts with the request and would end every long upload, so the caller needs
+//! a client without one ([`http_without_timeout`](super::Endpoints::http_without_timeout)).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,12 +15,12 @@ use tokio::time::timeout;
 
 use crate::connection::connect_error::ConnectError;
 
-/// How long a node may make no progress.
+/// How long an upload may make no progress before it counts as stalled.
 #[derive(Clone, Copy)]
 pub struct StallTimeouts {
-    /// While there are bytes to send.
+    /// The stall timeout while there are bytes left to send.
     pub sending: Duration,
-    /// While it stores the body, after the last byte.
+    /// How long the node may take to store the body and answer, after the last byte was sent.
     pub storing: Duration,
 }
 

@@ -9,7 +9,7 @@ use crate::error::{Changes, Error, ErrorKind};
 const CHECK_NODES_RUN: &str = "check that the nodes run (`systemctl status holdfast`, or `holdfast dev status --data DIR`), and that the endpoint is \
                                right. A node that refuses to start logs the next step, such as `holdfast salvage` for a damaged store";
 
-/// Why there is no answer.
+/// Why a request got no HTTP response.
 #[derive(Debug)]
 pub enum ConnectError {
     Connection(reqwest::Error),
@@ -19,7 +19,7 @@ pub enum ConnectError {
 
 impl From<reqwest::Error> for ConnectError {
     fn from(error: reqwest::Error) -> Self {
-        // The URL contains a signature that is still valid.
+        // Drops the URL from the error, because it contains a signature that is still valid.
         Self::Connection(error.without_url())
     }
 }
@@ -37,7 +37,7 @@ impl ConnectError {
         }
     }
 
-    /// The failure of a command that asked these endpoints.
+    /// Builds the [`Error`] for a request to which none of `endpoints` responded.
     pub fn failure(&self, endpoints: &[Url], may_have_happened: bool) -> Error {
         let tried: Vec<&str> = endpoints.iter().map(|url| url.as_str().trim_end_matches('/')).collect();
         let cause = self.cause();
@@ -62,8 +62,9 @@ impl ConnectError {
     }
 }
 
-/// Detects `http://` on a TLS port, or `https://` on a plain one. rustls and hyper each fail on the first bytes of
-/// the other protocol. hyper shows that only in its message: its type does not tell it from other malformed answers.
+/// Detects `http://` on a TLS port, or `https://` on a plain one. rustls and hyper each fail on the first bytes of the
+/// other protocol. The cause is matched by its message, because hyper's error type does not distinguish it from other
+/// malformed answers.
 pub fn scheme_problem(cause: &str) -> Option<(&'static str, &'static str)> {
     if cause.contains("InvalidContentType") {
         Some((
@@ -80,7 +81,7 @@ pub fn scheme_problem(cause: &str) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// What is wrong with the node's certificate, if that is the cause.
+/// The message and advice for a bad certificate of the node, or `None` if the TLS fault is not about the certificate.
 fn certificate_problem(fault: TlsFault) -> Option<(&'static str, &'static str)> {
     Some(match fault {
         TlsFault::NotTls => return None,

@@ -18,7 +18,7 @@ use crate::error::Error;
 pub use connect_error::scheme_problem;
 pub use reqwest::Url;
 
-/// The region of a cluster that was given none.
+/// The region of a cluster that has none configured.
 pub const DEFAULT_REGION: &str = "us-east-1";
 
 const CHOOSE_PEM: &str = "choose a file with PEM certificates";
@@ -28,13 +28,13 @@ const CHOOSE_PEM: &str = "choose a file with PEM certificates";
 pub struct Credentials {
     pub key_id: String,
     pub secret: String,
-    /// Only a temporary key has one.
+    /// The session token, which only a temporary access key has.
     pub session_token: Option<String>,
     pub region: String,
 }
 
 impl Credentials {
-    /// A permanent key, for the default region.
+    /// Creates the credentials of a permanent access key, for the default region.
     pub fn new(key_id: impl Into<String>, secret: impl Into<String>) -> Self {
         Self {
             key_id: key_id.into(),
@@ -53,7 +53,7 @@ pub struct CaBundle {
 }
 
 impl CaBundle {
-    /// `path` only names the file in an error.
+    /// Parses a bundle of PEM certificates. `path` is only used to name the file in an error.
     pub fn from_pem(pem: &[u8], path: &Path) -> Result<Self, Error> {
         Certificate::from_pem_bundle(pem).map_err(|error| {
             Error::usage(
@@ -71,14 +71,14 @@ impl CaBundle {
         })
     }
 
-    /// Lets these hosts show a certificate of this bundle even if it does not name them.
+    /// Accepts a certificate of this bundle from `local_hosts` even if the certificate does not name them.
     #[doc(hidden)]
     #[must_use]
     pub fn served_by(self, local_hosts: Vec<String>) -> Self {
         Self { local_hosts, ..self }
     }
 
-    /// Keeps only the first certificate. In a server's chain, that is its own.
+    /// Keeps only the first certificate, which in a server's chain is the server's own.
     #[doc(hidden)]
     #[must_use]
     pub fn leaf_only(mut self) -> Self {
@@ -120,7 +120,7 @@ impl Endpoints {
         }
     }
 
-    /// Reads URLs that are separated by commas.
+    /// Parses a comma-separated list of endpoint URLs.
     pub fn parse(list: &str) -> Result<Self, Error> {
         let texts = list.split(',').map(str::trim).filter(|text| !text.is_empty());
         texts.map(parse_endpoint).collect::<Result<_, _>>().map(Self::new)
@@ -145,7 +145,7 @@ impl Endpoints {
         self.build(Client::builder().read_timeout(Duration::from_secs(45)))
     }
 
-    /// For callers that check progress themselves.
+    /// An HTTP client without a read timeout, for callers that check progress themselves.
     pub(crate) fn http_without_timeout(&self) -> Result<Client, Error> {
         self.build(Client::builder())
     }
@@ -158,7 +158,7 @@ impl Endpoints {
             .connect_timeout(Duration::from_secs(3))
             .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
         let builder = match &self.trusted {
-            // Plain HTTP works without the system's certificates.
+            // Loads no certificates for plain HTTP, so that it works on a system that has none.
             _ if !self.uses_tls() => builder.tls_certs_only([]),
             TrustedAuthorities::System => builder,
             TrustedAuthorities::Only(bundle) => bundle.add_to(builder, SystemAuthorities::Ignored)?,
@@ -213,7 +213,8 @@ pub fn aws_endpoint(variable: impl Fn(&str) -> Option<String>) -> Option<String>
 /// Reads the URL of one endpoint.
 pub fn parse_endpoint(text: &str) -> Result<Url, Error> {
     let wrong = |why: String| Error::usage(why, "write for example http://127.0.0.1:9000");
-    // `127.0.0.1:9000` is not a URL, and `localhost:9000` is one with the scheme `localhost`.
+    // Checks for a scheme before parsing: `127.0.0.1:9000` is not a URL, and `localhost:9000` would parse with the
+    // scheme `localhost`.
     if !text.contains("://") {
         return Err(wrong(format!(
             "the endpoint `{text}` does not begin with http:// or https://"

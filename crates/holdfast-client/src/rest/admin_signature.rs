@@ -1,8 +1,8 @@
-//! Proves that the client has the admin token by signing with it, so that the token stays here.
+//! Proves that the client has the admin token by signing with it, so that the token need not be sent.
 //!
-//! A signature fails at an earlier release, behind a proxy that changes requests, and with a wrong
-//! clock. Anybody on a plain network can fake these failures. So the token itself follows only over
-//! TLS or loopback, and with a warning.
+//! The signature fails at a server of an earlier release, behind a proxy that changes requests, and with a wrong clock.
+//! Anybody on an unencrypted network can fake these failures. So the client falls back to sending the token itself only
+//! over TLS or loopback, and with a warning.
 
 use std::net::IpAddr;
 
@@ -20,14 +20,15 @@ use crate::error::{Error, ErrorKind};
 use crate::rest::problem::{problem_in, wrong_port};
 use crate::server_messages::reason_of;
 
-/// The key id of a signature whose secret is this admin token. It holds the token's fingerprint, by
-/// which a server tells a wrong token from a request that a proxy has changed.
+/// The key id of a signature whose secret is the admin token `token`. It holds the token's fingerprint, by which a
+/// server distinguishes a wrong token from a request that a proxy has changed.
 pub fn admin_key_id(token: &str) -> String {
     let fingerprint = blake3::derive_key("holdfast admin token fingerprint v1", token.as_bytes());
     format!("admin~{}", hex(&fingerprint[..16]))
 }
 
-/// Sends a request. The outer error is that of the connection.
+/// Sends a request signed with the admin token. If the server cannot verify the signature, resends it with the token
+/// itself, but only over TLS or loopback. The outer error is a connection error.
 pub(super) async fn send(
     request: impl Fn() -> RequestBuilder,
     token: &str,
@@ -76,7 +77,7 @@ fn is_loopback(url: &Url) -> bool {
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
-/// The signature covers the body, so nobody on the way can change it.
+/// Signs a request with the admin token. The signature covers the body, so nobody can change the body in transit.
 fn sign(request: &mut Request, token: &str) -> Option<()> {
     let head = http::Request::builder()
         .method(request.method())
@@ -97,7 +98,7 @@ fn sign(request: &mut Request, token: &str) -> Option<()> {
     Some(())
 }
 
-/// Makes the signature of a request cover this body.
+/// Sets `x-amz-content-sha256`, so that a request's signature covers `body`.
 pub(super) fn cover_body(to: &mut HeaderMap, body: &[u8]) {
     headers::set(to, "x-amz-content-sha256", hex(&Sha256::digest(body)));
 }

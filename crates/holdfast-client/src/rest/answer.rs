@@ -39,7 +39,7 @@ impl<T> RestAnswer<T> {
         self.typed
     }
 
-    /// The whole answer, as the start of a path into it.
+    /// The whole answer as an [`AnswerField`], from which nested fields can be selected.
     pub fn as_field(&self) -> AnswerField<'_, T> {
         AnswerField {
             typed: &self.typed,
@@ -87,12 +87,12 @@ impl<'a, T> AnswerField<'a, T> {
         self.typed
     }
 
-    /// Null if the server did not send the field.
+    /// The field's JSON value, or null if the server did not send the field.
     pub fn json(&self) -> &'a Value {
         self.json.unwrap_or(&Value::Null)
     }
 
-    /// `None` if the server did not send the field, as an earlier release may not.
+    /// The field's typed value, or `None` if the server did not send the field, as an earlier release may not.
     pub fn if_sent(&self) -> Option<&'a T> {
         self.json.map(|_| self.typed)
     }
@@ -120,7 +120,7 @@ impl<'a, T> AnswerField<'a, T> {
 }
 
 impl<'a, T> AnswerField<'a, Option<T>> {
-    /// `None` if the field is null or absent.
+    /// Unwraps an optional field. Returns `None` if the field is null or absent.
     pub fn some(&self) -> Option<AnswerField<'a, T>> {
         self.typed.as_ref().map(|typed| AnswerField { typed, json: self.json })
     }

@@ -10,11 +10,11 @@ use crate::types::events::EventJson;
 /// The events of one node, as they happen.
 pub struct EventReader {
     response: Response,
-    /// Bytes since the last complete line.
+    /// Received bytes that have not yet been parsed as a complete line.
     pending: Vec<u8>,
 }
 
-/// Limits the buffer if the endpoint sends something other than events, which are far shorter.
+/// Limits the line buffer, in case the endpoint sends something other than events. Real events are far shorter.
 const EVENT_BYTES_MAX: usize = 1 << 20;
 
 impl EventReader {
@@ -25,7 +25,7 @@ impl EventReader {
         }
     }
 
-    /// `None` when the node ends the stream.
+    /// Waits for the next event. Returns `None` when the node ends the stream.
     pub async fn next(&mut self) -> Result<Option<RestAnswer<EventJson>>, Error> {
         loop {
             while let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {

@@ -19,7 +19,7 @@ pub(super) fn from_json<T: DeserializeOwned>(json: &Value) -> Result<T, Error> {
     T::deserialize(Lenient(json))
 }
 
-/// Null stands for an absent value, too.
+/// A deserializer over a JSON value that treats null like an absent value.
 struct Lenient<'a>(&'a Value);
 
 impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
@@ -30,7 +30,7 @@ impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
     }
 }
 
-/// Defines methods that visit a zero in place of an absent value.
+/// Defines deserializer methods that yield a zero or empty value in place of an absent one.
 macro_rules! zero_if_absent {
     ($visit:ident($zero:expr) for $($method:ident)+) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -63,7 +63,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         }
     }
 
-    /// Visits exactly the fields of the type, whichever the document has.
+    /// Visits exactly the fields that the struct declares, regardless of which fields the JSON has.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _name: &'static str,

@@ -1,7 +1,7 @@
 //! A client for the REST API. `routes/` has its typed methods, by subject.
 //!
-//! A request that is safe to repeat moves on to the next endpoint if one does not answer. Any other
-//! does so only if nothing was sent, because the same request twice could create two access keys.
+//! A request that is safe to repeat fails over to the next endpoint if one does not answer. Other requests fail over
+//! only if nothing was sent, because a repeated request could, for example, create two access keys.
 
 mod admin_signature;
 mod answer;
@@ -46,12 +46,12 @@ const JSON: &str = "application/json";
 
 /// How a client authenticates.
 pub enum Authentication {
-    /// Signs with an access key, as over S3.
+    /// Signs requests with an access key, in the same way as S3 requests.
     AccessKey(Credentials),
     /// Signs with the admin token. If a server cannot verify that, the token itself is sent, but only
     /// over TLS or loopback.
     AdminToken(String),
-    /// Always sends the admin token itself, as nodes of earlier releases need.
+    /// Always sends the admin token itself, which nodes of earlier releases require.
     BearerToken(String),
 }
 
@@ -68,10 +68,10 @@ pub struct RestClient {
 /// A request, before it has an endpoint and a signature.
 struct Call<'a> {
     method: Method,
-    /// The segments after `/v1`.
+    /// The segments of the URL's path after `/v1`.
     path: &'a [&'a str],
     query: &'a [(&'a str, &'a str)],
-    /// The content type and the bytes.
+    /// The content type and the bytes of the request body.
     body: Option<(&'a str, Vec<u8>)>,
     header: Option<(&'static str, &'static str)>,
     is_repeatable: bool,
@@ -100,7 +100,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Field names are sorted, as in answers.
+    /// Sets a JSON body. Its field names are sorted, as in the server's answers.
     fn json(self, body: &impl Serialize) -> Self {
         let json = serde_json::to_value(body).expect("the maps of REST types have strings as keys");
         self.body(JSON, json.to_string().into_bytes())
@@ -128,7 +128,7 @@ impl RestClient {
         ))
     }
 
-    /// For requests that take as long as a copy of an object.
+    /// Creates a client without a read timeout, for requests that take as long as copying an object.
     pub fn without_timeout(endpoints: &Endpoints, authentication: Authentication) -> Result<Self, Error> {
         Ok(Self::with_http(
             endpoints.http_without_timeout()?,
@@ -137,8 +137,8 @@ impl RestClient {
         ))
     }
 
-    /// For the node on this machine. It accepts any certificate: if another program listens there,
-    /// it learns no secret from a signature.
+    /// Creates a client for the node on this machine, which accepts any certificate. That is safe because another
+    /// program on that port would learn no secret from a signature.
     pub fn unverified(endpoint: Url, credentials: Credentials) -> Result<Self, Error> {
         let http = unverified_http(Duration::from_secs(10))?;
         Ok(Self::with_http(
@@ -184,7 +184,8 @@ impl RestClient {
         }
     }
 
-    /// Sends a call whose body is too long to hash first. It can be sent only once, so it goes to the first endpoint.
+    /// Sends a call with a streamed body, which is too long to hash first. The body can be sent only once, so the call
+    /// goes to the first endpoint without failover.
     async fn send_stream(&self, call: &Call<'_>, body: Body) -> Result<Response, Error> {
         let endpoint = self.endpoints.first().ok_or_else(no_endpoint)?;
         let request = self.request(endpoint, call).body(body);
@@ -201,8 +202,8 @@ impl RestClient {
         self.check_status(call, response).await.map_err(|(error, _)| error)
     }
 
-    /// Turns an error status into an [`Error`]. The value of `x-holdfast-reason` is returned beside it, because a new field
-    /// in that public struct would break programs written against earlier releases.
+    /// Turns an error status into an [`Error`]. The value of `x-holdfast-reason` is returned separately, because a new
+    /// field in that public struct would break programs written against earlier releases.
     async fn check_status(
         &self,
         call: &Call<'_>,
@@ -215,7 +216,7 @@ impl RestClient {
         let headers = std::mem::take(response.headers_mut());
         let body = response.bytes().await.unwrap_or_default();
         let problem = problem_in(&serde_json::from_slice(&body).unwrap_or_default());
-        // A key that nobody has written has a causal context, too, which comes with status 404.
+        // A 404 whose body says `success` is no error: it carries the causal context of a key that nobody has written.
         if status == StatusCode::NOT_FOUND && problem.status == "success" {
             return Ok(http::Response::new(body).into());
         }
@@ -228,7 +229,8 @@ impl RestClient {
             !call.is_repeatable,
         );
         let has_key = matches!(self.authentication, Authentication::AccessKey(_));
-        // The key is valid, so the node's advice is better than a hint at its secret.
+        // Keeps the node's advice for `denied` on a `keys` route: the access key is valid, so advice to check its
+        // secret would mislead.
         if has_key && failure.has_code("denied") && call.path.first() == Some(&"keys") {
             return Err((failure.with_advice(problem.what_to_do), reason));
         }
@@ -337,7 +339,7 @@ fn no_endpoint() -> Error {
     Error::usage("no REST endpoint is set", "add --rest-endpoint URL")
 }
 
-/// An empty body reads as null.
+/// Reads a response's body as JSON. An empty body reads as null.
 pub(crate) async fn read_json(response: Response) -> Result<Value, Error> {
     let bytes = response
         .bytes()

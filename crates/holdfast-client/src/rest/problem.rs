@@ -9,13 +9,14 @@ use crate::rest::lenient;
 use crate::s3::response::policy_advice;
 use crate::types::status::ProblemJson;
 
-/// The problem that a response describes. All its fields are empty if it is not from a node.
+/// Reads the problem document of an error response. All its fields are empty if the response is not from a node.
 pub async fn read_problem(response: Response) -> ProblemJson {
     let body = response.bytes().await.unwrap_or_default();
     problem_in(&serde_json::from_slice(&body).unwrap_or_default())
 }
 
-/// A proxy's JSON may have fields of other types, such as a numeric `status`. Its message is kept.
+/// Reads a problem document from JSON. If fields have other types, such as a proxy's numeric `status`, only the message
+/// is kept.
 pub(super) fn problem_in(answer: &Value) -> ProblemJson {
     lenient::from_json(answer).unwrap_or_else(|_| ProblemJson {
         message: answer["message"].as_str().unwrap_or_default().to_owned(),
@@ -70,7 +71,7 @@ pub(super) fn error_of(
     Error::new(message, advice).kind(kind).changes(changes).with_code(code)
 }
 
-/// Recognises a response of the S3 port.
+/// Returns an error if the response came from the S3 port instead of the REST port.
 pub(super) fn wrong_port(response: &Response) -> Option<Error> {
     response.headers().contains_key("x-amz-request-id").then(|| {
         Error::new(

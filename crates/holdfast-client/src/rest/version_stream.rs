@@ -8,7 +8,7 @@ use crate::connection::error_chain;
 use crate::error::{Error, ErrorKind};
 use crate::rest::problem::unreadable;
 
-/// The frames of one answer, as they arrive.
+/// The frames of a streamed answer with versions, read as they arrive.
 pub struct VersionStream {
     response: Response,
     reader: VersionFrameReader,
@@ -24,7 +24,8 @@ impl VersionStream {
         }
     }
 
-    /// The last frame is [`VersionFrame::End`], so an answer that has no further one was cut off.
+    /// Reads the next frame. Every complete stream ends with [`VersionFrame::End`], so running out of frames is an
+    /// error: the answer was cut off.
     pub async fn next(&mut self) -> Result<VersionFrame, Error> {
         loop {
             let frame = self.reader.next(&mut self.pending);
@@ -44,7 +45,7 @@ impl VersionStream {
         }
     }
 
-    /// Reads frames of the one kind that `select` accepts, up to the end.
+    /// Reads all frames up to the end of the stream. Fails on a frame that `select` rejects.
     pub(super) async fn read_all<T>(
         mut self,
         select: fn(VersionFrame) -> Option<T>,

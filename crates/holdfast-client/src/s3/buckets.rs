@@ -8,11 +8,11 @@ use crate::s3::response::{MODE_HEADER, document, not_strict, unreadable};
 use crate::s3::{Method, S3Client, S3Request, remote_errors};
 use crate::uri::HfUri;
 
-/// A bucket in the list of all.
+/// One entry of the list of buckets.
 #[derive(Debug)]
 pub struct BucketEntry {
     pub name: String,
-    /// The time of its creation, in the form of RFC 3339.
+    /// The bucket's creation time, in RFC 3339.
     pub created: String,
 }
 
@@ -21,26 +21,26 @@ pub struct BucketEntry {
 pub struct ObjectEntry {
     pub key: String,
     pub size: u64,
-    /// Without quotes.
+    /// The object's ETag, without quotes.
     pub etag: String,
-    /// The time of writing, as S3 writes dates.
+    /// When the object was written, in S3's ISO 8601 format.
     pub modified: String,
-    /// Set in a listing of the past.
+    /// The object's version id. It is set only in a listing of a past point in time.
     pub version: Option<String>,
 }
 
-/// Up to 1,000 keys and groups of keys.
+/// One page of a listing, with up to 1,000 keys and common prefixes.
 #[derive(Debug, Default)]
 pub struct ListPage {
     pub entries: Vec<ObjectEntry>,
-    /// Groups of keys that share a part up to the delimiter.
+    /// The common prefixes: groups of keys that are equal up to the delimiter.
     pub prefixes: Vec<String>,
-    /// Where the next page begins. `None`: this is the last one.
+    /// The token at which the next page of the listing begins, or `None` on the last page.
     pub next: Option<String>,
 }
 
 impl S3Client {
-    /// Creates a bucket. It succeeds, too, if the caller has a bucket of this name already.
+    /// Creates a bucket. Also succeeds if the caller already has a bucket of this name.
     pub async fn create_bucket(&self, name: &str) -> Result<(), Error> {
         self.send(S3Request::bucket(Method::Put, name)).await.map(drop)
     }
@@ -50,7 +50,7 @@ impl S3Client {
     pub async fn create_strict_bucket(&self, name: &str, existed: bool) -> Result<(), Error> {
         self.send(S3Request::bucket(Method::Put, name).header(MODE_HEADER, "strict"))
             .await?;
-        // An earlier release ignores the header, so the mode is read back.
+        // Reads the bucket's mode back, because an earlier release ignores the mode header.
         let made = self.send(S3Request::bucket(Method::Head, name)).await?;
         if made.headers().get(MODE_HEADER).is_some_and(|mode| mode == "strict") {
             return Ok(());

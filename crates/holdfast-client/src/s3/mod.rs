@@ -46,23 +46,25 @@ pub use rusty_s3::Method;
 
 /// How long a signature is valid. It equals the clock skew that S3 tolerates.
 const SIGNATURE_SECONDS: u64 = 900;
-/// The least number of attempts. With fewer endpoints than this, some are tried twice.
+/// The minimum number of attempts before a request fails. With fewer endpoints than this, some are tried again.
 const ATTEMPTS_MIN: usize = 3;
-/// The first pause between attempts. It doubles each time.
+/// The first pause between the attempts of a request. It doubles with each further attempt.
 const BACKOFF: Duration = Duration::from_millis(200);
 
-/// Longer bodies are sent in pieces of this length, and their progress is watched.
+/// A request body longer than this is sent in slices of this length, so that a stall can be detected.
 const PIECE_BYTES: usize = 256 << 10;
-/// A node may wait some seconds for memory, and gives up storing a body after 30 s.
+/// The stall timeouts for long request bodies. They allow for a node that waits some seconds for memory, and that gives
+/// up storing a body after 30 s.
 const SEND_TIMEOUTS: StallTimeouts = StallTimeouts {
     sending: Duration::from_secs(30),
     storing: Duration::from_secs(45),
 };
 
-/// A conditional copy that is slower than this times out, so that a frozen node cannot hold it for ever.
+/// The lowest speed of a conditional copy, from which its timeout is computed. Without a timeout, a frozen node could
+/// block the copy forever.
 const COPIED_BYTES_PER_S_MIN: u64 = 2 << 20;
 
-/// A client for the S3 ports of a cluster. [`S3Client::send`] makes any request that has no method.
+/// A client for the S3 ports of a cluster. [`S3Client::send`] makes any request for which there is no dedicated method.
 pub struct S3Client {
     http: Client,
     http_without_timeout: Client,
@@ -70,24 +72,24 @@ pub struct S3Client {
     /// The index of the endpoint that answered last.
     current: Arc<AtomicUsize>,
     credentials: Credentials,
-    /// Headers for each request that replaces or deletes an object.
+    /// Conditional headers, such as `if-match`, that are added to each request that replaces or deletes an object.
     conditions: Vec<(&'static str, String)>,
-    /// Whether a request with these conditions is sent again after a retryable status.
+    /// Whether a request that changes an object is retried after a 503.
     retries_conditions: bool,
     /// Replaces the usual read timeout, for requests during which a node sends nothing.
     answer_timeout: Option<Duration>,
-    /// Set if the endpoint is another store.
+    /// The remote that receives all requests, if this client talks to another store instead of the cluster.
     remote: Option<NamedRemote>,
 }
 
 /// A request before it is signed.
 pub struct S3Request<'a> {
     pub method: Method,
-    /// `None`: a request to the service itself.
+    /// The request's bucket, or `None` for a request to the service itself, such as listing buckets.
     pub bucket: Option<&'a str>,
     pub key: Option<&'a str>,
     pub query: Vec<(&'static str, Cow<'a, str>)>,
-    /// Names in lower case.
+    /// The request's headers, with names in lower case.
     pub headers: Vec<(&'static str, String)>,
     pub body: Bytes,
 }
@@ -144,7 +146,7 @@ impl<'a> S3Request<'a> {
         self
     }
 
-    /// The signature needs them in this order.
+    /// The request's headers together with `more`, sorted as the signature requires.
     fn sorted_headers<'h>(&'h self, more: &'h [(String, String)]) -> Vec<(&'h str, &'h str)> {
         let own = self.headers.iter().map(|(name, value)| (*name, value.as_str()));
         let more = more.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -153,7 +155,7 @@ impl<'a> S3Request<'a> {
         headers
     }
 
-    /// Whether this is a put, a copy, a deletion or the completion of an upload.
+    /// Whether the request is a put, a copy, a deletion or the completion of an upload.
     fn changes_object(&self) -> bool {
         let names_upload = self.query.iter().any(|(name, _)| *name == "uploadId");
         match self.method {
@@ -189,8 +191,8 @@ impl S3Client {
         })
     }
 
-    /// A client on the same connections that sends these headers, such as `if-match`, with each request that replaces
-    /// or deletes an object.
+    /// Returns a client on the same connections that sends `conditions`, headers such as `if-match`, with each request
+    /// that replaces or deletes an object.
     #[must_use]
     pub fn with_conditions(&self, conditions: Vec<(&'static str, String)>) -> Self {
         Self {
@@ -206,7 +208,7 @@ impl S3Client {
         }
     }
 
-    /// For callers that have a fallback: the first 503 of a node ends a conditional write.
+    /// Makes a conditional write fail at the first 503 instead of retrying, for callers that have a fallback.
     #[doc(hidden)]
     #[must_use]
     pub fn without_conditional_retries(self) -> Self {
@@ -216,7 +218,8 @@ impl S3Client {
         }
     }
 
-    /// Adds the conditions of a copy onto itself. An `If-Match` that the caller has set stays.
+    /// Returns a client that copies an object onto itself only if its ETag and tags are unchanged. An `If-Match` that
+    /// the caller has set is kept.
     pub(crate) fn for_copy_in_place(&self, etag: &str) -> Self {
         let mut conditions = self.conditions.clone();
         conditions.push((IF_SAME_TAGS_HEADER, "true".to_owned()));
@@ -226,7 +229,8 @@ impl S3Client {
         self.with_conditions(conditions)
     }
 
-    /// A client for a copy of this length. A node sends nothing before a conditional copy has ended.
+    /// Returns a client for a server-side copy of `bytes`. A conditional copy gets a timeout that grows with its
+    /// length, because the node sends nothing until the copy has ended.
     pub(crate) fn for_copy_of(&self, bytes: u64) -> Self {
         let timeout = SEND_TIMEOUTS.storing + Duration::from_secs(bytes / COPIED_BYTES_PER_S_MIN);
         Self {
@@ -260,7 +264,8 @@ impl S3Client {
         let retries_status = self.retries_conditions || !call.changes_object();
         let mut backoff = BACKOFF;
         let mut may_have_happened = false;
-        // A node that says why it cannot serve explains more than a node that is down.
+        // Keeps the last error response, because a node's reason for not serving explains more than a connection error
+        // does.
         let mut answered: Option<Error> = None;
         for attempt in 1.. {
             let at = self.current.load(Ordering::Relaxed) % self.endpoints.len();
@@ -327,7 +332,7 @@ impl S3Client {
             .await;
         }
         if matches!(call.method, Method::Put | Method::Post) {
-            // Some proxies refuse a PUT without Content-Length with 411.
+            // Sets Content-Length even for an empty body, because some proxies refuse a PUT without it with 411.
             request = request
                 .header("content-length", call.body.len())
                 .body(call.body.clone());
@@ -354,7 +359,7 @@ impl S3Client {
         let Some(name) = call.bucket else {
             return endpoint.clone();
         };
-        // This cannot fail: the endpoint was checked, and a path-style URL works for any name.
+        // `Bucket::new` cannot fail here: the endpoint was checked, and a path-style URL works for any bucket name.
         let Ok(bucket) = Bucket::new(
             endpoint.clone(),
             UrlStyle::Path,
@@ -375,7 +380,7 @@ impl S3Client {
     }
 }
 
-/// Cuts a body into pieces, without copying it.
+/// Splits a body into slices of `PIECE_BYTES`, without copying it.
 fn pieces(mut body: Bytes) -> impl Stream<Item = std::io::Result<Bytes>> + Send + 'static {
     stream::iter(std::iter::from_fn(move || {
         let piece = body.split_to(body.len().min(PIECE_BYTES));
@@ -393,7 +398,7 @@ fn method(method: Method) -> reqwest::Method {
     }
 }
 
-/// A version-4 UUID, as the SDKs send.
+/// Creates an invocation id: a version-4 UUID, as AWS's SDKs send.
 fn invocation_id() -> String {
     let mut bytes: [u8; 16] = random_bytes();
     bytes[6] = bytes[6] & 0x0f | 0x40;

@@ -13,7 +13,7 @@ use crate::uri::{HfUri, encode_path};
 #[derive(Debug)]
 pub struct ObjectHead {
     pub size: u64,
-    /// Without quotes.
+    /// The object's ETag, without quotes.
     pub etag: String,
 }
 
@@ -45,7 +45,7 @@ impl S3Client {
         Ok(ObjectHead::of(&self.send(S3Request::version(Method::Head, of)?).await?))
     }
 
-    /// Has the cluster copy an object. Its bytes do not pass this client.
+    /// Copies an object on the server side, so that its bytes do not pass through this client.
     pub async fn copy_object(&self, from: &HfUri, to: &HfUri) -> Result<(), Error> {
         let source = copy_source(from)?;
         let call = S3Request::object(Method::Put, &to.bucket, to.object()?).header("x-amz-copy-source", source);
@@ -53,7 +53,7 @@ impl S3Client {
         check_document(&fields, &format!("{from} cannot be copied"))
     }
 
-    /// Deletes an object, or destroys the version that `uri` names. It succeeds, too, if there is none.
+    /// Deletes an object, or destroys the version that `uri` names. Also succeeds if it does not exist.
     pub async fn delete_object(&self, uri: &HfUri) -> Result<(), Error> {
         self.send(S3Request::version(Method::Delete, uri)?).await.map(drop)
     }
@@ -79,7 +79,7 @@ impl S3Client {
         let headers = answer.headers().clone();
         let result = document(answer, "DeleteResult", "the deletion").await;
         let result = result.map_err(|error| self.blame(error).changes(Changes::Unknown))?;
-        // With `Quiet`, the answer only lists what failed.
+        // With `Quiet`, the answer lists only the keys that could not be deleted.
         match result.child("Error") {
             None => Ok(()),
             Some(error) => {

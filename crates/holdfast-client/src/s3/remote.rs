@@ -1,5 +1,5 @@
-//! What differs when the endpoint is a remote, which is another maker's store: names, checksums and errors.
-//! `holdfast-remote` sends the requests.
+//! The parts of the S3 client that differ when the endpoint is a remote (another vendor's store): names, checksums and
+//! errors. `holdfast-remote` sends the requests.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -26,7 +26,8 @@ pub(super) struct NamedRemote {
     pub(super) label: RemoteLabel,
     client: RemoteClient,
     on_warning: fn(&str),
-    /// Whether the store keeps such keys apart. The lock is held during a probe, so that other keys wait for its result.
+    /// Caches, for each kind of unusual key, whether the store keeps such keys distinct from others. The lock is held
+    /// during a probe, so that other requests wait for its result.
     probed: Arc<Mutex<HashMap<KeyOddities, bool>>>,
 }
 
@@ -118,7 +119,8 @@ impl S3Client {
         Ok(Self::over(name, RemoteClient::new(connection, key), |_| ()))
     }
 
-    /// For the command line. `on_warning` is told if a copy is less protected than its source.
+    /// Creates a client for a remote from an existing `RemoteClient`, for the command line. `on_warning` is called if a
+    /// copy is less protected than its source.
     #[doc(hidden)]
     pub fn over(name: &str, client: RemoteClient, on_warning: fn(&str)) -> Self {
         Self {
@@ -142,8 +144,8 @@ impl S3Client {
         }
     }
 
-    /// For a store that has other settings than a remote, such as that of an archive: failures get this advice where they
-    /// would name `holdfast remote set`.
+    /// Makes errors give `advice` wherever they would suggest `holdfast remote set`. For a store that is configured in
+    /// another way, such as a backup archive's.
     #[doc(hidden)]
     #[must_use]
     pub fn advising(mut self, advice: fn(RemoteSetting) -> &'static str) -> Self {
@@ -153,7 +155,8 @@ impl S3Client {
         self
     }
 
-    /// Fails with [`AMBIGUOUS_KEY`](super::AMBIGUOUS_KEY) if a remote takes this key for another.
+    /// Fails with [`AMBIGUOUS_KEY`](super::AMBIGUOUS_KEY) if the remote would treat the key of `uri` as a different
+    /// key.
     pub(crate) async fn require_distinct(&self, uri: &HfUri) -> Result<(), Error> {
         match &self.remote {
             Some(remote) => remote.require_distinct(&uri.bucket, &uri.key).await,
@@ -170,7 +173,7 @@ impl S3Client {
         Some(&self.remote.as_ref()?.label.name)
     }
 
-    /// How a user writes this place: `hf://BUCKET/KEY`, or `REMOTE:BUCKET/KEY`.
+    /// Formats `uri` as a user would type it: `hf://BUCKET/KEY`, or `REMOTE:BUCKET/KEY`.
     pub fn name_of(&self, uri: &HfUri) -> String {
         match self.remote() {
             Some(remote) => uri.to_string().replacen("hf://", &format!("{remote}:"), 1),
@@ -178,7 +181,8 @@ impl S3Client {
         }
     }
 
-    /// Gives a request its body, and a checksum of it. Many other stores ignore or refuse CRC64-NVME.
+    /// Sets a request's body and its checksum: CRC64-NVME for the cluster, and MD5 for a remote, because many other
+    /// stores ignore or refuse CRC64-NVME.
     pub(crate) fn with_checked_body<'a>(&self, call: S3Request<'a>, body: bytes::Bytes) -> S3Request<'a> {
         match self.remote {
             Some(_) => call.header("content-md5", base64(&Md5::digest(&body))),
@@ -192,7 +196,8 @@ impl S3Client {
         if self.remote.is_some() { "md5" } else { "crc64nvme" }
     }
 
-    /// Replaces advice about the cluster, if the failure is that of a remote.
+    /// If this client talks to a remote, replaces the error's advice, which is about the cluster, with advice about the
+    /// remote.
     pub(crate) fn blame(&self, failure: Error) -> Error {
         match self.remote() {
             Some(remote) => failure.with_advice(format!("check the remote {remote} and its log, and try again")),

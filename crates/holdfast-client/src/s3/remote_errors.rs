@@ -1,6 +1,6 @@
-//! Explains the failures of a remote, which is another maker's store. Advice about this cluster would mislead there.
+//! Explains the failures of a remote (another vendor's store), for which advice about this cluster would mislead.
 //!
-//! The codes and messages are those of AWS, MinIO, Garage and SeaweedFS.
+//! The recognised codes and messages are those of AWS, MinIO, Garage and SeaweedFS.
 
 use std::fmt;
 
@@ -13,25 +13,25 @@ use crate::s3::S3Request;
 /// The [`Error::code`] of a remote that refuses the region of a signature.
 pub const WRONG_REGION: &str = "AuthorizationQueryParametersError";
 
-/// The [`Error::code`] of a write that was not sent, because the remote may take its key for another.
+/// The [`Error::code`] of a write that was not sent, because the remote may treat its key as a different key.
 pub const AMBIGUOUS_KEY: &str = "AmbiguousKey";
 
 const USE_S3_PORT: &str = "give `holdfast remote set` the URL of the store's S3 port; MinIO's is 9000 by default";
 
-/// The setting of a remote that a failure asks to change.
+/// The setting of a remote that an error advises the user to change.
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RemoteSetting {
-    /// The URL names the REST port of a Holdfast node.
+    /// The port in the remote's URL is wrong: it is the REST port of a Holdfast node.
     Port,
     Region,
     SessionToken,
     Authority,
-    /// The URL, the access key or an option.
+    /// The remote's URL, access key or one of its options must change.
     Other,
 }
 
-/// How failures speak of a remote. It displays as the remote's name.
+/// The name and the advice with which errors refer to a remote. It displays as the remote's name.
 #[derive(Clone)]
 pub struct RemoteLabel {
     pub(super) name: String,
@@ -51,7 +51,7 @@ impl fmt::Display for RemoteLabel {
     }
 }
 
-/// Why a remote has not answered.
+/// Builds the error for a remote that has not answered, by the cause of the connection failure.
 pub(super) fn of_connection(
     remote: &RemoteLabel,
     origin: &str,
@@ -95,7 +95,8 @@ pub(super) fn ambiguous_key(remote: &RemoteLabel, bucket: &str, key: &str) -> Er
     .with_code(AMBIGUOUS_KEY)
 }
 
-/// The error code of an answer, in the words of AWS. Garage refuses a wrong key with `AccessDenied`.
+/// Translates another store's error code into the one that AWS uses. For example, Garage refuses a wrong access key
+/// with `AccessDenied`.
 pub(super) fn aws_code<'a>(code: &'a str, message: &str) -> &'a str {
     match code {
         "AccessDenied" if message.contains("Forbidden: Invalid signature") => "SignatureDoesNotMatch",
@@ -105,7 +106,8 @@ pub(super) fn aws_code<'a>(code: &'a str, message: &str) -> &'a str {
     }
 }
 
-/// Why a remote has refused a request. `reason` is its message after a colon, or nothing.
+/// Builds the error for a request that a remote has refused. `reason` is the remote's message with a leading colon, or
+/// empty.
 pub(super) fn of_answer(
     remote: &RemoteLabel,
     refusal: &StoreRefusal,

@@ -15,7 +15,7 @@ use crate::s3::remote_errors::{self, RemoteLabel, RemoteSetting};
 use crate::server_messages::reason_of;
 use crate::shell_quote::quote;
 
-/// Asks for a strict bucket, and tells whether a bucket is one.
+/// The header with which a request asks for a strict bucket, and a response reports whether a bucket is strict.
 pub(super) const MODE_HEADER: &str = "x-holdfast-mode";
 
 /// The REST port answers a request for S3 with this header, which has the URL of the S3 port.
@@ -24,10 +24,11 @@ pub const S3_ENDPOINT_HEADER: &str = "holdfast-s3-endpoint";
 /// Limits how much of an error body is read. Real ones are far shorter.
 const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// A signature is valid for 15 minutes, and both clocks are read in whole seconds.
+/// The clock skew above which a 403 is blamed on the clocks: the 15 minutes for which a signature is valid, less 2 s
+/// because both clocks are read in whole seconds.
 const SKEW_S_MAX: u64 = 15 * 60 - 2;
 
-/// Stands for the error code of a response with status 400 and no body.
+/// The error code that the client assigns to a response with status 400 and no body.
 const BAD_REQUEST: &str = "BadRequest";
 
 /// Whether another node, or the same one later, may serve the request.
@@ -68,7 +69,8 @@ pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, 
         None => failure_for(code, message, reason, call),
     };
     let failure = match wrong_clock {
-        // The code of a refusal for clock skew may be `AccessDenied`, which callers take for a missing right.
+        // Gives a remote's refusal for clock skew a code of its own, because the remote may say `AccessDenied`, which
+        // callers would mistake for a missing right.
         Some(failure) if remote.is_some() => failure.with_code("RequestTimeTooSkewed"),
         wrong_clock => wrong_clock.unwrap_or_else(explain).with_code(code),
     };
@@ -76,7 +78,8 @@ pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, 
         let at = quote(&target_of(call));
         return failure.with_advice(format!("it was deleted; `holdfast undelete {at}` brings it back"));
     }
-    // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
+    // A write's outcome is unknown after a 5xx, because some nodes may have stored it. A 412 means that no attempt has
+    // written.
     let is_unknown = status >= 500 && reason != Some(ErrorReason::Unchanged);
     if call.writes() && (refusal.is_of_retry || is_unknown) && code != "NotImplemented" && status != 412 {
         return failure.changes(Changes::Unknown);
@@ -116,13 +119,13 @@ pub fn etag_of(response: &Response) -> Option<String> {
     Some(header(response, "etag")?.trim_matches('"').to_owned())
 }
 
-/// Reads the answer to a write, which may have happened even if the answer breaks off.
+/// Reads the response body of a write. If the body breaks off, the error says that the write may have happened.
 pub async fn body_text(response: Response, what: &str) -> Result<String, Error> {
     let text = response.text().await;
     text.map_err(|error| unreadable(what, error).changes(Changes::Unknown))
 }
 
-/// S3 may answer 200 and put an error into the document.
+/// Fails if the XML document of a 200 response is an error, which S3 allows, or cannot be parsed.
 pub fn check_document(document: &str, what: &str) -> Result<(), Error> {
     let cut_off = || unreadable("the write", "it is not an S3 document").changes(Changes::Unknown);
     let document = xml::parse_any(document.as_bytes()).ok_or_else(cut_off)?;
@@ -140,12 +143,12 @@ pub fn unreadable(what: &str, why: impl std::fmt::Display) -> Error {
     )
 }
 
-/// The text of the root's first child with this name.
+/// Parses an XML document, and returns the text of the root's first child named `name`.
 pub fn element(document: &str, name: &str) -> Option<String> {
     xml::parse_any(document.as_bytes())?.child_text(name).map(str::to_owned)
 }
 
-/// Reads an answer whose root has this name, in any namespace.
+/// Parses a response as an XML document whose root element is named `root`, in any namespace.
 pub async fn document(response: Response, root: &str, what: &str) -> Result<Element, Error> {
     let body = response
         .bytes()
@@ -170,7 +173,7 @@ pub fn is_bad_request(failure: &Error) -> bool {
     failure.kind == ErrorKind::Failed && failure.has_code(BAD_REQUEST)
 }
 
-/// A response to HEAD has no body with an error code.
+/// Derives an error code from the HTTP status, for responses without an error body, such as those to HEAD.
 fn status_code(status: u16) -> &'static str {
     match status {
         400 => BAD_REQUEST,
@@ -194,7 +197,7 @@ fn target_of(call: &S3Request<'_>) -> String {
     }
 }
 
-/// The errors of a request that was not authenticated.
+/// The error for an S3 code that means that authentication failed, or `None` for other codes.
 fn signature_failure(code: &str) -> Option<Error> {
     let (message, advice) = match code {
         "InvalidAccessKeyId" => (
@@ -218,7 +221,7 @@ fn signature_failure(code: &str) -> Option<Error> {
     Some(Error::new(message, advice).kind(ErrorKind::Denied))
 }
 
-/// Says what each error code means, and what to do.
+/// Builds the error, with its explanation and advice, for an S3 error code of the cluster.
 fn failure_for(code: &str, message: &str, reason: Option<ErrorReason>, call: &S3Request<'_>) -> Error {
     if let Some(failure) = signature_failure(code) {
         return failure;
@@ -306,7 +309,8 @@ fn failure_for(code: &str, message: &str, reason: Option<ErrorReason>, call: &S3
     }
 }
 
-/// What to do if a policy has refused the request. A wrong key has the same error code.
+/// The advice for a request that a policy has refused. It depends on `reason`, because a wrong access key has the same
+/// error code.
 pub fn policy_advice(reason: Option<ErrorReason>) -> Option<&'static str> {
     Some(match reason? {
         ErrorReason::ListDenied => {
@@ -333,7 +337,8 @@ pub fn quota_advice(bucket: &str) -> String {
     )
 }
 
-/// The advice to delete the bucket fits only a creation. A replica refuses writes with the same code.
+/// Builds the error for `InvalidBucketState`. Only the creation of a strict bucket gets the advice to delete the
+/// bucket, because a replica refuses writes with the same code.
 fn bucket_state_failure(bucket: &str, message: &str, call: &S3Request<'_>) -> Error {
     if call.headers.iter().any(|(name, _)| *name == MODE_HEADER) {
         return not_strict(bucket);

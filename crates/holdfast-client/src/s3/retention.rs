@@ -9,7 +9,8 @@ use crate::s3::{Method, S3Client, S3Request};
 use crate::uri::HfUri;
 
 impl S3Client {
-    /// `None`: the object has no retention. It is [`ErrorKind::Denied`] if the key may not learn that.
+    /// Reads an object's retention, or `None` if it has none. Fails with [`ErrorKind::Denied`] if the access key may
+    /// not read retentions.
     #[doc(hidden)]
     pub async fn object_retention(&self, of: &HfUri) -> Result<Option<LockRetention>, Error> {
         let head = self.send(S3Request::version(Method::Head, of)?).await?;
@@ -17,7 +18,8 @@ impl S3Client {
         let retention = lock
             .map_err(|error| self.blame(unreadable("the lock", error.message)))?
             .retention;
-        // HEAD silently omits the lock for a key without s3:GetObjectRetention. Only a version can have one.
+        // Checks for a denial with `GetObjectRetention`, because HEAD silently omits the lock for an access key without
+        // that right. An object without a version id cannot have a lock, and needs no check.
         if retention.is_none()
             && header(&head, "x-amz-version-id").is_some_and(|id| id != "null")
             && let Err(error) = self
@@ -30,7 +32,7 @@ impl S3Client {
         Ok(retention)
     }
 
-    /// The store refuses a retention that is weaker than the present one.
+    /// Sets an object's retention. The store refuses a retention that is weaker than the current one.
     #[doc(hidden)]
     pub async fn put_object_retention(&self, of: &HfUri, retention: LockRetention) -> Result<(), Error> {
         let body = format!(

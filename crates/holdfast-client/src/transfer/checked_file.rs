@@ -19,7 +19,7 @@ pub(super) struct CheckedFile {
     crc: Digest,
     read_bytes: u64,
     check: Option<BoxFuture<'static, Result<FileGrowth, Error>>>,
-    /// Set once the file has been read to its end.
+    /// The result of checking the file for changes, set once it has been read to its end.
     pub(super) outcome: Option<Result<FileGrowth, Error>>,
 }
 
@@ -28,7 +28,8 @@ impl CheckedFile {
         let read_failed = |error| Error::io(format!("{} cannot be read", source.path.display()), &error);
         let file = File::open(&source.path).await.map_err(read_failed)?;
         Ok(Self {
-            // Pipes and the files of /proc state the length 0, whatever they hold.
+            // A file of length 0 is read without a limit, because pipes and the files of /proc report that length
+            // whatever they hold.
             file: file.take(if source.size == 0 { u64::MAX } else { source.size }),
             source,
             crc: Digest::new(CrcAlgorithm::Crc64Nvme),

@@ -1,11 +1,11 @@
 //! Copies an object from one node into a file or a pipe.
 //!
-//! The bytes go to a temporary file, are checked against the object's CRC64-NVME if it has one, and
-//! synced. Only then does the file get its name. If the connection breaks, another node continues
-//! from the same byte of the same version (`If-Match`).
+//! The bytes go to a temporary file, are checked against the object's CRC64-NVME if it has one, and synced. Only then
+//! is the file renamed to the target. If the connection breaks, another node continues from the same byte of the same
+//! version (`If-Match`).
 //!
-//! A body from a remote that has no CRC64-NVME is checked against its ETag. If that differs, it is read again, and
-//! two equal reads are accepted (rule M8).
+//! A body from a remote that has no CRC64-NVME is checked against its ETag. If that differs, it is read again, and two
+//! equal reads are accepted (rule M8).
 
 use std::path::{Path, PathBuf};
 
@@ -66,7 +66,7 @@ pub async fn to_file(
     done
 }
 
-/// Streams an object into a writer. If that fails midway, what was written stays written.
+/// Streams an object into a writer. If the download fails midway, the writer keeps the bytes that it has received.
 pub async fn to_writer<W: AsyncWrite + Unpin>(
     s3: &S3Client,
     from: &HfUri,
@@ -88,7 +88,7 @@ pub async fn crc_of_object(s3: &S3Client, object: &HfUri, etag: &str) -> Result<
     Ok(Some(crc))
 }
 
-/// Where to continue, and with which version.
+/// The offset at which a broken download resumes, and the ETag that the object must still have.
 pub(super) struct ResumePoint<'a> {
     at: u64,
     etag: &'a str,
@@ -113,7 +113,7 @@ pub(super) async fn open(s3: &S3Client, from: &HfUri, resume: Option<ResumePoint
     s3.send(call).await
 }
 
-/// Writes the body of `response`, and checks it.
+/// Writes the body of `response` to `to`, and verifies it against its CRC64-NVME or ETag where possible.
 pub(super) async fn stream<W: AsyncWrite + Unpin>(
     s3: &S3Client,
     from: &HfUri,
@@ -189,7 +189,8 @@ async fn receive<W: AsyncWrite + Unpin>(
             }
         };
         resumes += 1;
-        // The client of a remote has already resumed as far as it could.
+        // A download from a remote is not resumed here, because the remote's client has already resumed it as far as it
+        // could.
         let Some(etag) = expected
             .etag
             .as_deref()
@@ -213,7 +214,7 @@ async fn receive<W: AsyncWrite + Unpin>(
     }
 }
 
-/// What the first response promised.
+/// The length, ETag, checksum and modification time that a download's first response announced.
 struct ExpectedBody {
     bytes: Option<u64>,
     etag: Option<String>,
@@ -230,7 +231,7 @@ impl ExpectedBody {
                 .and_then(|value| value.to_str().ok())
                 .map(str::to_owned)
         };
-        // A composite checksum covers the checksums of the parts, not the bytes.
+        // Ignores a composite checksum, because it covers the checksums of the parts and not the object's bytes.
         let is_full_object = header("x-amz-checksum-type").is_none_or(|kind| kind == "FULL_OBJECT");
         Self {
             bytes: response.content_length(),
@@ -262,13 +263,15 @@ fn write_failed(error: &std::io::Error) -> Error {
     }
 }
 
-/// A hidden file beside the target, so that a rename is enough. Each process uses another name.
+/// The path of a download's temporary file: hidden, unique to this process, and in the target's directory, so that a
+/// rename completes the download.
 fn partial_path(path: &Path) -> PathBuf {
     let name = path
         .file_name()
         .map(|name| name.to_string_lossy().into_owned())
         .unwrap_or_default();
-    // A file name has at most 255 bytes. The ending is the one of all partial downloads.
+    // Shortens the name, because a file name has at most 255 bytes. The suffix `.hfpart` is the same for all partial
+    // downloads.
     let name: String = name.chars().take(40).collect();
     path.with_file_name(format!(
         ".{name}.{}-{:08x}.hfpart",

@@ -15,15 +15,17 @@ use crate::uri::HfUri;
 /// The headers that ask for one kind of encryption.
 pub(super) type EncryptionHeaders = Vec<(&'static str, String)>;
 
-/// A client that may not abort uploads leaves an empty one behind with each probe, so probes must be rare.
+/// How long the result of probing a bucket for a default KMS key is cached. Probes must be rare, because a client that
+/// may not abort uploads leaves an empty one behind with each.
 const PROBE_KEPT_FOR: Duration = Duration::from_secs(600);
 
-/// Whether a bucket has a default KMS key, for the buckets whose configuration this client cannot read.
+/// Caches whether a bucket has a default KMS key, for the buckets whose configuration this client cannot read.
 #[derive(Default)]
 pub(super) struct DefaultKeyProbes(Mutex<HashMap<String, (Instant, bool)>>);
 
 impl DefaultKeyProbes {
-    /// Begins an upload and aborts it. The answer names the encryption that the bucket would apply.
+    /// Probes for a bucket's default KMS key by beginning an upload and aborting it. The answer names the encryption
+    /// that the bucket would apply.
     async fn has_default_key(&self, target: &S3Client, to: &HfUri) -> Option<bool> {
         let mut known = self.0.lock().await;
         known.retain(|_, (at, _)| at.elapsed() < PROBE_KEPT_FOR);
@@ -42,7 +44,7 @@ impl DefaultKeyProbes {
     }
 }
 
-/// The kinds of encryption to ask the target for, best first. Like an import, a copy into the cluster takes the named key
+/// The kinds of encryption to ask the target for, best first. Like an import, a copy into the cluster uses the KMS key
 /// of the same name, or else the default one. Like replication, a copy to a remote asks for SSE-S3.
 pub(super) async fn choices(
     source: &Response,
@@ -56,19 +58,21 @@ pub(super) async fn choices(
     let (mut choices, mut fallback) = (Vec::new(), "AES256");
     if kind.starts_with("aws:kms") && target.remote().is_none() {
         fallback = "aws:kms";
-        // MinIO writes `arn:aws:kms:NAME`, and AWS `arn:aws:kms:REGION:ACCOUNT:key/NAME`.
+        // Extracts the key's name from its ARN. MinIO writes `arn:aws:kms:NAME`, and AWS
+        // `arn:aws:kms:REGION:ACCOUNT:key/NAME`.
         let name = header(source, KMS_KEY_HEADER).and_then(|id| id.rsplit(':').next());
         let name = name.map(|name| name.strip_prefix("key/").unwrap_or(name));
         choices.extend(name.map(|name| vec![(SSE_HEADER, fallback.into()), (KMS_KEY_HEADER, name.into())]));
     }
-    // The header would override the key that the bucket's owner has chosen.
+    // Sends no fallback encryption header if the bucket has a default KMS key, because the header would override the
+    // owner's choice.
     if has_default_key(target, to, probes).await != Some(true) {
         choices.push(vec![(SSE_HEADER, fallback.into())]);
     }
     choices
 }
 
-/// `None` if the target does not tell.
+/// Whether the target bucket has a default KMS key, or `None` if the store does not reveal that.
 pub(super) async fn has_default_key(target: &S3Client, to: &HfUri, probes: &DefaultKeyProbes) -> Option<bool> {
     let request = S3Request::bucket(Method::Get, &to.bucket).query("encryption", "");
     let answer = match target.send(request).await {
@@ -97,7 +101,8 @@ pub(super) fn is_refused(error: &Error) -> bool {
     codes.into_iter().any(|code| error.has_code(code))
 }
 
-/// Garage, for one, accepts the header and stores plain text. So only the head of the copy counts.
+/// Warns unless a HEAD shows that the copy of an encrypted object is encrypted. A successful put proves nothing:
+/// Garage, for one, accepts the header and stores plain text.
 pub(super) async fn warn_unless_encrypted(source: &S3Client, from: &HfUri, target: &S3Client, to: &HfUri) {
     let Some(warn) = source.on_warning().or(target.on_warning()) else {
         return;

@@ -23,7 +23,8 @@ pub(super) struct EtagCheck {
 }
 
 impl EtagCheck {
-    /// `None` if the ETag of this answer is no MD5, or if the store does not tell the lengths of the parts.
+    /// Prepares the ETag check for a response. Returns `None` if its ETag is not an MD5, or if the store does not
+    /// report the lengths of the parts.
     pub(super) async fn of(s3: &S3Client, object: &HfUri, response: &Response) -> Option<Self> {
         let etag = etag_of(response).filter(|_| !response.headers().contains_key(KMS_KEY_HEADER))?;
         let (digest, count) = etag.split_once('-').unwrap_or((&etag, "0"));
@@ -32,7 +33,7 @@ impl EtagCheck {
         if count == 0 {
             return Some(Self::new(etag, Vec::new()));
         }
-        // SeaweedFS 4.18 ignores `partNumber` in a HEAD, but not in a GET.
+        // Falls back to GET to learn the parts' lengths, because SeaweedFS 4.18 ignores `partNumber` in a HEAD.
         for method in [Method::Head, Method::Get] {
             if let Some(parts) = part_lengths(s3, object, method, count, size).await {
                 return Some(Self::new(etag, parts));
@@ -66,7 +67,7 @@ impl EtagCheck {
         self.part_bytes_done += piece.len() as u64;
     }
 
-    /// Whether the bytes so far have the ETag.
+    /// Whether the bytes hashed so far match the object's ETag.
     pub(super) fn matches(self) -> bool {
         let found = match self.parts.len() {
             0 => hex(&<[u8; 16]>::from(self.of_part.finalize())),
@@ -76,14 +77,16 @@ impl EtagCheck {
     }
 }
 
-/// Asks for each part without reading its body. `None` unless the lengths add up to `size`.
+/// Finds the lengths of an object's parts by requesting each part without reading its body. Returns `None` unless they
+/// add up to `size`.
 async fn part_lengths(s3: &S3Client, object: &HfUri, method: Method, count: u16, size: u64) -> Option<Vec<u64>> {
     let (mut parts, mut bytes_left) = (Vec::new(), size);
     for number in 1..=count {
         let call = S3Request::version(method, object).ok()?;
         let answer = s3.send(call.query("partNumber", number.to_string())).await.ok()?;
         let bytes: u64 = answer.headers().get("content-length")?.to_str().ok()?.parse().ok()?;
-        // A store that ignores `partNumber` answers with the whole length each time.
+        // Gives up if the lengths exceed the object's size: a store that ignores `partNumber` answers with the whole
+        // length each time.
         bytes_left = bytes_left.checked_sub(bytes)?;
         parts.push(bytes);
     }

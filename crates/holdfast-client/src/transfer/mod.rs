@@ -45,9 +45,9 @@ pub use upload::{ObjectMetadata, UploadedObject, Uploader};
 #[derive(Clone)]
 pub struct TransferClient {
     pub s3: Arc<S3Client>,
-    /// Limits the requests at a time, for all files together.
+    /// The permits that limit concurrent requests, for all files together.
     slots: Arc<Semaphore>,
-    /// The number of slots.
+    /// The most concurrent requests, for all files together.
     pub parallel: usize,
     /// The Content-Type to store. Without it, the type is guessed from the name of each file.
     pub content_type: Option<Arc<str>>,
@@ -56,7 +56,7 @@ pub struct TransferClient {
 }
 
 impl TransferClient {
-    /// Sends everything through one node, with at most `parallel` requests at a time.
+    /// Creates a client that transfers everything through one node, with at most `parallel` concurrent requests.
     pub fn new(s3: Arc<S3Client>, parallel: usize) -> Self {
         let parallel = parallel.max(1);
         Self {
@@ -69,13 +69,14 @@ impl TransferClient {
         }
     }
 
-    /// Moves large files straight to and from their nodes, which it finds by these REST endpoints.
+    /// Enables direct transfers of large files to and from their nodes, which the client finds through the REST
+    /// endpoints `rest`.
     pub fn with_direct(mut self, rest: &Endpoints, credentials: Credentials) -> Result<Self, Error> {
         self.direct = Some(Arc::new(DirectTransfer::new(rest, credentials)?));
         Ok(self)
     }
 
-    /// For sources that are not files, such as pipes.
+    /// Returns an uploader for sources that are not files, such as pipes.
     pub fn uploader(&self, progress: &Progress) -> Uploader {
         Uploader {
             s3: Arc::clone(&self.s3),
@@ -84,8 +85,8 @@ impl TransferClient {
         }
     }
 
-    /// Stores a file, with the time of its last change. A file that is rewritten meanwhile is not stored.
-    /// One that only grows is stored with its former length, and the error says so.
+    /// Uploads a file, with its modification time. A file that is rewritten meanwhile is not stored. One that only
+    /// grows is stored with its former length, and the error says so.
     pub async fn put(&self, from: &Path, to: &HfUri, progress: &Progress) -> Result<TransferStats, Error> {
         to.object()?;
         let source = SourceFile::of(from)?;
@@ -109,7 +110,7 @@ impl TransferClient {
         Ok(TransferStats::through_one(bytes, self.s3.upload_checksum()))
     }
 
-    /// Has the cluster copy an object of any size.
+    /// Copies an object of any size on the server side.
     #[doc(hidden)]
     pub async fn copy_within(
         &self,
@@ -121,7 +122,7 @@ impl TransferClient {
         server_copy::copy(&self.uploader(progress), from, to, encryption, &self.default_keys).await
     }
 
-    /// Copies an object of another store into this one, with its metadata and tags.
+    /// Copies an object from the store `source` into this client's store, with its metadata and tags.
     pub async fn relay(
         &self,
         source: &S3Client,
@@ -146,7 +147,7 @@ impl TransferClient {
         relay::copy(source, from, &uploader, to, content_type, &self.default_keys).await
     }
 
-    /// Copies an object into a file. `known`: what a listing has said about the object.
+    /// Downloads an object into a file. `known` is the object's size and ETag, if a listing has already reported them.
     pub async fn get(
         &self,
         from: &HfUri,
@@ -206,7 +207,8 @@ impl TransferClient {
     }
 }
 
-/// Types that browsers need to know. The cluster has a default for all others.
+/// Guesses a file's Content-Type from its extension. Covers the types that browsers need; the cluster has a default for
+/// all other files.
 #[doc(hidden)]
 #[must_use]
 pub fn guess_type(path: &Path) -> Option<&'static str> {

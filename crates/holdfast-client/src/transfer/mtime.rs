@@ -8,7 +8,7 @@ pub const HEADER: &str = "x-amz-meta-mtime";
 
 const NANOS: i128 = 1_000_000_000;
 
-/// Empty if the file system does not know the time.
+/// A file's modification time as the value of [`HEADER`]. Empty if the file system does not know the time.
 pub fn of_file(metadata: &Metadata) -> String {
     metadata.modified().map(to_text).unwrap_or_default()
 }
@@ -22,7 +22,7 @@ pub fn to_text(time: SystemTime) -> String {
     format!("{sign}{}{dot}{decimals}", nanos / NANOS)
 }
 
-/// `None` if the text is not a time.
+/// Parses a value of [`HEADER`]. Returns `None` if the text is not a time.
 pub fn parse(text: &str) -> Option<SystemTime> {
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |text| (-1, text));
     let (seconds, decimals) = text.split_once('.').unwrap_or((text, ""));

@@ -12,15 +12,16 @@ use rustix::fs::{Mode, RawMode, fchmod};
 
 use crate::error::Error;
 
-/// Runs just before a download gets its name. An error leaves the file of that name as it is.
+/// A check that runs just before a download is renamed to its target. If it fails, the existing target file is left
+/// unchanged.
 pub type BeforeReplacing<'a> = &'a (dyn Fn() -> Result<(), Error> + Sync);
 
-/// Where the bytes go.
+/// The kind of local target to which a download writes.
 #[derive(Debug, PartialEq, Eq)]
 pub enum OutputTarget {
-    /// A file that gets this path.
+    /// A regular file, which the finished download is renamed to.
     Regular(PathBuf),
-    /// An existing device or pipe.
+    /// An existing device or pipe, to which the download writes directly.
     Special(PathBuf),
 }
 

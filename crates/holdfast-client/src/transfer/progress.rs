@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 /// Receives the progress of one transfer. Several tasks may call it at once.
 pub trait ProgressObserver: Send + Sync {
-    /// The length of the transfer has become known. It may be reported more than once.
+    /// Reports the total length of the transfer once it is known. May be called more than once.
     fn expect(&self, _total_bytes: u64) {}
 
     /// Reports bytes that have moved since the last call.
@@ -14,7 +14,7 @@ pub trait ProgressObserver: Send + Sync {
     fn retreat(&self, bytes: u64);
 }
 
-/// A shared handle to an observer. The default reports to nobody.
+/// A shared handle to a [`ProgressObserver`]. The default value discards all progress.
 #[derive(Clone, Default)]
 pub struct Progress(Option<Arc<dyn ProgressObserver>>);
 

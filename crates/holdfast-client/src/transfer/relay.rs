@@ -26,10 +26,11 @@ use crate::transfer::upload::{CreationHeaders, EndIf, PartLengths, Uploader, par
 use crate::transfer::{download, encryption};
 use crate::uri::HfUri;
 
-/// Limits the memory of a request. The parts of the aws cli, mc and rclone are shorter by default.
+/// The longest source part whose length a copy keeps, which limits the memory of one request. The default parts of the
+/// aws cli, mc and rclone are shorter.
 const KEPT_PART_BYTES_MAX: u64 = 64 << 20;
 const PIPE_BYTES: usize = 256 << 10;
-/// What S3 stores with an object, apart from user metadata.
+/// The headers that S3 stores with an object, apart from user metadata.
 const KEPT_HEADERS: [&str; 6] = [
     "cache-control",
     "content-disposition",
@@ -89,7 +90,7 @@ pub(super) async fn copy(
     };
     let (mut writer, reader) = tokio::io::duplex(PIPE_BYTES);
     let is_checked = &AtomicBool::new(false);
-    // Each end of the pipe is dropped with its future, which ends the other future.
+    // Each future owns one end of the pipe, so that when reading or writing stops, the other side stops too.
     let reading = async move {
         let read = download::stream(source, from, response, check, &mut writer, &Progress::default()).await;
         is_checked.store(read.is_ok(), Ordering::Relaxed);
@@ -115,8 +116,9 @@ pub(super) async fn copy(
     })
 }
 
-/// R2 completes an upload only if its parts are equal, apart from a shorter last one. Other parts are cut anew, and into
-/// another number, by which `sync` of release 0.4.0 knows that the two ETags cannot be compared.
+/// Makes the part lengths equal, apart from a shorter last one, because Cloudflare R2 completes no other upload.
+/// Unequal parts are cut anew into a different number of parts, by which `sync` of release 0.4.0 knows that the two
+/// ETags cannot be compared.
 fn equal_parts(parts: Vec<u64>) -> Vec<u64> {
     let [first, middle @ .., last] = &parts[..] else {
         return parts;
@@ -132,10 +134,10 @@ fn equal_parts(parts: Vec<u64>) -> Vec<u64> {
     (0..size.div_ceil(bytes)).map(|_| bytes).collect()
 }
 
-/// The lengths that give a copy the ETag of its source. `None` if they cannot be used.
+/// The part lengths that give a copy the ETag of its source, or `None` if a part is too long or too short to be used.
 fn same_parts(parts: &[u64], size: u64) -> Option<Vec<u64>> {
     let Some((last, others)) = parts.split_last() else {
-        // A body that is shorter than its first part is put in one piece.
+        // Makes the first part longer than the body, so that the uploader uses a single PUT, as the source did.
         return (size <= KEPT_PART_BYTES_MAX).then(|| vec![size + 1]);
     };
     let fits = |bytes: &u64| (PART_BYTES_MIN..=KEPT_PART_BYTES_MAX).contains(bytes);

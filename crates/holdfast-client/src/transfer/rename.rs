@@ -1,10 +1,12 @@
-//! Moves an object within a cluster. S3 has no rename, so the cluster copies the object, and the source is then deleted.
+//! Moves an object within a cluster. S3 has no rename, so the cluster copies the object, and the source is then
+//! deleted.
 //!
-//! **Invariant**: the source is deleted only after this move has written the target, and only while it is the very write
-//! that was copied (rule J4). So a write during the move is kept, and of two opposite moves only one deletes its source.
+//! **Invariant**: the source is deleted only after this move has written the target, and only while it is the very
+//! write that was copied (rule J4). So a write during the move is kept, and of two opposite moves only one deletes its
+//! source.
 //!
 //! **Weak**: the two steps are not atomic. An interrupted move leaves both objects, and a second attempt completes it.
-//! A store that does not name its writes can only compare ETag and date.
+//! A store that reports no write ids can only compare ETag and date.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +29,8 @@ use crate::transfer::relay::kept_headers;
 use crate::transfer::server_copy::{CONDITION_FAILED, ObjectCopy, encryption, head, uncopied_headers, whole_crc};
 use crate::uri::HfUri;
 
-/// How many seconds a move waits for the store's clock. The clocks of a cluster's nodes may differ by a minute.
+/// How many seconds a move waits for the store's clock to pass the source's date. The clocks of a cluster's nodes may
+/// differ by a minute.
 const CLOCK_POLLS_MAX: u32 = 60;
 
 /// Moves objects, with their metadata, tags and encryption.
@@ -43,9 +46,9 @@ pub enum MoveOutcome {
     Moved {
         bytes: u64,
     },
-    /// Another object has the target's key. Nothing was changed.
+    /// Another object already has the target's key, so the move changed nothing.
     TargetExists,
-    /// The source was replaced or deleted meanwhile, or has concurrent versions. It was left as it is.
+    /// The source was replaced or deleted during the move, or has siblings, so the move did not delete it.
     SourceChanged,
 }
 
@@ -63,7 +66,8 @@ impl ObjectMover {
             ));
         }
         match self.attempt(from, to, progress, true).await {
-            // During an upgrade, the deletion may reach a server of 0.3.0, which can only compare dates.
+            // Retries without relying on the write id: during an upgrade, the deletion may reach a server of 0.3.0,
+            // which can only compare dates.
             Err(error) if error.has_code("NotImplemented") => self.attempt(from, to, &Progress::default(), false).await,
             outcome => outcome,
         }
@@ -88,8 +92,9 @@ impl ObjectMover {
         };
         let headers = uncopied_headers(&source);
         let copied = if self.may_replace {
-            // No object has this ETag, but a condition orders the copy with the deletion of an opposite move, which could
-            // otherwise hide it. Other stores take only `*` here.
+            // Sends a condition that always holds, since no object has the ETag `none`. It orders the copy with the
+            // deletion of an opposite move, which could otherwise hide the copy. Other stores accept only `*` in
+            // `if-none-match`, so they get no condition.
             let always = header(&source, WRITE_HEADER).map(|_| ("if-none-match", "\"none\"".to_owned()));
             self.replace(copy(always, headers), relies_on_name).await
         } else {
@@ -98,7 +103,8 @@ impl ObjectMover {
         };
         match copied {
             Err(error) if error.has_code(CONDITION_FAILED) => match self.earlier_copy(from, &source, to).await {
-                // It must be written again: it may be the source of an opposite move, which is about to delete it.
+                // Writes the target again although it equals the source: it may be the source of an opposite move,
+                // which is about to delete it.
                 Ok(Some(target)) => {
                     let unchanged = ("if-match", ObjectHead::of(&target).etag);
                     let again = copy(Some(unchanged), uncopied_headers(&target));
@@ -107,7 +113,7 @@ impl ObjectMover {
                         copied => copied?,
                     }
                 }
-                // Without a target, the condition that has failed is the one on the source.
+                // If the target does not exist, it was the condition on the source that failed.
                 Err(error) if error.kind == ErrorKind::NotFound => return Ok(MoveOutcome::SourceChanged),
                 Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
                 Ok(None) | Err(_) => return Ok(MoveOutcome::TargetExists),
@@ -134,13 +140,15 @@ impl ObjectMover {
         }
     }
 
-    /// The target's head, if it has the source's bytes, metadata, tags and encryption, as after an interrupted move.
+    /// Returns the target's HEAD response if the target has the source's bytes, metadata, tags and encryption, as after
+    /// an interrupted move.
     async fn earlier_copy(&self, from: &HfUri, source: &Response, to: &HfUri) -> Result<Option<Response>, Error> {
         let target = self.s3.send(head(to)?).await?;
         let (ours, theirs) = (ObjectHead::of(source), ObjectHead::of(&target));
-        // The copy of a multipart object has another ETag, but the same checksum.
+        // Also compares checksums, because the copy of a multipart object has another ETag, but the same checksum.
         let has_same_crc = whole_crc(source).is_some() && whole_crc(source) == whole_crc(&target);
-        // The copy of a plain object has the default encryption of its bucket.
+        // An unencrypted source matches any encryption of the target, because its copy gets the default encryption of
+        // its bucket.
         let is_encrypted_alike = header(source, SSE_HEADER).is_none() || encryption(source) == encryption(&target);
         if ours.size != theirs.size
             || (ours.etag != theirs.etag && !has_same_crc)
@@ -156,10 +164,11 @@ impl ObjectMover {
         Ok((ours == theirs).then_some(target))
     }
 
-    /// A store that does not name its writes tells them apart by their second. An opposite move may copy our target back,
-    /// and that must not look like our source. So we write only once the store says that the source's second is over.
+    /// Writes the move's target, once the store's clock has passed the second in which the source was written. A store
+    /// without write ids distinguishes writes only by their second. An opposite move may copy our target back, and that
+    /// copy must not look like our source.
     ///
-    /// With `relies_on_name`, the deletion tells the source from later writes by its name, and no wait is needed.
+    /// With `relies_on_name`, the deletion recognises the source by its write id, and no wait is needed.
     async fn replace(&self, copy: ObjectCopy<'_>, relies_on_name: bool) -> Result<(), Error> {
         let (mut now, mut polls) = (second(copy.source, "date"), 0..CLOCK_POLLS_MAX);
         while !relies_on_name && now <= second(copy.source, "last-modified") {

@@ -21,9 +21,10 @@ use crate::transfer::stats::{CopiedObject, NamedKeyOutcome, TransferStats};
 use crate::transfer::upload::{Uploader, part_bytes};
 use crate::uri::HfUri;
 
-/// The parts of a copy do not pass this process, so they can be longer than those of an upload.
+/// The shortest part of a server-side copy. It can be longer than an upload's part, because the bytes do not pass
+/// through this process.
 const COPIED_PART_BYTES_MIN: u64 = 256 << 20;
-/// The parts of one object that the cluster copies at a time.
+/// How many parts of one object the cluster copies concurrently.
 const PARTS_AT_ONCE: usize = 2;
 /// How often a copy begins again because its source was replaced.
 const RESTARTS_MAX: u32 = 2;
@@ -33,7 +34,8 @@ pub(super) const CONDITION_FAILED: &str = "PreconditionFailed";
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum CopyEncryption {
-    /// As its bucket says. If that has no named key, the copy keeps one that both the source and the replaced object have.
+    /// The copy gets its bucket's default encryption. If the bucket has no named KMS key, the copy keeps a named key
+    /// that both the source and the replaced object have.
     #[default]
     Automatic,
     Source,
@@ -73,7 +75,8 @@ async fn copy_once(
     let ObjectHead { size, etag } = ObjectHead::of(&source);
     let [_, key] = encryption(&source);
     let is_key_at_stake = key.is_some() && wanted == CopyEncryption::Automatic;
-    // Users rotate a key by giving the bucket another one and copying in place, and then delete the old key.
+    // A bucket's default key overrides the source's key, because users rotate a key by giving the bucket another one,
+    // copying in place, and then deleting the old key.
     let keeps_key = is_key_at_stake
         && (from == to || has_key(s3, to, key).await?)
         && !has_default_key(s3, to, probes).await.ok_or_else(|| {
@@ -100,7 +103,8 @@ async fn copy_once(
     };
     let copy_etag = match attempt.write().await {
         Err(error) if error.has_code(CONDITION_FAILED) => {
-            // A 412 does not say which condition has failed. If the source is unchanged, it was the caller's on the target.
+            // A 412 does not say which condition has failed. If the source is unchanged, it was the caller's condition
+            // on the target.
             let is_of_source = from == to || s3.head_object(from).await.is_ok_and(|now| now.etag != etag);
             return Err(if is_of_source {
                 Error::changed_meanwhile(from)
@@ -130,7 +134,8 @@ async fn copy_once(
     })
 }
 
-/// Whether an object exists under this named key. One that the caller cannot read counts as none.
+/// Whether `object` exists and is encrypted with the named key `key`. An object that the caller cannot read counts as
+/// absent.
 async fn has_key(s3: &S3Client, object: &HfUri, key: Option<&str>) -> Result<bool, Error> {
     match s3.send(S3Request::version(Method::Head, object)?).await {
         Err(error) if error.kind == ErrorKind::Unavailable => Err(error),
@@ -143,13 +148,13 @@ pub(super) struct ObjectCopy<'a> {
     pub(super) from: &'a HfUri,
     pub(super) source: &'a Response,
     pub(super) to: &'a HfUri,
-    /// It sends the condition on the target.
+    /// The uploader that writes the target. Its client adds the conditions on the target to the request.
     pub(super) target: Uploader,
     pub(super) headers: Vec<(String, String)>,
 }
 
 impl ObjectCopy<'_> {
-    /// Returns the ETag of the copy.
+    /// Copies the object, in parts if it is too large for one request, and returns the copy's ETag.
     pub(super) async fn write(self) -> Result<String, Error> {
         match ObjectHead::of(self.source).size {
             size @ ..=BODY_BYTES_MAX => self.copy_whole(size).await,
@@ -191,7 +196,8 @@ impl ObjectCopy<'_> {
         let completed = async {
             let etags: Vec<_> = parts.buffered(PARTS_AT_ONCE).try_collect().await?;
             if from == to {
-                // A put of the same bytes may have changed the metadata, and only Holdfast 0.5.0 compares the tags.
+                // Compares metadata and tags again before completing a copy in place: a put of the same bytes may have
+                // changed the metadata, and only Holdfast 0.5.0 compares the tags itself.
                 let s3 = &self.target.s3;
                 let (mut before, mut now) = (kept, kept_headers(s3, from, &s3.send(head(from)?).await?).await?);
                 before.sort();
@@ -204,7 +210,7 @@ impl ObjectCopy<'_> {
         };
         let completed = completed.await;
         if completed.is_err() {
-            // An open upload would count against the quota until it expires.
+            // Aborts the failed upload, which would otherwise count against the quota until it expires.
             let _ = self.target.s3.abort_upload(to, id).await;
         }
         completed
@@ -221,17 +227,18 @@ fn copy_request<'a>(from: &HfUri, source: &Response, to: &'a HfUri) -> Result<S3
         .header("x-amz-copy-source-if-match", ObjectHead::of(source).etag))
 }
 
-/// S3 always gives a CRC64-NVME of the whole object, never one of its parts' checksums.
+/// The CRC64-NVME in a HEAD response. In S3 it always covers the whole object, and is never a checksum of the parts'
+/// checksums.
 pub(super) fn whole_crc(head: &Response) -> Option<&str> {
     header(head, CRC_HEADER)
 }
 
-/// The kind of encryption, and the name of its key, which an answer may give as an ARN.
+/// An object's kind of encryption and the name of its KMS key, which the response may give as an ARN.
 pub(super) fn encryption(head: &Response) -> [Option<&str>; 2] {
     [SSE_HEADER, KMS_KEY_HEADER].map(|name| header(head, name)?.rsplit('/').next())
 }
 
-/// S3 copies neither the encryption nor the website redirect, unless the request states them.
+/// The source's encryption and website redirect headers, which S3 copies only if the request repeats them.
 pub(super) fn uncopied_headers(source: &Response) -> Vec<(String, String)> {
     let given = |name: &str| Some((name.to_owned(), header(source, name)?.to_owned()));
     let names = [SSE_HEADER, KMS_KEY_HEADER, WEBSITE_REDIRECT];

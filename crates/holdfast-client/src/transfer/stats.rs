@@ -2,35 +2,37 @@
 
 use std::collections::BTreeMap;
 
-/// How a file was moved.
+/// The statistics of one file's transfer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransferStats {
     /// The length of the file.
     pub bytes: u64,
     /// Bytes that crossed the network.
     pub moved: u64,
-    /// Bytes that an earlier attempt had moved.
+    /// Bytes that an earlier, interrupted attempt had already transferred.
     pub resumed: u64,
-    /// Bytes by node. Empty if everything went through one node.
+    /// The bytes transferred to or from each node. Empty if everything went through one node.
     pub nodes: BTreeMap<String, u64>,
-    /// Name of the checksum that matched.
+    /// The name of the check that verified the transfer, such as `crc64nvme` or `etag`.
     pub checked: &'static str,
-    /// When the source was last changed, if the object's metadata say so.
+    /// The modification time of the original file, if the object's metadata has one.
     pub mtime: Option<String>,
 }
 
-/// The result of a copy from one object to another. The two ETags name the same bytes, even if they differ.
+/// The result of a copy from one object to another. The source's and the copy's ETags describe the same bytes, even if
+/// they differ.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct CopiedObject {
     pub stats: TransferStats,
     pub source_etag: String,
     pub etag: String,
-    /// Set if the source is under a named key, and the caller has not chosen the encryption of the copy.
+    /// Whether the copy kept the source's named KMS key. `None` if the source has no such key, or the caller has chosen
+    /// the copy's encryption.
     pub named_key: Option<NamedKeyOutcome>,
 }
 
-/// Whether a copy is under the named key of its source, with the name of that key.
+/// Whether a copy is encrypted with the named KMS key of its source. Each variant holds the name of that key.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NamedKeyOutcome {

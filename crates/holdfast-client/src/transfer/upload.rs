@@ -25,7 +25,7 @@ use crate::transfer::mtime;
 use crate::transfer::progress::Progress;
 use crate::uri::HfUri;
 
-/// Two chunks of the store. S3 requires at least 5 MiB.
+/// The shortest part of a multipart upload: two of the cluster's chunks. S3 requires at least 5 MiB.
 pub const PART_BYTES_MIN: u64 = 8 << 20;
 /// S3's limit on the parts of an upload.
 pub const PARTS_MAX: u64 = 10_000;
@@ -33,14 +33,14 @@ pub const PARTS_MAX: u64 = 10_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadedObject {
     pub bytes: u64,
-    /// Without quotes.
+    /// The uploaded object's ETag, without quotes.
     pub etag: String,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ObjectMetadata<'a> {
     pub content_type: Option<&'a str>,
-    /// When the source was last changed, as `mtime.rs` writes it.
+    /// The source file's modification time, in the format of `mtime.rs`.
     pub mtime: Option<&'a str>,
 }
 
@@ -57,7 +57,8 @@ impl ObjectMetadata<'_> {
 #[derive(Clone, Copy)]
 pub(super) struct CreationHeaders<'a> {
     pub(super) fixed: &'a [(String, String)],
-    /// These are tried in turn. If the store refuses all, it is asked for none.
+    /// The kinds of encryption to ask for, tried in order. If the store refuses all, the request is sent without
+    /// encryption headers.
     pub(super) encryptions: &'a [EncryptionHeaders],
 }
 
@@ -86,7 +87,7 @@ impl<'a> CreationHeaders<'a> {
 pub(super) struct PartLengths {
     /// The expected length of the body, if it is known.
     pub(super) size: Option<u64>,
-    /// The lengths of the first parts. Those of further parts follow from `size`.
+    /// The lengths of the first parts. The lengths of further parts are computed from `size`.
     pub(super) given: Vec<u64>,
 }
 
@@ -97,7 +98,8 @@ impl PartLengths {
     }
 }
 
-/// Follows a body, and turns its end into an error unless the function approves. The upload then stores nothing.
+/// A reader to chain after a body: it turns the body's end into an error unless the closure returns true. The upload
+/// then stores nothing.
 pub(super) struct EndIf<F>(pub(super) F);
 
 impl<F: Fn() -> bool> AsyncRead for EndIf<F> {
@@ -114,7 +116,7 @@ impl<F: Fn() -> bool> AsyncRead for EndIf<F> {
 #[derive(Clone)]
 pub struct Uploader {
     pub s3: Arc<S3Client>,
-    /// Limits the requests at a time, and so the parts in memory, for all transfers of a command.
+    /// The permits that limit concurrent requests, and so the parts in memory, for all transfers of a command.
     pub slots: Arc<Semaphore>,
     pub progress: Progress,
 }
@@ -155,7 +157,8 @@ impl Uploader {
             self.put_parts(first, source, lengths, to, about, slot).await
         }?;
         match lengths.size {
-            // The object holds what was read, but the user should know that it may be inconsistent.
+            // Reports an error if the length differs from the expected one: the object holds what was read, but may be
+            // inconsistent.
             Some(size) if size != uploaded.bytes => Err(Error::new(
                 format!(
                     "the file changed while it was copied: it had {size} bytes, and {} were read",
@@ -200,13 +203,13 @@ impl Uploader {
         let failure = match done {
             Ok((etags, bytes)) => match self.complete(to, &id, &etags, None).await {
                 Ok(etag) => return Ok(UploadedObject { bytes, etag }),
-                // The completion may have worked, so there may be nothing to abort.
+                // Does not abort an upload whose completion may have succeeded.
                 Err(failure) if failure.changes == Changes::Unknown => return Err(failure),
                 Err(failure) => failure,
             },
             Err(failure) => failure,
         };
-        // An open upload would count against the quota until it expires.
+        // Aborts the failed upload, which would otherwise count against the quota until it expires.
         let _ = self.s3.abort_upload(to, &id).await;
         Err(failure)
     }
@@ -324,8 +327,8 @@ impl Uploader {
     }
 }
 
-/// The length of a part, counted from 0. With a known size all parts are equal. Without one they
-/// grow, so that a pipe may carry 5 TiB and a short one needs little memory.
+/// The length of the upload's part with this zero-based index. With a known size all parts are equal. Without one they
+/// grow, so that a pipe may carry 5 TiB while a short input needs little memory.
 pub fn part_bytes(index: u64, size: Option<u64>) -> u64 {
     match size {
         Some(size) => size.div_ceil(PARTS_MAX).next_multiple_of(1 << 20).max(PART_BYTES_MIN),
@@ -333,7 +336,7 @@ pub fn part_bytes(index: u64, size: Option<u64>) -> u64 {
     }
 }
 
-/// Reads less than `bytes_max` only at the end of the source.
+/// Reads the next part from `source`. The part is shorter than `bytes_max` only at the end of the source.
 async fn read_part<R: AsyncRead + Unpin>(source: &mut R, bytes_max: u64) -> std::io::Result<Bytes> {
     let mut part = BytesMut::new();
     let mut limited = source.take(bytes_max);
@@ -362,7 +365,7 @@ fn record_part(
     Ok(())
 }
 
-/// ETags are hex digits, and need no escaping.
+/// Builds the XML body of `CompleteMultipartUpload`. ETags are hex digits, and need no escaping.
 fn completion_xml(etags: &[String]) -> String {
     let part = |(at, etag): (usize, &String)| {
         format!(

@@ -60,7 +60,7 @@ pub struct NewKey {
     #[cfg_attr(feature = "openapi", schema(pattern = "^[A-Za-z0-9_.@+-]{1,63}$"))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    // Serde cannot flatten `KeyRights` here and also refuse unknown fields.
+    // Repeats the fields of `KeyRights`, because serde cannot flatten a struct and also refuse unknown fields.
     /// The JSON text of a policy. It excludes `rights`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
@@ -98,7 +98,7 @@ pub struct NewKey {
     pub disabled: bool,
 }
 
-/// Leaves out the secret.
+/// Omits the secret access key from the debug output.
 impl std::fmt::Debug for NewKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("NewKey")

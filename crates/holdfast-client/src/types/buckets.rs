@@ -83,7 +83,7 @@ pub struct BucketJson {
     pub versions: VersioningJson,
 }
 
-/// The settings that a bucket gets at its creation. `None` is the default.
+/// The settings that a bucket gets at its creation. A field that is `None` gets the default.
 #[derive(Default, Debug, Serialize)]
 pub struct NewBucket {
     pub n: Option<u8>,
@@ -230,7 +230,7 @@ pub struct NewBucketDefaults {
 }
 
 /// What holds for the buckets that say nothing else
-// It extends `BucketDefaults`, which was released without room for more fields.
+// This type extends `BucketDefaults`, whose released form cannot get more fields.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = BucketDefaults))]
@@ -254,7 +254,7 @@ pub struct DefaultsJson {
 }
 
 impl DefaultsJson {
-    /// With all other defaults turned off.
+    /// Creates defaults with the given object ownership, and all other defaults turned off.
     #[must_use]
     pub const fn new(object_ownership: &'static str) -> Self {
         Self {
@@ -271,7 +271,7 @@ impl DefaultsJson {
 }
 
 /// The defaults that shall change. The others stay as they are
-// It extends `NewBucketDefaults`, which was released without room for more fields.
+// This type extends `NewBucketDefaults`, whose released form cannot get more fields.
 #[derive(Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = NewBucketDefaults))]
@@ -301,7 +301,7 @@ pub struct DefaultsChange {
     pub admin_apis: Option<bool>,
 }
 
-/// Reads a text that may be left out, but whose schema allows no `null`.
+/// Deserializes an optional string field that may be left out, but whose schema allows no `null`.
 pub(super) fn never_null<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
     String::deserialize(field).map(Some)
 }

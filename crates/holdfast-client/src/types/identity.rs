@@ -1,7 +1,8 @@
-//! Users, groups and named policies, the roles and providers that name policies, and the explanation of a decision.
+//! Users, groups and named policies, the roles and providers that name policies, and the explanation of an access
+//! decision.
 //!
-//! The types of [`access`](super::access) for users, roles and providers were released without room for more fields.
-//! Their twins here read and write the same documents, and have their names in the OpenAPI document.
+//! The released types of [`access`](super::access) for users, roles and providers cannot get more fields. Their
+//! extended counterparts here read and write the same documents, and use the same schema names in the OpenAPI document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use super::access::{KeyRights, UserQuotaJson};
 use super::buckets::never_null;
 use super::status::Success;
 
-/// The state of a user or group that works.
+/// The state of a user or group that has not been disabled.
 pub const ENABLED: &str = "enabled";
 /// The state of a user whose requests are refused, or of a group whose members' requests are.
 pub const DISABLED: &str = "disabled";
@@ -19,11 +20,11 @@ pub const DISABLED: &str = "disabled";
 pub const TENANT: &str = "tenant";
 /// The kind of a user that works in the buckets without an owner.
 pub const SHARED: &str = "shared";
-/// The outcome of a step that allows the request.
+/// In the explanation of an access decision, the outcome of a step that allows the request.
 pub const ALLOWS: &str = "allows";
-/// The outcome of a step that refuses the request.
+/// In the explanation of an access decision, the outcome of a step that refuses the request.
 pub const DENIES: &str = "denies";
-/// The outcome of a step that says nothing about the request.
+/// In the explanation of an access decision, the outcome of a step that neither allows nor refuses the request.
 pub const SILENT: &str = "silent";
 
 /// The content of a named policy
@@ -250,13 +251,14 @@ pub struct UserDetails {
 }
 
 impl UserDetails {
-    /// Also right for the answer of an older server, which knows only tenants.
+    /// Whether the user is of the kind [`SHARED`]. Also correct for the answer of an older server, which knows only
+    /// tenants.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.kind == SHARED
     }
 
-    /// Also right for the answer of an older server, which cannot disable users.
+    /// Whether the user is enabled. Also correct for the answer of an older server, which cannot disable users.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.state != DISABLED
@@ -308,7 +310,8 @@ pub struct RoleDefinition {
     pub duration_s_max: Option<u64>,
 }
 
-/// Older servers refuse even an empty list.
+/// Whether a list of names is absent or empty, and so is left out of a request. Older servers refuse even an empty
+/// list.
 fn names_none(names: &Option<Vec<String>>) -> bool {
     names.as_ref().is_none_or(Vec::is_empty)
 }

@@ -1,4 +1,4 @@
-//! What the cluster can lose, and whether a planned stop stays within that.
+//! Which failures the cluster can tolerate, and whether a planned stop stays within that.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 //! Other S3 stores with their options. The types in [`imports`](super::imports) are the same documents without options;
-//! they stay because programs build them by literal.
+//! they remain because programs construct them with struct literals.
 
 use serde::{Deserialize, Serialize};
 

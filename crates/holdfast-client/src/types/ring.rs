@@ -31,18 +31,18 @@ pub struct KeyLocation {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ChunkLocations {
     pub chunks: Vec<ChunkLocation>,
-    /// The first chunk of the next page.
+    /// The number of the first chunk of the next page, or `None` on the last page.
     pub next: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ChunkLocation {
     pub bytes: u64,
-    /// `None` if a gateway was asked.
+    /// The chunk's homes, or `None` if a gateway was asked.
     pub homes: Option<Vec<NodeJson>>,
-    /// `None`: each home has a copy.
+    /// The chunk's erasure code, or `None` if each home has a full copy.
     pub erasure: Option<String>,
-    /// The home of each fragment, the data first. An empty slot has none.
+    /// The home of each fragment of the chunk, data fragments first. An empty slot has `None`.
     pub fragments: Option<Vec<Option<NodeJson>>>,
 }
 

@@ -78,7 +78,7 @@ impl SecretFingerprints {
         }
     }
 
-    /// A secret that is not set gets no fingerprint.
+    /// Adds the fingerprint of a secret under `name`. A secret that is not set gets no fingerprint.
     pub fn add(&mut self, name: String, secret: Option<&str>) {
         let fingerprint = secret.map(|secret| self.fingerprint(&name, secret));
         self.fingerprints

@@ -1,4 +1,4 @@
-//! What every answer begins with: success, or a problem.
+//! The status that every REST answer carries: success, or a problem.
 
 use std::borrow::Cow;
 

@@ -1,12 +1,12 @@
-//! The words that the OpenAPI document lists for fields whose Rust type is a string. They are no
-//! enums, so that a client can show the words of a later release.
+//! The values that the OpenAPI document lists for fields whose Rust type is a string. These fields are not enums, so
+//! that a client can show the values of a later release.
 
 use holdfast_s3::model::acl::ObjectOwnership;
 use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
 
 use super::identity::{ALLOWS, DENIES, DISABLED, ENABLED, SHARED, SILENT, TENANT};
 
-/// The schema of a string with these possible values.
+/// The OpenAPI schema of a string whose possible values are `words`.
 pub fn one_of<'a>(words: impl IntoIterator<Item = &'a str>) -> Object {
     ObjectBuilder::new()
         .schema_type(Type::String)

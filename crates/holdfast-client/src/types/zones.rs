@@ -24,7 +24,8 @@ pub struct ZoneTuning {
     pub uplink_bytes_per_s: Option<u64>,
 }
 
-/// The whole body of a change of the layout. A new field in [`ChangeRequest`] would break programs that construct it.
+/// The request body of a layout change, together with zone settings. It is a separate type because a new field in
+/// [`ChangeRequest`] would break programs that construct it.
 #[derive(Default, Debug, Serialize)]
 pub struct ChangeWithZones {
     #[serde(flatten)]
@@ -33,7 +34,8 @@ pub struct ChangeWithZones {
     pub zones: ZoneTuning,
 }
 
-// With serde's `flatten`, `ChangeRequest` would not see a misspelt field, and so could not refuse it.
+// Deserializes by hand, because with serde's `flatten`, `ChangeRequest` would not see a misspelt field, and so could
+// not refuse it.
 impl<'de> Deserialize<'de> for ChangeWithZones {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut fields = Map::<String, Value>::deserialize(deserializer)?;
@@ -46,7 +48,8 @@ impl<'de> Deserialize<'de> for ChangeWithZones {
     }
 }
 
-/// The document shows one object under the released name, because `allOf` cannot extend a closed object.
+/// Describes `ChangeWithZones` in the OpenAPI document as one object under the released name of `ChangeRequest`,
+/// because `allOf` cannot extend a closed object.
 #[cfg(feature = "openapi")]
 mod openapi {
     use std::borrow::Cow;

@@ -1,16 +1,16 @@
-//! How long a cluster keeps the records of its audit log, and the operations that several front ends record alike.
+//! How long a cluster keeps the records of its audit log, and the operation names that several front ends share in it.
 
 pub const KEEP_DAYS_DEFAULT: u32 = 30;
 pub const KEEP_DAYS_MAX: u32 = 3_650;
 
-// REST derives these names from the ids of its routes. MinIO's admin API and IAM use them for the same changes, so that
-// one search finds all three.
+// The audit log's names for changes of users, groups, policies and keys. REST derives them from the ids of its routes.
+// MinIO's admin API and IAM use them for the same changes, so that one search covers all three APIs.
 pub const CREATE_USER: &str = "CreateUser";
-/// Also a change of the user's groups and attached policies.
+/// The audit log's name for a change of a user, including its groups and attached policies.
 pub const CHANGE_USER: &str = "ChangeUser";
 pub const DELETE_USER: &str = "DeleteUser";
 pub const CREATE_GROUP: &str = "CreateGroup";
-/// Also a change of the group's attached policies.
+/// The audit log's name for a change of a group, including its attached policies.
 pub const CHANGE_GROUP: &str = "ChangeGroup";
 pub const DELETE_GROUP: &str = "DeleteGroup";
 pub const SET_POLICY: &str = "SetPolicy";

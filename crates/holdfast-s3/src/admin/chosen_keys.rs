@@ -4,15 +4,16 @@ use crate::model::names::ANONYMOUS_ID;
 
 /// The principal of a request that carries the admin token.
 pub const ADMIN: &str = "admin";
-/// Begins the id of every temporary key, as with AWS.
+/// The prefix of every temporary access key's id, as in AWS.
 pub const TEMPORARY_ID_PREFIX: &str = "ASIA";
 
-/// The shortest secret that MinIO accepts.
+/// The shortest secret that an operator may choose, which is also MinIO's minimum.
 const SECRET_BYTES_MIN: usize = 8;
-/// Leaves room for any secret that other stores generate, and stays below the limit of a row's field.
+/// The longest secret that an operator may choose. It leaves room for any secret that other stores generate, and stays
+/// below the limit of a row's field.
 const SECRET_BYTES_MAX: usize = 512;
 
-/// Says what is wrong with an id and a secret that an operator has chosen, in any cluster.
+/// Validates an access key id and a secret that an operator has chosen, by the rules that hold in any cluster.
 ///
 /// `is_valid_key_id` is the core's function of that name, which this crate cannot import.
 pub fn check_chosen_key(id: &str, secret: &str, is_valid_key_id: fn(&str) -> bool) -> Result<(), &'static str> {
@@ -25,7 +26,7 @@ pub fn check_chosen_key(id: &str, secret: &str, is_valid_key_id: fn(&str) -> boo
     check_secret(secret)
 }
 
-/// Like [`check_chosen_key`], but the user `admin` may have the key of its name, as many scripts for MinIO expect.
+/// Like [`check_chosen_key`], but the user `admin` may have the key id `admin`, as many scripts for MinIO expect.
 pub fn check_key_of(
     user: Option<&str>,
     id: &str,

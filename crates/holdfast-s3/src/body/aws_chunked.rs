@@ -17,18 +17,18 @@ use crate::signature::v4::ChunkSignatures;
 
 /// Longest first line of a chunk, and longest trailer. Each needs less than 250 bytes.
 const TEXT_BYTES_MAX: usize = 1024;
-/// Shorter pieces are joined, or else a body of one-byte chunks would take many times its size in
-/// memory.
+/// Decoded pieces shorter than this are joined, because a body of one-byte chunks would otherwise take many times its
+/// size in memory.
 const PIECE_BYTES_MIN: usize = 4096;
 
 pub struct ChunkDecoder {
     signatures: Option<Box<ChunkSignatures>>,
-    /// The checksum that `x-amz-trailer` announced.
+    /// The checksum algorithm that `x-amz-trailer` announced.
     trailer: Option<Algorithm>,
     state: State,
-    /// The line or the trailer, as far as it has arrived.
+    /// The bytes received so far of the current framing line, or of the trailer.
     text: Vec<u8>,
-    /// The signature of the present chunk.
+    /// The signature of the current aws-chunked chunk.
     signature: String,
 }
 
@@ -123,7 +123,7 @@ impl ChunkDecoder {
             || MalformedTrailerError.because("The trailer is not what x-amz-trailer announced; nothing was stored.");
         let announced = self.trailer.map(Algorithm::header);
         let (mut checksum, mut signature) = (None, "");
-        // Clients differ in the line breaks between these lines.
+        // Skips blank lines, because clients differ in the line breaks between the trailer's lines.
         for line in str::from_utf8(&self.text)
             .map_err(|_| wrong())?
             .lines()

@@ -20,24 +20,25 @@ use crate::model::digests::{BodyDigests, DeclaredDigests, content_md5};
 use crate::request::S3Head;
 use crate::signature::SignedPayload;
 
-/// What the body of an operation is.
+/// The kind of request body that an S3 operation expects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BodyKind {
-    /// There is none.
+    /// The operation has no request body.
     Nothing,
-    /// An object or a part, which is streamed.
+    /// The body is an object or a part, and is streamed.
     Data,
-    /// A browser form.
+    /// The body is a browser form.
     Form,
-    /// XML, which is read whole before the operation is parsed.
+    /// The body is an XML document, which is read completely before the operation is parsed.
     Document,
-    /// The XML of a completion. The checksum in its headers is that of the object.
+    /// The body is the part list of `CompleteMultipartUpload`. A checksum in the headers is that of the object, not of
+    /// this XML.
     PartList,
 }
 
-/// What is known of a body before it arrives.
+/// What a request's headers declare about its body: the length, the digests and the framing.
 pub struct DeclaredBody {
-    /// Without framing.
+    /// The body's declared length, without any aws-chunked framing.
     pub length: Option<u64>,
     pub digests: DeclaredDigests,
     pub decoder: BodyDecoder,
@@ -113,7 +114,7 @@ impl DeclaredBody {
     }
 }
 
-/// Takes the framing off a body, piece by piece.
+/// Removes the aws-chunked or form framing from a request body as it arrives.
 pub enum BodyDecoder {
     Plain,
     Chunked(ChunkDecoder),
@@ -121,7 +122,7 @@ pub enum BodyDecoder {
 }
 
 impl BodyDecoder {
-    /// Takes the next bytes from the client, and appends the data in them to `out`.
+    /// Decodes the next bytes from the client, and appends the payload in them to `out`.
     pub fn feed(&mut self, input: Bytes, out: &mut VecDeque<Bytes>) -> S3Result<()> {
         match self {
             Self::Plain => out.push_back(input),

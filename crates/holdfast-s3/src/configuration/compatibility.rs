@@ -1,11 +1,12 @@
-//! Where a bucket behaves like the store that it was imported from, instead of like AWS. S3 has no operation for this,
-//! but it is stored like S3's configurations.
+//! The settings that make a bucket behave like the store that it was imported from, instead of like AWS. S3 has no
+//! operation for them, but they are stored like S3's configurations.
 
 use std::sync::Arc;
 
 use crate::configuration::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 
-/// It changes which object a request names, so only those who may change the bucket's policy may change it.
+/// The compatibility configuration of a bucket. Changing it requires the right to change the bucket's policy, because
+/// it changes which object a request names.
 pub const COMPATIBILITY: &ConfigurationKind = &ConfigurationKind {
     name: "compatibility",
     property: BucketProperty::Compatibility,
@@ -31,7 +32,8 @@ pub const COMPATIBILITY: &ConfigurationKind = &ConfigurationKind {
 pub const DROP_LEADING_SLASHES: &str = "DropLeadingSlashes";
 
 pub struct BucketCompatibility {
-    /// An S3 request for `/a` or `//a` is about the object `a`, as in MinIO. `None`: the cluster's default decides.
+    /// Whether an S3 request for `/a` or `//a` addresses the object `a`, as in MinIO. With `None`, the cluster's
+    /// default decides.
     pub drops_leading_slashes: Option<bool>,
 }
 

@@ -16,17 +16,20 @@ use crate::error::ErrorCode::{AccessForbidden, BadRequest, InvalidRequest, NoSuc
 use crate::error::S3Result;
 
 pub const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
-/// MinIO lets scripts read every header. Uploads in parts need `ETag`, also in browsers that do not know the wildcard.
+/// The CORS list of exposed headers that lets scripts read every header, as MinIO does. It names `ETag`, because
+/// multipart uploads need it even in browsers that do not know the wildcard.
 pub const ALL_EXPOSED: [&str; 2] = ["ETag", "*"];
-/// For a page that sends credentials, the wildcard exposes nothing.
+/// The headers exposed to a page that sends credentials. They are listed by name, because the wildcard exposes nothing
+/// to such a page.
 const EXPOSED_WITH_CREDENTIALS: &str =
     "ETag, Date, Accept-Ranges, Content-Range, Content-Encoding, Content-Disposition, Retry-After, x-amz-version-id, *";
 const RULES_MAX: usize = 100;
 const ID_CHARACTERS_MAX: usize = 255;
-/// These two keep the default origins within one setting of the registry.
+/// The limits on the number and length of the default CORS origins, which must fit into one setting of the registry.
 const DEFAULT_ORIGINS_MAX: usize = 100;
 const DEFAULT_ORIGIN_BYTES_MAX: usize = 255;
-/// Each header that a preflight asks for is compared with each allowed one.
+/// The most headers that a preflight may ask for. It bounds the work, because each is compared with each allowed
+/// header.
 const REQUESTED_HEADERS_MAX: usize = 100;
 
 pub const CORS: &ConfigurationKind = &ConfigurationKind {
@@ -63,7 +66,7 @@ impl BucketConfiguration for CorsRules {
 struct CorsRule {
     origins: Vec<String>,
     methods: Vec<String>,
-    /// The names are in lower case.
+    /// The request headers that the rule allows, in lower case.
     headers: Vec<String>,
     exposed: Vec<String>,
     age_s_max: Option<u64>,
@@ -75,8 +78,9 @@ pub fn applies_to(head: &Parts) -> bool {
     head.method == Method::OPTIONS || head.headers.contains_key(ORIGIN)
 }
 
-/// Extends the headers of an allowed request to pages that send credentials, as MinIO does. Browsers take no wildcard
-/// then (Fetch, "CORS protocol and credentials"). S3 itself reads no cookie, and shows none in an error.
+/// Extends the CORS headers of an allowed request to pages that send credentials, as MinIO does. Browsers accept no
+/// wildcard for such requests (Fetch, "CORS protocol and credentials"). S3 itself reads no cookie, and shows none in an
+/// error.
 pub fn allow_credentials(allowed: &mut HeaderMap, head: &Parts) {
     let origin = headers::value(&head.headers, ORIGIN).unwrap_or_default();
     headers::set(allowed, header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -85,8 +89,8 @@ pub fn allow_credentials(allowed: &mut HeaderMap, head: &Parts) {
 }
 
 impl CorsRules {
-    /// Allows these origins every method and header, as MinIO does. It allows no credentials, because a proxy in
-    /// front may admit clients by their cookies; see [`allow_credentials`].
+    /// Creates CORS rules that allow `origins` every method and header, as MinIO does. They allow no credentials,
+    /// because a proxy in front may admit clients by their cookies; see [`allow_credentials`].
     #[must_use]
     pub fn for_origins(origins: &[String]) -> Self {
         Self(vec![CorsRule {
@@ -112,13 +116,13 @@ impl CorsRules {
             .map(Self)
     }
 
-    /// The headers that the first matching rule adds to the answer. An error is the answer to a
-    /// preflight. Any other request goes on without the headers.
+    /// The headers that the first matching CORS rule adds to the answer. A preflight is answered with the error, if
+    /// there is one. Any other request then continues without the headers.
     pub fn response_headers(&self, head: &Parts) -> S3Result<HeaderMap> {
         let sent = |name: HeaderName| headers::value(&head.headers, name).filter(|value| !value.is_empty());
         let origin = sent(ORIGIN)
             .ok_or_else(|| BadRequest.because("Insufficient information. Origin request header needed."))?;
-        // AWS obeys the headers of a preflight in any request.
+        // Honours the preflight headers in any request, not only in OPTIONS, as AWS does.
         let method = sent(header::ACCESS_CONTROL_REQUEST_METHOD);
         let method = method.as_deref().unwrap_or(head.method.as_str());
         if !METHODS.contains(&method) {
@@ -223,12 +227,14 @@ impl CorsRule {
     }
 }
 
-/// An origin as browsers send it (RFC 6454 §6.2), or a pattern for one. `None`: no origin can match it.
+/// Normalises an origin, or a pattern for one, to the form that browsers send (RFC 6454 §6.2). Returns `None` if no
+/// origin can match it.
 pub fn normalized_origin(text: &str) -> Option<String> {
     let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
     let (scheme, host) = match text.split_once("://") {
         Some(both) => both,
-        // The wildcard can stand for the scheme, and sandboxed pages send `null`.
+        // Accepts two forms without a scheme: a wildcard that stands for the scheme, and `null`, which sandboxed pages
+        // send.
         None if text.starts_with('*') || text.starts_with("http*") || text == "null" => ("", text.as_str()),
         None => return None,
     };
@@ -241,7 +247,7 @@ pub fn normalized_origin(text: &str) -> Option<String> {
         .then(|| text.strip_suffix(default_port).unwrap_or(&text).to_owned())
 }
 
-/// Checks the origins that buckets without rules shall allow, and spells them as browsers do.
+/// Validates and normalises the default origins, which apply to buckets without CORS rules.
 pub fn default_origins(texts: &[String]) -> S3Result<Vec<String>> {
     if texts.len() > DEFAULT_ORIGINS_MAX {
         let message = format!("There may be {DEFAULT_ORIGINS_MAX} default origins. Join some by a wildcard.");
@@ -278,7 +284,7 @@ pub(crate) fn normalize_origins(root: &mut Element) {
     }
 }
 
-/// A warning for each origin that matches no request of a browser.
+/// Returns a warning for each allowed origin that no browser's request can match.
 pub(crate) fn unmatchable_origins(root: &mut Element) -> Vec<String> {
     let warning = |origin: &mut String| {
         let advice = match normalized_origin(origin) {

@@ -46,7 +46,8 @@ impl BucketEncryption {
             let id = by_default.take_text("KMSMasterKeyID")?.filter(|id| !id.is_empty());
             Encryption::of(by_default.take_required("SSEAlgorithm")?.trim(), id, None)
         })?;
-        // In AWS this saves requests to the key service. Holdfast makes no such requests.
+        // Accepts and ignores `BucketKeyEnabled`. In AWS it saves requests to the key service, which Holdfast does not
+        // make.
         rule.take_truth("BucketKeyEnabled")?;
         let blocked = rule.take_with("BlockedEncryptionTypes", |blocked| {
             match blocked.take_text("EncryptionType")?.as_deref() {

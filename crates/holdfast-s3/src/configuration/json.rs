@@ -6,17 +6,19 @@ use crate::encoding::headers::boolean;
 use crate::encoding::xml::{Element, malformed};
 use crate::error::S3Result;
 
-/// Where the JSON differs from the XML. A list has its own name, and the name of its elements.
+/// Describes where a configuration's JSON differs from its XML. Each list is given as its own name and the name of its
+/// elements.
 #[derive(Debug)]
 pub(crate) struct JsonForm {
-    /// In XML, the elements of these lists stand directly in the parent. `PARENT/NAME` is a list only there.
+    /// The JSON lists whose XML elements stand directly in the parent, without a wrapper. An element given as
+    /// `PARENT/NAME` forms a list only in that parent.
     pub(crate) flat_lists: &'static [(&'static str, &'static str)],
     pub(crate) wrapped_lists: &'static [(&'static str, &'static str)],
-    /// Numbers and truth values.
+    /// The elements whose JSON values are numbers or booleans instead of strings.
     pub(crate) literals: &'static [&'static str],
-    /// Elements that are objects even when they are empty.
+    /// The elements that become JSON objects even when they are empty.
     pub(crate) objects: &'static [&'static str],
-    /// The name in JSON, and the one in XML.
+    /// The elements that have different names in the two formats: first the name in JSON, then the one in XML.
     pub(crate) renamed: &'static [(&'static str, &'static str)],
 }
 
@@ -29,7 +31,8 @@ impl JsonForm {
         renamed: &[],
     };
 
-    /// AWS's web console shows only the outermost list, which is the first of the flat ones.
+    /// Converts a JSON configuration into its XML root. A bare array is read as the first of the flat lists, because
+    /// AWS's web console shows only that outermost list.
     pub(super) fn read_root(&self, root: &str, value: Value) -> S3Result<Element> {
         match self.flat_lists.first() {
             Some((list, _)) if value.is_array() => self.read(root, &Value::from_iter([(*list, value)])),
@@ -103,7 +106,8 @@ impl JsonForm {
     }
 }
 
-/// The configuration in an answer of the REST API, which `--json` prints. Any other value as it is.
+/// Extracts the configuration from a saved answer of the REST API, as `--json` prints it. Any other value is returned
+/// unchanged.
 pub(super) fn unwrapped(mut value: Value) -> Result<Value, String> {
     match value.get_mut("configuration").map(Value::take) {
         Some(configuration) => Ok(configuration),

@@ -11,7 +11,7 @@ use crate::error::ErrorCode::InvalidArgument;
 use crate::error::{S3Error, S3Result};
 use crate::model::names::ACCOUNT;
 
-/// Leaves room in a key for the longest partitioned name.
+/// The longest `TargetPrefix`. It leaves room in a key for the longest partitioned name of a log object.
 const PREFIX_BYTES_MAX: usize = 800;
 
 pub const LOGGING: &ConfigurationKind = &ConfigurationKind {
@@ -41,7 +41,7 @@ pub const LOGGING: &ConfigurationKind = &ConfigurationKind {
     },
 };
 
-/// `None`: logging is off.
+/// The access logging configuration of a bucket: its target, or `None` if logging is off.
 #[derive(Debug)]
 pub struct BucketLogging(pub Option<LogTarget>);
 
@@ -80,7 +80,8 @@ impl LogTarget {
         element.finish_without_text().map(|()| target)
     }
 
-    /// The key of a log object of the bucket `source`. All its requests must be of the same day as `event_ms`.
+    /// The key of a log object for the bucket `source`. All requests in that object must be from the same day as
+    /// `event_ms`.
     #[must_use]
     pub fn object_key(&self, (source, region): (&str, &str), event_ms: u64, delivery_ms: u64, unique: u64) -> String {
         const DAY_MS: u64 = 86_400_000;

@@ -9,7 +9,7 @@ use crate::encoding::xml;
 use crate::error::{S3Error, S3Result};
 
 impl ConfigurationKind {
-    /// Refuses a valid document for a mistake that the stored one does not have.
+    /// Refuses a valid document if it has a mistake that the stored document does not have.
     pub fn refuse_new_mistakes(&self, document: &str, stored: Option<&str>) -> S3Result<()> {
         let known = stored.map(|stored| self.mistakes(stored)).unwrap_or_default();
         let new = self
@@ -19,7 +19,7 @@ impl ConfigurationKind {
         new.map_or(Ok(()), Err)
     }
 
-    /// What in a stored document probably does not do what its author meant.
+    /// Returns warnings about the parts of a stored document that probably do not do what its author meant.
     pub fn warnings(&self, stored: &str) -> Vec<String> {
         match xml::parse(stored.as_bytes(), self.root) {
             Ok(mut root) if self.name == cors::CORS.name => cors::unmatchable_origins(&mut root),

@@ -51,26 +51,29 @@ pub type AnyConfiguration = Arc<dyn Any + Send + Sync>;
 
 #[derive(Debug)]
 pub struct ConfigurationKind {
-    /// S3's sub-resource. It also names the stored setting and the REST route.
+    /// The name of the configuration's S3 sub-resource, such as `cors`. It also names the stored setting and the REST
+    /// route.
     pub name: &'static str,
     pub property: BucketProperty,
     pub get_action: &'static str,
     pub put_action: &'static str,
     pub delete_action: &'static str,
     pub(crate) title: &'static str,
-    /// `None`: a bucket without it has an empty one.
+    /// The error code for a bucket that lacks this configuration. With `None`, such a bucket counts as having an empty
+    /// one.
     pub(crate) missing: Option<ErrorCode>,
     /// The name of the document's root element.
     pub root: &'static str,
     pub(crate) json: JsonForm,
-    /// Adds what AWS adds before it stores a document.
+    /// Completes a document before it is stored, as AWS does, for example by giving its rules ids.
     pub(crate) complete: fn(&mut Element),
-    /// Must refuse every element that it does not know.
+    /// Parses the configuration from its root element. It must refuse every element that it does not know.
     pub(crate) parser: fn(Element) -> S3Result<AnyConfiguration>,
 }
 
 impl ConfigurationKind {
-    /// The document to store for a text in S3's XML, or in the JSON of the aws cli.
+    /// Validates a configuration given in S3's XML or in the JSON of the aws cli, and returns the XML document to
+    /// store.
     pub fn document_of(&self, text: &str) -> S3Result<String> {
         let text = text.trim_start_matches('\u{FEFF}').trim();
         if text.starts_with('<') {
@@ -86,7 +89,8 @@ impl ConfigurationKind {
         })
     }
 
-    /// S3's own call stores origins as they are, because Terraform compares them with what it has sent.
+    /// Like [`Self::validate`], but first normalises CORS origins. The S3 operation stores origins unchanged instead,
+    /// because Terraform compares them with what it has sent.
     fn validate_written(&self, mut root: Element) -> S3Result<String> {
         if self.name == cors::CORS.name {
             cors::normalize_origins(&mut root);
@@ -94,7 +98,7 @@ impl ConfigurationKind {
         self.validate(root)
     }
 
-    /// Returns the document without comments and indentation.
+    /// Completes and validates a configuration, and returns the XML to store, without comments and indentation.
     pub fn validate(&self, mut root: Element) -> S3Result<String> {
         (self.complete)(&mut root);
         if !is_printable(&root) {
@@ -115,7 +119,7 @@ impl ConfigurationKind {
         (self.parser)(xml::parse(stored.as_bytes(), self.root)?)
     }
 
-    /// A stored document as the aws cli prints it.
+    /// Converts a stored XML document to the JSON that the aws cli prints.
     pub fn json_of(&self, stored: &str) -> S3Result<Value> {
         Ok(self.json.write(&xml::parse(stored.as_bytes(), self.root)?))
     }
@@ -129,7 +133,8 @@ impl ConfigurationKind {
     }
 }
 
-/// XML 1.0 cannot hold other text, so the stored document would differ from the validated one.
+/// Whether an element and its children hold only characters that XML 1.0 allows. With other characters, the stored
+/// document would differ from the validated one.
 fn is_printable(element: &Element) -> bool {
     let is_allowed = |c| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{FFFD}' | '\u{10000}'..);
     element.text.chars().all(is_allowed) && element.children.iter().all(is_printable)

@@ -18,8 +18,9 @@ use crate::model::versions::VersionName;
 
 const RULES_MAX: usize = 100;
 const ID_BYTES_MAX: usize = 255;
-/// The event queue stores a message as the value of an object header. So the message and the header's name must fit
-/// into the limit for an object's headers, which earlier releases also enforce when they read it.
+/// The longest event message. The event queue stores a message as the value of an object header, so the message and the
+/// header's name must fit into the limit for an object's headers, which earlier releases also enforce when they read
+/// it.
 const MESSAGE_BYTES_MAX: usize = OBJECT_HEADERS_BYTES_MAX - 64;
 /// The MD5 of no bytes, which AWS reports for a delete marker.
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
@@ -54,7 +55,7 @@ pub const NOTIFICATION: &ConfigurationKind = &ConfigurationKind {
     parser: |root| Ok(Arc::new(NotificationRules::parse(root)?)),
 };
 
-/// What has happened to an object, by its name in S3.
+/// The S3 name of an event on an object, such as `ObjectCreated:Put`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EventName(&'static str);
 
@@ -86,12 +87,13 @@ impl EventName {
         Self::PUT_RETENTION,
     ];
 
-    /// Events of tags, ACLs and retention concern a sibling that was written earlier.
+    /// Whether the event reports a change of tags, ACL or retention, and so concerns a sibling that was written
+    /// earlier.
     fn is_about_metadata(self) -> bool {
         [Self::PUT_TAGS, Self::DELETE_TAGS, Self::PUT_ACL, Self::PUT_RETENTION].contains(&self)
     }
 
-    /// The events that a name in a configuration stands for.
+    /// The events that a pattern in a notification rule stands for, such as `s3:ObjectCreated:*`.
     pub fn matching(pattern: &str) -> S3Result<Vec<Self>> {
         let wanted = pattern.trim().strip_prefix("s3:").unwrap_or_default();
         let fits = |name: &Self| name.0 == wanted || name.0.split(':').next() == wanted.strip_suffix(":*");
@@ -104,7 +106,7 @@ impl EventName {
 }
 
 pub fn unsupported_event(pattern: &str) -> S3Error {
-    // `mc event add` asks for reads unless it is told otherwise.
+    // Adds a hint for read events, because `mc event add` asks for them by default.
     let hint = if is_read_event(pattern) {
         " Reads have no events: with `mc event add`, give `--event put,delete`."
     } else {
@@ -123,8 +125,8 @@ fn is_read_event(pattern: &str) -> bool {
     pattern.trim().starts_with("s3:ObjectAccessed")
 }
 
-/// Removes MinIO's events of reads from the rules, and returns one of them. A rule that has no other event keeps them
-/// and is refused later, because it would never send anything.
+/// Removes MinIO's read events from the notification rules, and returns one of the removed names. A rule that has no
+/// other event keeps them and is refused later, because it would never send anything.
 pub(crate) fn take_read_events(root: &mut Element) -> Option<String> {
     let is_read = |part: &Element| part.name == "Event" && is_read_event(&part.text);
     let mut taken = None;
@@ -139,8 +141,9 @@ pub(crate) fn take_read_events(root: &mut Element) -> Option<String> {
     taken
 }
 
-/// Removes each rule of mc's that repeats an earlier one. mc appends its rule to the stored ones without looking, and
-/// relies on the server. MinIO refuses the repeat, but that would fail scripts that Holdfast has accepted.
+/// Removes each notification rule from mc that repeats an earlier one. mc appends its rule to the stored ones without
+/// checking for duplicates, and relies on the server. MinIO refuses the duplicate, but that would fail scripts that
+/// Holdfast has accepted.
 pub(crate) fn drop_repeated_rules(root: &mut Element) {
     root.name_children("Id");
     let mut kept: Vec<NotificationRule> = Vec::new();
@@ -150,7 +153,8 @@ pub(crate) fn drop_repeated_rules(root: &mut Element) {
         };
         let is_original = |earlier: &NotificationRule| earlier.has_minio_arn && earlier.has_effect_of(&rule);
         let is_repeat = rule.is_from_mc() && kept.iter().any(is_original);
-        // The limit bounds the comparisons. More rules than this are refused later.
+        // Remembers at most `RULES_MAX` rules, which bounds the comparisons. A document with more rules is refused
+        // later.
         if !is_repeat && kept.len() < RULES_MAX {
             kept.push(rule);
         }
@@ -166,7 +170,7 @@ impl BucketConfiguration for NotificationRules {
 
 pub struct NotificationRule {
     pub webhook: String,
-    /// Its target is `arn:minio:sqs::NAME:webhook`.
+    /// Whether the rule names its target in MinIO's form, `arn:minio:sqs::NAME:webhook`.
     pub has_minio_arn: bool,
     id: String,
     events: Vec<EventName>,
@@ -203,8 +207,9 @@ impl NotificationRules {
         Ok(Self(rules))
     }
 
-    /// The rules that want this event. Identical rules count once, and so do all of mc's for one webhook, as in MinIO.
-    /// Other rules each send their own event, because a receiver may tell them apart by their ids.
+    /// The notification rules that match an event. Identical rules count once, and so do all of mc's rules for one
+    /// webhook, as in MinIO. Other rules each send their own event, because a receiver may distinguish them by their
+    /// ids.
     pub fn matching(&self, name: EventName, key: &str) -> Vec<&NotificationRule> {
         let mut matching: Vec<&NotificationRule> = Vec::new();
         for rule in self.0.iter().filter(|rule| rule.applies_to(name, key)) {
@@ -256,25 +261,27 @@ impl NotificationRule {
         })
     }
 
-    /// Whether it has MinIO's ARN and came without an id, as the rules of `mc event add` do.
+    /// Whether the rule has MinIO's ARN and came without an id, as the rules of `mc event add` do.
     fn is_from_mc(&self) -> bool {
         let number = self.id.strip_prefix("rule-");
         self.has_minio_arn && number.is_some_and(|number| number.parse::<u64>().is_ok())
     }
 
-    /// Ids do not count: a rule without one gets a new id each time that it is put.
+    /// Whether two rules send the same events to the same webhook. Ids are ignored, because a rule without one gets a
+    /// new id each time that it is put.
     fn has_effect_of(&self, other: &Self) -> bool {
         (&self.webhook, &self.events) == (&other.webhook, &other.events)
             && (&self.prefix, &self.suffix) == (&other.prefix, &other.suffix)
     }
 
-    /// AWS compares with the key as the message encodes it, and MinIO with the key itself. Both fit here.
+    /// Whether the rule matches an event on `key`. AWS compares the filter with the URL-encoded key, and MinIO with the
+    /// plain key, so either form matches.
     fn applies_to(&self, name: EventName, key: &str) -> bool {
         let fits = |key: &str| key.starts_with(&self.prefix) && key.ends_with(&self.suffix);
         self.events.contains(&name) && (fits(key) || fits(&encoded(key)))
     }
 
-    /// The JSON of AWS's "Event message structure", or MinIO's variant of it.
+    /// Builds the JSON message for an event, in AWS's "Event message structure" or MinIO's variant of it.
     pub fn message(&self, event: &ObjectEvent<'_>) -> String {
         let message = self.message_with(event, event.has_minio_form);
         if message.len() > MESSAGE_BYTES_MAX {
@@ -297,8 +304,8 @@ impl NotificationRule {
         if let Some(version) = event.version {
             object["versionId"] = version.to_string().into();
         }
-        // The sequence belongs to the write of the sibling, so it cannot order later changes of the
-        // tags.
+        // Omits the sequencer for metadata events: it belongs to the write of the sibling, so it cannot order later
+        // changes of the tags.
         if !event.name.is_about_metadata() {
             object["sequencer"] = format!("{:016X}", event.sequence).into();
             if let Some(content) = event.content {
@@ -332,10 +339,10 @@ impl NotificationRule {
     }
 }
 
-/// The bucket that a message of this or an earlier release names. Empty if there is none.
+/// Extracts the bucket's name from an event message of this or an earlier release. Empty if there is none.
 ///
-/// Whole queues are scanned, so the JSON is not parsed. No key can forge the text that is searched,
-/// because quotes within strings are escaped.
+/// It searches the text instead of parsing the JSON, because whole queues are scanned. No key can forge the text that
+/// is searched, because quotes within strings are escaped.
 pub fn bucket_of_message(message: &str) -> &str {
     let after = message
         .split_once(r#""arn":"arn:aws:s3:::"#)
@@ -346,7 +353,7 @@ pub fn bucket_of_message(message: &str) -> &str {
 pub struct ObjectEvent<'a> {
     pub name: EventName,
     pub has_minio_form: bool,
-    /// Unique, and the same in every delivery of this event.
+    /// The event's unique id, which is the same in every delivery of the event.
     pub id: &'a str,
     /// The request id of the write. The events of one `DeleteObjects` share it.
     pub request_id: &'a str,
@@ -357,11 +364,11 @@ pub struct ObjectEvent<'a> {
     pub bucket: &'a str,
     pub owner: &'a str,
     pub key: &'a str,
-    /// `None` in a bucket without versions.
+    /// The id of the affected version, or `None` in a bucket without versions.
     pub version: Option<&'a VersionName>,
-    /// `None` for a deletion.
+    /// The object's size, ETag and headers, or `None` for a deletion.
     pub content: Option<EventContent<'a>>,
-    /// Orders the writes of one key.
+    /// The event's sequencer, which orders the writes of one key.
     pub sequence: u64,
 }
 
@@ -370,12 +377,13 @@ pub struct ObjectEvent<'a> {
 pub struct EventContent<'a> {
     pub size: u64,
     pub etag: &'a str,
-    /// The stored headers. A message shows only those that a client has sent to describe the object.
+    /// The object's stored headers. An event message shows only those that a client has sent to describe the object.
     pub headers: &'a [(String, String)],
 }
 
 impl EventContent<'_> {
-    /// MinIO counts the standard headers among `userMetadata`, and always names a content type.
+    /// Adds `contentType` and `userMetadata` to an event's object, as MinIO does. MinIO counts the standard headers
+    /// among `userMetadata`, and always names a content type.
     fn add_metadata(self, object: &mut Value) {
         let content_type = object_headers::get(self.headers, "content-type").unwrap_or(CONTENT_TYPE_DEFAULT);
         let mut metadata = json!({ "content-type": content_type });
@@ -391,7 +399,7 @@ fn encoded(key: &str) -> String {
     encode_path(key).replace("%20", "+")
 }
 
-/// Prefix and suffix.
+/// Parses the key filter of a notification rule into its prefix and its suffix.
 fn key_filter(filter: &mut Element) -> S3Result<[Option<String>; 2]> {
     let mut found = [None, None];
     for mut rule in filter.take_all("FilterRule") {

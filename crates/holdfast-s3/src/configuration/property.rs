@@ -6,7 +6,7 @@
 /// A setting of a bucket, or several that are read and written together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BucketProperty {
-    /// The number of copies, and the quorums.
+    /// A bucket's number of copies, and its read and write quorums.
     Copies,
     Erasure,
     /// Whether the bucket is strict, keeps siblings, and has a sloppy quorum.
@@ -34,7 +34,7 @@ pub enum BucketProperty {
 }
 
 impl BucketProperty {
-    /// An import reads and reports the properties in this order.
+    /// All bucket properties, in the order in which an import reads and reports them.
     pub const ALL: [Self; 21] = [
         Self::Copies,
         Self::Erasure,

@@ -9,7 +9,7 @@ use crate::encoding::headers;
 use crate::error::ErrorCode::{InvalidArgument, QuotaExceeded};
 use crate::error::S3Result;
 
-/// Only operators may change it, whatever else policies allow.
+/// The quota configuration of a bucket. Only operators may change it, whatever else policies allow.
 pub const QUOTA: &ConfigurationKind = &ConfigurationKind {
     name: "quota",
     property: BucketProperty::Quota,
@@ -49,7 +49,7 @@ impl BucketConfiguration for Quota {
     const KIND: &'static ConfigurationKind = QUOTA;
 }
 
-/// What a bucket holds, or what a write adds to it.
+/// The bytes and objects that a bucket holds, or that a write adds to it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Usage {
     pub bytes: u64,
@@ -80,8 +80,9 @@ impl Quota {
         self.bytes.is_some() || self.objects.is_some()
     }
 
-    /// A write that adds nothing passes even if the quota is exceeded. `whose` begins the message,
-    /// which does not reveal the usage: a client that may write need not have the right to list.
+    /// Refuses a write that would exceed the quota. A write that adds nothing passes even if the quota is exceeded.
+    /// `whose` begins the error message, which does not reveal the usage: a client that may write need not have the
+    /// right to list.
     pub fn check(&self, whose: &str, used: Usage, added: Usage) -> S3Result<()> {
         for (unit, limit, used, added) in [
             ("bytes", self.bytes, used.bytes, added.bytes),
@@ -98,7 +99,7 @@ impl Quota {
     }
 }
 
-/// The size that a new upload announces, if it does.
+/// The object size that a new upload announces in [`SIZE_HEADER`], if any.
 pub fn announced_size(request: &HeaderMap) -> S3Result<Option<u64>> {
     let size = headers::value(request, SIZE_HEADER).map(|text| text.parse());
     size.transpose()

@@ -13,7 +13,7 @@ use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::{InvalidRequest, NotImplemented, ReplicationConfigurationNotFoundError};
 use crate::error::{S3Error, S3Result};
 
-/// Only operators may change it, whatever else policies allow.
+/// The replication configuration of a bucket. Only operators may change it, whatever else policies allow.
 pub const REPLICATION: &ConfigurationKind = &ConfigurationKind {
     name: "replication",
     property: BucketProperty::Replication,
@@ -42,7 +42,7 @@ pub const STATUS_HEADER: &str = "x-amz-replication-status";
 
 const ID_CHARACTERS_MAX: usize = 255;
 
-/// Elements of S3 that Holdfast refuses wherever they stand, each with the reason.
+/// The XML elements of S3's replication rules that Holdfast refuses at any depth, each with the reason.
 const REFUSED: [(&str, &str); 9] = [
     ("Tag", "rules select by prefix only"),
     ("Not", "rules select by prefix only"),
@@ -60,7 +60,7 @@ const REFUSED: [(&str, &str); 9] = [
 
 #[derive(Debug)]
 pub struct ReplicationRules {
-    /// The name of the remote. It need not exist.
+    /// The name of the remote to replicate to. The remote need not exist.
     pub remote: String,
     pub target_bucket: String,
     /// The enabled rules, highest priority first.
@@ -70,7 +70,7 @@ pub struct ReplicationRules {
 #[derive(Debug)]
 pub struct ReplicationRule {
     pub prefix: String,
-    /// In a bucket without versioning, a deletion counts as a delete marker.
+    /// Whether delete markers are replicated. In a bucket without versioning, a deletion counts as a delete marker.
     pub sends_markers: bool,
     /// Whether the removal of a version by its id is repeated at the target.
     pub sends_removals: bool,
@@ -85,7 +85,7 @@ impl BucketConfiguration for ReplicationRules {
 }
 
 impl ReplicationRules {
-    /// The rule that decides about this key. `None`: the key is not replicated.
+    /// The replication rule of highest priority that matches `key`, or `None` if the key is not replicated.
     #[must_use]
     pub fn rule_for(&self, key: &str) -> Option<&ReplicationRule> {
         self.rules.iter().find(|rule| key.starts_with(&rule.prefix))
@@ -117,7 +117,8 @@ impl ReplicationRules {
             return Err(NotImplemented.because("All rules must have the same destination; nothing was changed."));
         }
         rules.retain(|rule| rule.is_enabled);
-        // After this sort, a prefix stands directly before the first prefix of its priority that begins with it.
+        // Sorts by priority and then by prefix, so that any overlap of prefixes within one priority shows between two
+        // neighbours.
         rules.sort_by_cached_key(|rule| (Reverse(rule.priority), rule.prefix.clone()));
         let overlaps = |pair: &[ReplicationRule]| {
             pair[0].priority == pair[1].priority && pair[1].prefix.starts_with(&pair[0].prefix)
@@ -134,7 +135,7 @@ impl ReplicationRules {
 }
 
 fn refuse_unsupported(parent: &Element) -> S3Result<()> {
-    // MinIO's clients send elements that they do not use as empty ones.
+    // Ignores empty elements, because MinIO's clients send the elements that they do not use as empty ones.
     for child in parent.children.iter().filter(|child| !child.is_empty()) {
         if let Some((name, reason)) = REFUSED.iter().find(|(name, _)| *name == child.name) {
             return Err(NotImplemented.because(format!(
@@ -146,7 +147,7 @@ fn refuse_unsupported(parent: &Element) -> S3Result<()> {
     Ok(())
 }
 
-/// Returns the remote and the bucket there.
+/// Parses a rule's `Destination` into the name of the remote and the name of the bucket there.
 fn target(destination: &mut Element, role: &str) -> S3Result<(String, String)> {
     let class = destination.take_text("StorageClass")?.unwrap_or_default();
     if !matches!(class.trim(), "" | "STANDARD") {
@@ -159,7 +160,8 @@ fn target(destination: &mut Element, role: &str) -> S3Result<(String, String)> {
         ["arn", _, "s3", "", "", bucket] | [bucket] => (role.rsplit(['/', ':']).next().unwrap_or_default(), bucket),
         _ => ("", ""),
     };
-    // Other stores allow more names than Holdfast does, but the name must stay one segment of a path.
+    // Accepts more names for the target bucket than Holdfast does for its own, as other stores do. The name must only
+    // stay one segment of a path.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !(3..=255).contains(&bucket.len()) || !bucket.bytes().all(is_plain) {
         let problem = "must be the name of a bucket, or arn:aws:s3:::NAME";
@@ -181,7 +183,8 @@ fn rule(mut element: Element) -> S3Result<ReplicationRule> {
     let sends_markers = switch("DeleteMarkerReplication")?;
     let sends_removals = switch("DeleteReplication")?.unwrap_or(false);
     let sends_existing = switch("ExistingObjectReplication")?.unwrap_or(true);
-    // Either value holds by itself, because clients cannot modify a replica.
+    // Accepts and ignores `ReplicaModifications`. Its value makes no difference, because clients cannot modify a
+    // replica.
     element.take_with("SourceSelectionCriteria", |criteria| {
         criteria.take_with("ReplicaModifications", status)
     })?;
@@ -205,7 +208,7 @@ fn rule(mut element: Element) -> S3Result<ReplicationRule> {
     })
 }
 
-/// Returns the prefix.
+/// Parses the `Filter` of a replication rule, and returns its prefix.
 fn filter(element: &mut Element) -> S3Result<String> {
     element.children.retain(|child| match child.name.as_str() {
         "Prefix" | "Tag" | "And" => !child.text.is_empty() || !child.children.is_empty(),

@@ -27,7 +27,7 @@ pub const BUCKET_TAGS: &ConfigurationKind = &ConfigurationKind {
     parser: |root| Ok(Arc::new(Tags::of_root(root, OF_BUCKET_MAX)?)),
 };
 
-/// The document to store for the element `Tags` of CreateBucket.
+/// Converts the element `Tags` of CreateBucket into the tagging document to store, or `None` if it has no tag.
 pub(crate) fn document_of_new_bucket(parent: &mut Element) -> S3Result<Option<String>> {
     let tags = Tags::take(parent, OF_BUCKET_MAX)?;
     let document = XmlWriter::document("Tagging", |xml| tags.write(xml));
@@ -36,7 +36,7 @@ pub(crate) fn document_of_new_bucket(parent: &mut Element) -> S3Result<Option<St
         .transpose()
 }
 
-/// Whether a stored document of a bucket has a tag.
+/// Whether a bucket's stored tagging document has at least one tag.
 pub(crate) fn has_tags(stored: &str) -> bool {
     stored.contains("<Tag>")
 }

@@ -32,7 +32,7 @@ pub const WEBSITE: &ConfigurationKind = &ConfigurationKind {
     parser: |root| Ok(Arc::new(website(root)?)),
 };
 
-/// `RedirectAllRequestsTo` is held as one rule without a condition.
+/// The parsed website configuration of a bucket. `RedirectAllRequestsTo` is held as one rule without a condition.
 #[derive(Default)]
 pub struct Website {
     pub(crate) index: String,
@@ -47,7 +47,7 @@ impl BucketConfiguration for Website {
 #[derive(Default)]
 pub(crate) struct RoutingRule {
     pub(crate) prefix: String,
-    /// `None`: the rule applies before the object is read.
+    /// The error status on which the redirect applies. With `None`, the rule applies before the object is read.
     pub(crate) error: Option<StatusCode>,
     pub(crate) protocol: Option<String>,
     pub(crate) host: Option<String>,
@@ -140,7 +140,7 @@ fn destination(element: &mut Element) -> S3Result<RoutingRule> {
     if !matches!(protocol.as_deref(), None | Some("http" | "https")) {
         return Err(InvalidRequest.because("Invalid protocol, protocol can be http or https."));
     }
-    // A path may follow the host.
+    // Validates only the part of `HostName` before the first slash, because a path may follow the host.
     let is_host = |text: &str| {
         !text.contains("://")
             && text

@@ -8,7 +8,8 @@ use http::header::{AsHeaderName, HeaderMap, HeaderValue, IntoHeaderName};
 /// that are not UTF-8 become U+FFFD.
 pub fn value(headers: &HeaderMap, name: impl AsHeaderName) -> Option<Cow<'_, str>> {
     let lines = headers.get_all(name).into_iter();
-    // The strict check is several times faster, and nearly always passes.
+    // Tries the strict UTF-8 check first, because it is several times faster than the lossy conversion, and nearly
+    // always passes.
     let lines = lines.map(|line| {
         str::from_utf8(line.as_bytes()).map_or_else(|_| String::from_utf8_lossy(line.as_bytes()), Cow::Borrowed)
     });
@@ -22,13 +23,13 @@ pub fn set(headers: &mut HeaderMap, name: impl IntoHeaderName, value: impl Into<
     }
 }
 
-/// A decimal number without sign or spaces.
+/// Parses a decimal number without sign or spaces.
 #[must_use]
 pub fn number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| !text.starts_with('+'))
 }
 
-/// A truth value as XML Schema writes it, or as Python does.
+/// Parses a boolean as XML Schema writes it (`true`, `1`), or as Python does (`True`).
 pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "1" => Some(true),

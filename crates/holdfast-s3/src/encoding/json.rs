@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Deserializer, Value};
 
-/// The value of a text, or why it has none.
+/// Parses JSON text, and refuses duplicate member names. The error explains the mistake to a person.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let value = serde_json::from_str(text).map_err(|error| {
         if text.trim().is_empty() {
@@ -18,7 +18,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
     check_names(text).map(|()| value)
 }
 
-/// Whether the object has a member of this name, not counting nested ones. `None` if the text is not JSON.
+/// Whether the JSON object has a member `name`, not counting nested ones. `None` if the text is not JSON.
 pub fn has_member(object: &str, name: &str) -> Option<bool> {
     Some(serde_json::from_str::<Value>(object).ok()?.get(name).is_some())
 }

@@ -1,4 +1,4 @@
-//! The forms in which S3 writes values as text. Nothing here knows what a value means.
+//! The forms in which S3 writes values as text. These modules do not interpret the values.
 
 pub mod binary;
 pub mod headers;

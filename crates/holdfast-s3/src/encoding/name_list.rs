@@ -1,7 +1,7 @@
-//! Lists of headers or parameters in our source code: names with spaces between them. `name*` is a
+//! A compact notation for lists of headers or parameters in our source code: names separated by spaces. `name*` is a
 //! prefix, and `name=value` matches one value only.
 
-/// Whether a list has this name with this value.
+/// Whether a header or parameter `name` with `value` matches an item of the space-separated `list`.
 pub(crate) fn lists(list: &str, name: &str, value: &str) -> bool {
     list.split_ascii_whitespace()
         .any(|item| match (item.strip_suffix('*'), item.strip_prefix(name)) {

@@ -1,4 +1,4 @@
-//! The ways in which S3 writes a point in time. The present time is always an argument.
+//! The formats in which S3 writes a point in time. No function here reads the clock.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -9,7 +9,7 @@ fn timestamp(unix_ms: u64) -> Timestamp {
     Timestamp::from_millisecond(unix_ms.try_into().unwrap_or(i64::MAX)).unwrap_or(Timestamp::MAX)
 }
 
-/// `2026-01-02T03:04:05.678Z`, as in XML.
+/// Formats a time for S3's XML, as in `2026-01-02T03:04:05.678Z`.
 #[must_use]
 pub fn iso_date(unix_ms: u64) -> String {
     let mut text = String::new();
@@ -24,7 +24,7 @@ pub(crate) fn push_iso_date(unix_ms: u64, out: &mut String) {
         .expect("a string takes any text");
 }
 
-/// `2026-01-02T03:04:05.678901Z`, as in the audit log.
+/// Formats a time for the audit log, as in `2026-01-02T03:04:05.678901Z`.
 #[must_use]
 pub fn iso_date_us(unix_us: u64) -> String {
     const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(6));
@@ -32,12 +32,12 @@ pub fn iso_date_us(unix_us: u64) -> String {
     PRINTER.timestamp_to_string(&time.unwrap_or(Timestamp::MAX))
 }
 
-/// `02/Jan/2026:03:04:05 +0000`, as in server access logs.
+/// Formats a time for server access logs, as in `02/Jan/2026:03:04:05 +0000`.
 pub(crate) fn log_date(unix_ms: u64) -> String {
     timestamp(unix_ms).strftime("%d/%b/%Y:%H:%M:%S +0000").to_string()
 }
 
-/// `20260102T030405Z`, as in signatures.
+/// Formats a time for signatures, as in `20260102T030405Z`.
 #[must_use]
 pub fn amz_date(unix_s: u64) -> String {
     timestamp(unix_s.saturating_mul(1000))
@@ -45,22 +45,23 @@ pub fn amz_date(unix_s: u64) -> String {
         .to_string()
 }
 
-/// `Fri, 02 Jan 2026 03:04:05 GMT`, as in headers.
+/// Formats a time for HTTP headers, as in `Fri, 02 Jan 2026 03:04:05 GMT`.
 #[must_use]
 pub fn http_date(unix_ms: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(timestamp(unix_ms).as_second().unsigned_abs()))
 }
 
-/// Unix seconds of a time in ISO 8601, with or without separators.
+/// Parses a time in ISO 8601, with or without separators, into Unix seconds.
 #[must_use]
 pub fn parse_iso_date(text: &str) -> Option<u64> {
     parse_iso_date_ms(text).map(|unix_ms| unix_ms / 1000)
 }
 
-/// The same in Unix milliseconds.
+/// Parses a time in ISO 8601, with or without separators, into Unix milliseconds.
 #[must_use]
 pub fn parse_iso_date_ms(text: &str) -> Option<u64> {
-    // People write 9999-12-31 for "never", but a `Timestamp` ends 26 hours before the end of that year.
+    // Clamps a late date in 9999 to `Timestamp::MAX`: people write 9999-12-31 for "never", but a `Timestamp` ends 26
+    // hours before the end of that year.
     let last = || {
         format!("9998{}", text.strip_prefix("9999")?)
             .parse()

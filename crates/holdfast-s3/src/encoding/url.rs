@@ -8,11 +8,11 @@ use crate::encoding::binary::from_hex;
 use crate::error::ErrorCode::InvalidURI;
 use crate::error::S3Result;
 
-/// Everything but the unreserved characters of RFC 3986.
+/// The characters to percent-encode in a URL component: all but the unreserved characters of RFC 3986.
 const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const PATH: &AsciiSet = &COMPONENT.remove(b'/');
 const LISTED: &AsciiSet = &PATH.remove(b'*');
-/// Far more than any operation has. It bounds the searches among them.
+/// The most query parameters in a URL, far more than any operation has. It bounds the linear searches among them.
 const PARAMETERS_MAX: usize = 256;
 
 pub fn encode_component(text: &str) -> Cow<'_, str> {
@@ -23,13 +23,13 @@ pub(crate) fn encode_path(text: &str) -> Cow<'_, str> {
     utf8_percent_encode(text, PATH).into()
 }
 
-/// A key or prefix for `encoding-type=url`.
+/// Percent-encodes a key or prefix for a listing with `encoding-type=url`.
 pub(crate) fn encode_listed(text: &str) -> Cow<'_, str> {
     utf8_percent_encode(text, LISTED).into()
 }
 
-/// A key for a link. Browsers resolve `.` and `..` between slashes, so a key with such a segment
-/// gets its slashes encoded.
+/// Percent-encodes a key for a link. Browsers resolve `.` and `..` between slashes, so a key with such a segment gets
+/// its slashes encoded.
 pub(crate) fn encode_key(key: &str) -> Cow<'_, str> {
     if key.split('/').any(|segment| matches!(segment, "." | "..")) {
         encode_component(key)
@@ -38,7 +38,8 @@ pub(crate) fn encode_key(key: &str) -> Cow<'_, str> {
     }
 }
 
-/// A URL as a person wrote it. Its escapes, its query and its fragment stay what they are.
+/// Percent-encodes the spaces, control characters and non-ASCII text in a URL that a person wrote. Its escapes, its
+/// query and its fragment keep their meaning.
 pub(crate) fn encode_location(url: &str) -> Cow<'_, str> {
     const LOCATION: &AsciiSet = &CONTROLS.add(b' ');
     utf8_percent_encode(url, LOCATION).into()
@@ -62,7 +63,7 @@ pub fn decode(text: &str) -> S3Result<Cow<'_, str>> {
 pub struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
-    /// Decodes as the URL Standard §5.1 does: `+` is a space.
+    /// Parses a query string as the URL Standard §5.1 does, so `+` is a space.
     pub fn parse(query: Option<&str>) -> S3Result<Self> {
         let decoded = |text: &str| {
             percent_decode_str(&text.replace('+', " "))
@@ -89,7 +90,7 @@ impl Parameters {
         self.iter().find(|(known, _)| *known == name).map(|(_, value)| value)
     }
 
-    /// The value, or the empty text.
+    /// The value of the parameter `name`, or an empty string if it is absent.
     pub(crate) fn text(&self, name: &str) -> String {
         self.get(name).unwrap_or_default().to_owned()
     }

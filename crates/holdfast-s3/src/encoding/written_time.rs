@@ -9,14 +9,14 @@ use jiff::tz::Offset;
 
 use super::time::{parse_http_date, parse_iso_date_ms};
 
-/// A point in time, and how exactly it was written.
+/// A point in time that a person has written, with how precisely it was written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WrittenTime {
-    /// A time without a zone is read as UTC.
+    /// The parsed time. A time without a zone is read as UTC.
     pub time: Timestamp,
-    /// It names UTC or an offset.
+    /// Whether the text names UTC or an offset.
     pub has_zone: bool,
-    /// It has seconds, and no fraction.
+    /// Whether the text has seconds, but no fraction of a second.
     is_whole_second: bool,
 }
 
@@ -30,20 +30,21 @@ impl WrittenTime {
             .or_else(|| Self::with_month_name(text))
     }
 
-    /// The same for files and requests, whose author's zone is unknown.
+    /// Like [`Self::parse`], but requires a time zone. For files and requests, whose author's zone is unknown.
     #[must_use]
     pub fn parse_with_zone(text: &str) -> Option<Self> {
         Self::parse(text).filter(|written| written.has_zone)
     }
 
-    /// In Unix milliseconds. An earlier time counts as 0.
+    /// The time in Unix milliseconds. A time before 1970 counts as 0.
     #[must_use]
     pub fn unix_ms(self) -> u64 {
         self.time.as_millisecond().max(0).unsigned_abs()
     }
 
-    /// For a view of the past. Listings and headers cut times to seconds, and a time that was copied from there must
-    /// include the version that it came from.
+    /// The time in Unix milliseconds, extended to the end of its second if it was written in whole seconds. Listings
+    /// and headers cut times to seconds, and a view of the past at a time copied from there must include the version
+    /// that it came from.
     #[must_use]
     pub fn last_unix_ms(self) -> u64 {
         self.unix_ms() + if self.is_whole_second { 999 } else { 0 }
@@ -56,7 +57,8 @@ impl WrittenTime {
                 .or_else(|| parse_iso_date_ms(text).map(|_| Timestamp::MAX))
         };
         let zoned = with_offset(text);
-        // Digits alone are more likely a number, and Jiff would ignore a zone in brackets.
+        // Accepts a time without a zone only if it begins with `YYYY-` and has no brackets: digits alone are more
+        // likely a number, and Jiff would ignore a zone in brackets.
         let is_civil = text.find('-') == Some(4) && !text.contains('[');
         let civil = || text.parse::<DateTime>().ok().filter(|_| is_civil);
         let clock = text.split_once(['T', 't', ' ']).map_or("", |(_, clock)| clock);
@@ -70,7 +72,7 @@ impl WrittenTime {
 
     fn with_month_name(text: &str) -> Option<Self> {
         let last = text.rsplit(' ').next()?;
-        // The parser of mail dates takes an unknown name of a zone for UTC.
+        // Refuses zone names other than UTC, because the parser of mail dates would read an unknown name as UTC.
         if !is_utc(last) && !last.ends_with(|c: char| c.is_ascii_digit()) {
             return None;
         }
@@ -90,7 +92,7 @@ fn is_utc(word: &str) -> bool {
     ["UTC", "GMT", "Z"].iter().any(|name| name.eq_ignore_ascii_case(word))
 }
 
-/// Makes ISO 8601 of a date that begins with its year, such as `2026/3/1 9:30 +0100`.
+/// Rewrites a date that begins with its year, such as `2026/3/1 9:30 +0100`, into ISO 8601.
 fn tidied(text: &str) -> Option<String> {
     let (date, rest) = text.split_at(text.find(|c| !matches!(c, '0'..='9' | '-' | '/')).unwrap_or(text.len()));
     let [year, month, day] = date.split(['-', '/']).collect::<Vec<_>>()[..] else {
@@ -105,7 +107,7 @@ fn tidied(text: &str) -> Option<String> {
         [] => "",
         [name] if is_utc(name) => "Z",
         [offset] if offset.starts_with(['+', '-']) => offset,
-        // Go prints the name of the zone after its offset.
+        // Ignores a zone name after the offset, as Go prints it.
         [offset, name] if offset.starts_with(['+', '-']) && name.len() > "PM".len() => offset,
         _ => return None,
     };

@@ -21,11 +21,11 @@ pub use parts::{FileDecoder, FormReader};
 const FILENAME: &str = "${filename}";
 const FIELD_BYTES_MAX: usize = 64 * 1024;
 
-/// The fields before the file, by their names in lower case.
+/// The fields of a browser form that precede its file, by their names in lower case.
 #[derive(PartialEq, Eq, Debug)]
 pub struct FormFields(BTreeMap<String, String>);
 
-/// How a form wants to be answered once its file is stored.
+/// The response that a browser form asks for once its file is stored.
 #[derive(PartialEq, Eq, Debug)]
 pub enum FormSuccess {
     Redirect(String),
@@ -33,13 +33,14 @@ pub enum FormSuccess {
 }
 
 impl FormFields {
-    /// Puts the name of the file, without directories, in the place of each `${filename}`.
+    /// Collects a form's fields, and replaces each `${filename}` with the uploaded file's name, without directories.
     fn new(sent: Vec<(String, String)>, path: &str) -> S3Result<Self> {
         let filename = path.rsplit(['/', '\\']).next().unwrap_or_default();
         let mut fields = BTreeMap::new();
         let mut bytes = 0;
         for (name, value) in sent {
-            // Counted first, or else a small form that names its file often could fill the memory.
+            // Checks the expanded size before replacing, because a small form with many `${filename}` could otherwise
+            // fill the memory.
             let grown = value.len() + value.matches(FILENAME).count() * filename.len();
             bytes += grown;
             if grown > FIELD_BYTES_MAX || bytes > FORM_FIELDS_BYTES_MAX {
@@ -64,7 +65,7 @@ impl FormFields {
         Ok(Self(fields))
     }
 
-    /// The size of all names and values. With `${filename}` that can be far more than was sent.
+    /// The size of all field names and values. After `${filename}` is expanded, that can be far more than was sent.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.iter().map(|(name, value)| name.len() + value.len()).sum()
@@ -115,12 +116,13 @@ impl FormFields {
         }
     }
 
-    /// S3 ignores a redirect that is no URL, and a status other than 200 and 201.
+    /// The response that the form asks for on success. As in S3, a redirect that is not a URL is ignored, and so is a
+    /// status other than 200 and 201.
     pub(crate) fn success(&self) -> FormSuccess {
         let urls = ["success_action_redirect", "redirect"]
             .into_iter()
             .filter_map(|name| self.get(name));
-        // A filename may have put spaces and letters outside ASCII into the URL.
+        // Percent-encodes the redirect URL, because `${filename}` may have put spaces and non-ASCII letters into it.
         const UNSAFE: &percent_encoding::AsciiSet = &percent_encoding::CONTROLS
             .add(b' ')
             .add(b'"')

@@ -1,7 +1,7 @@
-//! Cuts a `multipart/form-data` body (RFC 7578) into its fields and its file, while it arrives.
+//! Splits a `multipart/form-data` body (RFC 7578) into its fields and its file, while it arrives.
 //!
-//! The fields come before anybody is authenticated. So they are bounded, and no byte is searched
-//! again when more arrive.
+//! The fields arrive before the client is authenticated. So their size is bounded, and no byte is searched again when
+//! more arrive.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -17,25 +17,26 @@ use crate::limits::FORM_FIELDS_BYTES_MAX;
 use crate::request::S3Head;
 
 const FIELDS_MAX: usize = 1_000;
-/// RFC 2046 allows 70 characters. Some clients take more.
+/// The longest multipart boundary. RFC 2046 allows 70 characters, but some clients use more.
 const BOUNDARY_BYTES_MAX: usize = 200;
 
-/// What has arrived of a form and was not taken yet.
+/// Buffers the received bytes of a form that were not consumed yet, and searches them for delimiters.
 struct Scanner {
-    /// A line break, `--` and the boundary.
+    /// Finds the delimiter between parts: a line break, `--` and the boundary.
     delimiter: Finder<'static>,
     buffer: BytesMut,
-    /// What is searched for does not begin before this place.
+    /// The offset in the buffer at which the search resumes. No match begins before it.
     searched: usize,
 }
 
 impl Scanner {
-    /// Takes all up to the next delimiter, and drops that.
+    /// Returns the bytes before the next delimiter and skips the delimiter, or returns `None` if none has arrived yet.
     fn until_delimiter(&mut self) -> Option<BytesMut> {
         let length = self.delimiter.needle().len();
         while let Some(at) = self.delimiter.find(&self.buffer[self.searched..]) {
             self.searched += at;
-            // A line that only begins like the delimiter is data. Spaces may pad one (RFC 2046).
+            // Checks the two bytes after the boundary, because a line that only begins like the delimiter is data.
+            // Spaces may pad a delimiter (RFC 2046).
             if matches!(
                 self.buffer[self.searched + length..].first_chunk()?,
                 b"--" | b"\r\n" | [b' ' | b'\t', _]
@@ -54,7 +55,7 @@ impl Scanner {
         found.map(|_| self.take(4))
     }
 
-    /// Takes what was searched, and drops so many bytes after it.
+    /// Removes and returns the buffered bytes that were already searched, and discards the `dropped` bytes after them.
     fn take(&mut self, dropped: usize) -> BytesMut {
         let taken = self.buffer.split_to(std::mem::take(&mut self.searched));
         self.buffer.advance(dropped);
@@ -86,7 +87,7 @@ impl FormReader {
         let boundary = boundary.ok_or_else(|| malformed("Content-Type names no boundary"))?;
         let scanner = Scanner {
             delimiter: Finder::new(&format!("\r\n--{boundary}")).into_owned(),
-            // The first delimiter has no line break of its own.
+            // Starts the buffer with a line break, because the form's first delimiter has none of its own.
             buffer: BytesMut::from("\r\n"),
             searched: 0,
         };
@@ -98,8 +99,8 @@ impl FormReader {
         })
     }
 
-    /// Takes the next bytes from the client; `None` at the end of the body. Returns the fields once
-    /// the file begins.
+    /// Feeds the next bytes from the client, or `None` at the end of the body. Returns the form's fields once its file
+    /// begins.
     pub fn feed(&mut self, input: Option<&[u8]>) -> S3Result<Option<FormFields>> {
         let input = input.ok_or_else(|| malformed("it ends before the field `file`"))?;
         self.received_bytes += input.len();
@@ -118,7 +119,7 @@ impl FormReader {
             .transpose()
     }
 
-    /// Returns the name of the file, if the file has begun.
+    /// Parses the complete fields in the buffer. Returns the file's name once the file has begun.
     fn read_fields(&mut self) -> S3Result<Option<String>> {
         while self.fields.len() <= FIELDS_MAX {
             if !matches!(self.state, State::Headers) {
@@ -150,13 +151,14 @@ impl FormReader {
         Err(too_large())
     }
 
-    /// How many bytes were fed.
+    /// How many bytes of the form have been fed to the reader.
     #[must_use]
     pub const fn received_bytes(&self) -> usize {
         self.received_bytes
     }
 
-    /// The decoder of the file, and the bytes to feed it first.
+    /// Converts the reader into the decoder for the form's file, and returns it with the buffered bytes to feed it
+    /// first.
     pub(crate) fn into_file(mut self, lengths: RangeInclusive<u64>) -> (FileDecoder, Bytes) {
         let first = self.scanner.buffer.split().freeze();
         (
@@ -171,13 +173,13 @@ impl FormReader {
     }
 }
 
-/// Passes on the file of a form. Fields after it are ignored, as in S3.
+/// Extracts the file's bytes from a browser form. Fields after the file are ignored, as in S3.
 pub struct FileDecoder {
     scanner: Scanner,
-    /// What the policy allows.
+    /// The file lengths that the form's policy allows.
     lengths: RangeInclusive<u64>,
     length: u64,
-    /// `None` until the file has ended.
+    /// How many bytes have arrived after the end of the file, or `None` until the file has ended.
     bytes_after: Option<usize>,
 }
 

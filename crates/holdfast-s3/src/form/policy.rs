@@ -14,10 +14,10 @@ use crate::error::ErrorCode::{AccessDenied, InvalidPolicyDocument};
 use crate::error::{S3Error, S3Result};
 use crate::limits::BODY_BYTES_MAX;
 
-/// Fields that need no condition.
+/// The form fields that need no condition in the form's policy.
 const FREE_FIELDS: &str = "awsaccesskeyid policy signature submit x-amz-signature x-ignore-*";
 
-/// Holds the fields to their policy. Returns the lengths that the file may have.
+/// Checks a form's fields against its policy. Returns the lengths that the file may have.
 pub(super) fn check(form: &FormFields, now_s: u64) -> S3Result<RangeInclusive<u64>> {
     let encoded: String = form.required("policy")?.split_ascii_whitespace().collect();
     let text = from_base64(&encoded).ok_or_else(|| invalid("it is not base64"))?;
@@ -39,7 +39,8 @@ pub(super) fn check(form: &FormFields, now_s: u64) -> S3Result<RangeInclusive<u6
         let value = form.get(&name).unwrap_or_default();
         let holds = match operator.to_ascii_lowercase().as_str() {
             "eq" => value == operand,
-            // Browsers take the last type of a list, so each of them must fit.
+            // Requires every type in a comma-separated `Content-Type` to match, because browsers use the last type of a
+            // list.
             "starts-with" if name == "content-type" && !operand.is_empty() => {
                 value.split(',').all(|kind| kind.trim().starts_with(&operand))
             }
@@ -83,8 +84,8 @@ fn terms(condition: &Value) -> Option<(&str, String, String)> {
     }
 }
 
-/// S3 reads more than JSON: the escapes `\$` and `\v`, and a comma at the end of a list, which the
-/// example in its reference has.
+/// Rewrites a form's policy into strict JSON. S3 also accepts the escapes `\$` and `\v`, and a comma at the end of a
+/// list, which the example in its reference has.
 fn strict_json(policy: &[u8]) -> Vec<u8> {
     let mut json = Vec::with_capacity(policy.len());
     let mut in_string = false;

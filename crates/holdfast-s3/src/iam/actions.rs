@@ -3,7 +3,7 @@
 pub(super) struct ActionRow {
     pub(super) action: IamAction,
     pub(super) name: &'static str,
-    /// Names of parameters, separated by spaces.
+    /// The names of the action's required parameters, separated by spaces.
     pub(super) required: &'static str,
     pub(super) optional: &'static str,
 }
@@ -76,7 +76,8 @@ actions! {
     DeleteGroupPolicy: "GroupName PolicyName", "";
     ListGroupPolicies: "GroupName", "Marker MaxItems";
 
-    // No user has these credentials. Terraform asks for them before it destroys a user by force.
+    // The actions for kinds of credentials that no Holdfast user has. Terraform calls them before it destroys a user by
+    // force.
     GetLoginProfile: "", "UserName";
     DeleteLoginProfile: "", "UserName";
     ListMFADevices: "", "UserName Marker MaxItems";

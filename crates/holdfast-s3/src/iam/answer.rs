@@ -7,13 +7,13 @@ use crate::response::{S3Response, sts};
 
 const NAMESPACE: &str = " xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\"";
 
-/// The elements of a structure, with their names.
+/// The named elements of a structure in an IAM answer.
 pub type Elements = Vec<(&'static str, Value)>;
 
-/// It may hold a secret, so it has no `Debug`.
+/// A value in an IAM answer. It may hold a secret, so it has no `Debug`.
 pub enum Value {
     Text(String),
-    /// In Unix milliseconds.
+    /// A date, in Unix milliseconds.
     Date(u64),
     Structure(Elements),
     List(Vec<Value>),
@@ -25,7 +25,7 @@ impl Value {
         Self::Text(text.to_owned())
     }
 
-    /// IAM percent-encodes a policy, and clients decode it.
+    /// A policy document as the value of an answer. IAM percent-encodes policies, and clients decode them.
     #[must_use]
     pub fn document(policy: &str) -> Self {
         Self::text(&encode_component(policy))
@@ -54,7 +54,7 @@ impl Value {
     }
 }
 
-/// `result` is empty for an action without output.
+/// Builds the XML response to an IAM action. `result` is empty for an action without output.
 #[must_use]
 pub fn answer(action_name: &str, result: Elements, request_id: &str) -> S3Response {
     sts::document_in(NAMESPACE, &format!("{action_name}Response"), |xml| {

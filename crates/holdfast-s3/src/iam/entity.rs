@@ -8,7 +8,7 @@ use crate::error::S3Result;
 use crate::model::names::{ACCOUNT, USER_ID_PREFIX, entity_id};
 use crate::policy::built_in::{FULL_ACCESS, READ_ACCESS, built_in};
 
-/// The built-in policies that AWS has under another name.
+/// The built-in policies that AWS has under another name: Holdfast's name, then AWS's.
 const AWS_NAMES: [(&str, &str); 2] = [
     (FULL_ACCESS, "AmazonS3FullAccess"),
     (READ_ACCESS, "AmazonS3ReadOnlyAccess"),
@@ -22,7 +22,8 @@ pub enum EntityKind {
 }
 
 impl EntityKind {
-    /// The word in an ARN, the prefix of an id, and the elements for the name and the id.
+    /// IAM's names for this kind of entity: its word in an ARN, the prefix of its ids, and the XML elements for its
+    /// name and its id.
     const fn words(self) -> [&'static str; 4] {
         match self {
             Self::User => ["user", USER_ID_PREFIX, "UserName", "UserId"],
@@ -36,14 +37,14 @@ pub struct Entity<'a> {
     pub kind: EntityKind,
     pub name: &'a str,
     pub stamp: u64,
-    /// Empty means `/`.
+    /// The entity's IAM path. Empty means `/`.
     pub path: &'a str,
     pub tags: &'a BTreeMap<String, String>,
     pub created_ms: u64,
 }
 
 impl Entity<'_> {
-    /// The elements that users, groups and policies have in common.
+    /// The elements of an IAM answer that users, groups and policies have in common.
     #[must_use]
     pub fn elements(&self) -> Elements {
         let (name, arn) = name_and_arn(self.kind, self.name, self.path);
@@ -68,7 +69,8 @@ const fn shown_path(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }
 
-/// Built-in policies belong to the account `aws`, so that tools do not take them for policies that they may delete.
+/// The name and ARN that IAM shows for an entity. Built-in policies belong to the account `aws`, so that tools do not
+/// mistake them for policies that they may delete.
 fn name_and_arn<'a>(kind: EntityKind, name: &'a str, path: &str) -> (&'a str, String) {
     let (account, name) = if matches!(kind, EntityKind::Policy) && built_in(name).is_some() {
         let known = AWS_NAMES.into_iter().find(|(own, _)| *own == name);
@@ -76,7 +78,8 @@ fn name_and_arn<'a>(kind: EntityKind, name: &'a str, path: &str) -> (&'a str, St
     } else {
         (ACCOUNT, name)
     };
-    // `aws:PrincipalArn` has no path, so a `Deny` that names a user by an ARN with one would never apply.
+    // Leaves the path out of a user's ARN: `aws:PrincipalArn` has none, so a `Deny` that names a user by an ARN with a
+    // path would never apply.
     let path = if matches!(kind, EntityKind::User) { "" } else { path };
     let arn = format!("arn:aws:iam::{account}:{}{}{name}", kind.words()[0], shown_path(path));
     (name, arn)
@@ -85,12 +88,12 @@ fn name_and_arn<'a>(kind: EntityKind, name: &'a str, path: &str) -> (&'a str, St
 /// The policy that an ARN names.
 pub struct PolicyArn<'a> {
     pub name: &'a str,
-    /// Empty means `/`.
+    /// The policy's IAM path. Empty means `/`.
     pub path: &'a str,
 }
 
 impl<'a> PolicyArn<'a> {
-    /// A cluster is one account, so every number is accepted.
+    /// Parses the ARN of a policy. Any account number is accepted, because a cluster is one account.
     pub fn parse(arn: &'a str) -> S3Result<Self> {
         let parts = arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(':'));
         let parts = parts.filter(|(_, resource)| resource.starts_with("policy/"));
@@ -113,7 +116,7 @@ impl<'a> PolicyArn<'a> {
         Ok(Self { name, path })
     }
 
-    /// The policy as a member of `AttachedPolicies`.
+    /// Describes the policy as an entry of the list `AttachedPolicies` in an IAM answer.
     #[must_use]
     pub fn attached(&self) -> Value {
         let (name, arn) = name_and_arn(EntityKind::Policy, self.name, self.path);

@@ -1,4 +1,4 @@
-//! Reads and checks the parameters of a request, and selects the page of a list that it asks for.
+//! Reads and checks the parameters of an IAM request, and selects the page of a list that it asks for.
 
 use std::collections::BTreeMap;
 
@@ -23,13 +23,13 @@ pub fn is_signed_for_iam(head: &Parts) -> bool {
     headers::value(&head.headers, AUTHORIZATION).is_some_and(|value| value.contains("/iam/aws4_request"))
 }
 
-/// The signature always covers the body, because the body says what to change.
+/// Reads the signature of an IAM request. It always covers the body, because the body says what to change.
 pub fn signature(head: &Parts, body: &[u8], now_s: u64) -> S3Result<Signature> {
     let query = Parameters::parse(head.uri.query())?;
     v4::of_service(head, &query, "iam", &hex(&Sha256::digest(body)), now_s)
 }
 
-/// A request that has all required parameters of its action, and whose values are valid.
+/// An IAM request that has all required parameters of its action, and whose values are valid.
 pub struct IamRequest {
     pub action: IamAction,
     pub action_name: &'static str,
@@ -38,7 +38,7 @@ pub struct IamRequest {
 
 impl IamRequest {
     pub fn parse(head: &Parts, body: &[u8]) -> S3Result<Self> {
-        // The audit log takes a GET for a read, and would not record its change.
+        // Requires POST, because the audit log treats a GET as a read, and would not record its change.
         if head.method != Method::POST {
             return Err(ValidationError.because("Send requests of IAM with POST."));
         }
@@ -61,7 +61,7 @@ impl IamRequest {
                 return Err(ValidationError.because(format!("Send the parameter {name:.64} only once.")));
             }
             let (parameter, part) = split_name(name);
-            // An empty value is how the protocol writes an empty list.
+            // Skips an empty value, which is how IAM's protocol writes an empty list.
             if value.is_empty() && part.is_none() {
                 continue;
             }
@@ -103,21 +103,21 @@ impl IamRequest {
         self.get(name) == Some("true")
     }
 
-    /// A path as it is stored, where `/` is empty.
+    /// The value of a path parameter in its stored form, in which `/` is the empty string.
     #[must_use]
     pub fn path(&self, name: &str) -> Option<String> {
         self.get(name)
             .map(|path| if path == "/" { "" } else { path }.to_owned())
     }
 
-    /// Whether a stored path begins with `PathPrefix`.
+    /// Whether a stored IAM path begins with the request's `PathPrefix`.
     #[must_use]
     pub fn selects_path(&self, path: &str) -> bool {
         self.get("PathPrefix")
             .is_none_or(|prefix| prefix == "/" || path.starts_with(prefix))
     }
 
-    /// Adds `Tags` to these tags, and removes `TagKeys` from them.
+    /// Adds the request's `Tags` to `tags`, and removes its `TagKeys` from them.
     pub fn edit_tags(&self, tags: &mut BTreeMap<String, String>) {
         for (name, key) in self.given.iter() {
             match split_name(name) {
@@ -133,7 +133,8 @@ impl IamRequest {
         }
     }
 
-    /// The page of these rows that `Marker` and `MaxItems` select, as the list `element`.
+    /// Builds the answer to a list action: the page of `rows` that `Marker` and `MaxItems` select, as a list named
+    /// `element`.
     pub fn page<T>(
         &self,
         element: &'static str,
@@ -146,8 +147,8 @@ impl IamRequest {
         elements
     }
 
-    /// The indexes of the names on the page, and the elements that say how to continue. The marker is the last name of
-    /// a page, so a list that changes meanwhile neither repeats nor skips a name that stays.
+    /// Selects a page of `names`, and returns their indexes with the elements `IsTruncated` and `Marker`. The marker is
+    /// the last name of a page, so a list that changes meanwhile neither repeats nor skips a name that stays.
     #[must_use]
     pub fn select(&self, names: Vec<&str>) -> (Vec<usize>, Elements) {
         let marker = self.text("Marker");
@@ -168,8 +169,8 @@ fn missing(name: &str) -> S3Error {
     ValidationError.because(format!("The request lacks the parameter {name}."))
 }
 
-/// Splits `Tags.member.1.Key` into `Tags` and `Key`. The part of `TagKeys.member.1` is empty, and a name that is no
-/// member of a list has none.
+/// Splits `Tags.member.1.Key` into `Tags` and `Key`. The second value is empty for `TagKeys.member.1`, and `None` for a
+/// name that is not a member of a list.
 fn split_name(name: &str) -> (&str, Option<&str>) {
     match name.split_once(".member.") {
         Some((list @ ("Tags" | "TagKeys"), member)) => (list, Some(member.split_once('.').unwrap_or_default().1)),
@@ -177,7 +178,8 @@ fn split_name(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// The rule of botocore's model that a value breaks. Documents and new names are checked when they are stored.
+/// The rule of botocore's model that a parameter's value breaks, if any. Documents and new names are checked later,
+/// when they are stored.
 fn broken_rule(parameter: &str, part: Option<&str>, value: &str) -> Option<&'static str> {
     let length = value.chars().count();
     let is_path = || length <= 512 && value.starts_with('/') && value.bytes().all(|byte| byte.is_ascii_graphic());

@@ -1,7 +1,7 @@
 //! The ten checksum algorithms of S3, for one body and for bodies made of parts.
 //!
-//! **Invariant.** A value is in base64. One with a `-` is *composite*: the hash of the parts'
-//! hashes, then the number of parts. Base64 has no `-`, so a stored value alone tells its type.
+//! **Invariant.** A value is in base64. One with a `-` is *composite*: the hash of the parts' hashes, then the number
+//! of parts. Base64 has no `-`, so a stored value alone shows its type.
 //!
 //! Source: "Checking object integrity in Amazon S3".
 
@@ -43,7 +43,7 @@ const NAMES: [(Algorithm, &str, &str); 10] = [
     (Algorithm::XxHash128, "x-amz-checksum-xxhash128", "ChecksumXXHASH128"),
 ];
 
-/// Begins the name of every header about checksums.
+/// The prefix of every header about checksums.
 pub const HEADER_PREFIX: &str = "x-amz-checksum-";
 pub const ALGORITHM_HEADER: &str = "x-amz-checksum-algorithm";
 pub const TYPE_HEADER: &str = "x-amz-checksum-type";
@@ -53,13 +53,13 @@ impl Algorithm {
         NAMES.iter().map(|(algorithm, ..)| *algorithm)
     }
 
-    /// The header that carries a value.
+    /// The header that carries a checksum of this algorithm.
     #[must_use]
     pub const fn header(self) -> &'static str {
         NAMES[self as usize].1
     }
 
-    /// The XML element that carries a value.
+    /// The XML element that carries a checksum of this algorithm.
     #[must_use]
     pub const fn element(self) -> &'static str {
         NAMES[self as usize].2
@@ -70,7 +70,7 @@ impl Algorithm {
         &self.element()["Checksum".len()..]
     }
 
-    /// The algorithm of this name. Case does not matter.
+    /// Parses the name of a checksum algorithm, ignoring case.
     pub fn from_name(name: &str) -> S3Result<Self> {
         Self::all()
             .find(|algorithm| algorithm.name().eq_ignore_ascii_case(name))
@@ -82,13 +82,13 @@ impl Algorithm {
             })
     }
 
-    /// The algorithm whose value this header carries. `header` must be in lower case.
+    /// The algorithm whose checksum `header` carries. `header` must be in lower case.
     #[must_use]
     pub fn from_header(header: &str) -> Option<Self> {
         Self::all().find(|algorithm| algorithm.header() == header)
     }
 
-    /// The checksum of these bytes.
+    /// Computes the checksum of `bytes` with this algorithm.
     #[must_use]
     pub fn of(self, bytes: &[u8]) -> Checksum {
         let mut hasher = ChecksumHasher::new(self);
@@ -120,9 +120,9 @@ pub struct Checksum {
 /// What the checksum of an object covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChecksumType {
-    /// The checksums of its parts.
+    /// The checksum covers the checksums of the object's parts.
     Composite,
-    /// Its bytes.
+    /// The checksum covers the object's bytes.
     FullObject,
 }
 
@@ -144,7 +144,7 @@ impl ChecksumType {
         }
     }
 
-    /// The type of this name. Case does not matter.
+    /// Parses the name of a checksum type, ignoring case.
     pub fn from_name(name: &str) -> S3Result<Self> {
         let found = [Self::Composite, Self::FullObject]
             .into_iter()
@@ -161,7 +161,7 @@ pub struct UploadChecksum {
 }
 
 impl UploadChecksum {
-    /// Reads the names of algorithm and type, and refuses pairs that S3 does not offer.
+    /// Parses the names of a checksum's algorithm and type, and refuses pairs that S3 does not offer.
     pub fn from_names(algorithm: Option<&str>, kind: Option<&str>) -> S3Result<Option<Self>> {
         let algorithm = match (algorithm, kind) {
             (Some(name), _) => Algorithm::from_name(name)?,
@@ -179,8 +179,8 @@ impl UploadChecksum {
         Ok(Some(Self { algorithm, kind }))
     }
 
-    /// The checksum of an object, from the value and the length of each part. `None` if a value is
-    /// not base64.
+    /// Computes the checksum of a multipart object from the checksum and the length of each part. `None` if a part's
+    /// checksum is not base64.
     #[must_use]
     pub fn of_parts(self, parts: &[(&str, u64)]) -> Option<Checksum> {
         let algorithm = self.algorithm;
@@ -192,7 +192,7 @@ impl UploadChecksum {
             ChecksumType::Composite => format!("{}-{}", algorithm.of(&values.concat()).value, parts.len()),
             ChecksumType::FullObject => {
                 let crc = algorithm.crc()?;
-                // Each of the three CRCs is 0 for no bytes.
+                // Combining starts from 0, which is the CRC of no bytes in all three CRC algorithms.
                 algorithm.crc_value(values.iter().zip(parts).fold(0, |before, (value, (_, length))| {
                     let value = value.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
                     crc_fast::checksum_combine(crc, before, value, *length)

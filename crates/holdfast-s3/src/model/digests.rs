@@ -10,20 +10,20 @@ use crate::error::ErrorCode::{BadDigest, InvalidDigest, InvalidRequest, XAmzCont
 use crate::error::{S3Error, S3Result};
 use crate::model::checksum::{ALGORITHM_HEADER, Algorithm, Checksum, HEADER_PREFIX};
 
-/// What a client says of a body.
+/// The digests that a client declares for a request body.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeclaredDigests {
-    /// `Content-MD5`.
+    /// The MD5 that `Content-MD5` declares.
     pub md5: Option<[u8; 16]>,
     /// The SHA-256 that the signature covers.
     pub sha256: Option<[u8; 32]>,
-    /// The checksum to compute and to store.
+    /// The algorithm of the checksum to compute and to store.
     pub algorithm: Option<Algorithm>,
-    /// The value that this checksum must have. A trailer brings it only after the body.
+    /// The value that the body's checksum must have. If it comes in a trailer, it is known only after the body.
     pub checksum: Option<String>,
 }
 
-/// What was computed from a body: MD5, and the other two if they were declared.
+/// The digests computed from a body: always its MD5, and its SHA-256 and checksum if they were declared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BodyDigests {
     pub md5: [u8; 16],
@@ -82,8 +82,8 @@ impl DeclaredDigests {
     }
 }
 
-/// The one checksum in the headers. One of an unknown algorithm is refused: its sender relies on a
-/// check that would not happen.
+/// The single `x-amz-checksum-*` value in the headers, if any. An unknown algorithm is refused, because its sender
+/// relies on a check that would not happen.
 pub fn declared_checksum(headers: &HeaderMap) -> S3Result<Option<Checksum>> {
     let mut found = None;
     for (name, value) in headers {

@@ -9,23 +9,24 @@ use crate::error::ErrorCode::{InvalidArgument, InvalidEncryptionAlgorithmError};
 use crate::error::{S3Error, S3Result};
 use crate::model::names::ACCOUNT;
 
-/// The name of one header, and the beginning of the others.
+/// The header that selects server-side encryption. Its name is also the prefix of the other encryption headers.
 pub const SSE_HEADER: &str = "x-amz-server-side-encryption";
 pub const KMS_KEY_HEADER: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 pub const CONTEXT_HEADER: &str = "x-amz-server-side-encryption-context";
 pub const CUSTOMER_ALGORITHM_HEADER: &str = "x-amz-server-side-encryption-customer-algorithm";
 pub const CUSTOMER_MD5_HEADER: &str = "x-amz-server-side-encryption-customer-key-md5";
-/// The named key of a request that names none. It always exists.
+/// The KMS key that is used if an SSE-KMS request names none. This key always exists.
 pub const KMS_KEY_DEFAULT: &str = "aws/s3";
 
 /// With which key an object is encrypted.
 #[derive(Clone, Debug)]
 pub enum Encryption {
-    /// SSE-S3.
+    /// SSE-S3: the object is encrypted with the cluster's key.
     ClusterKey,
-    /// SSE-KMS. `id` is as the client wrote it, and `context` is JSON in base64 or empty.
+    /// SSE-KMS: the object is encrypted with a named key. `id` is as the client wrote it, and `context` is JSON in
+    /// base64 or empty.
     NamedKey { id: String, context: String },
-    /// SSE-C.
+    /// SSE-C: the object is encrypted with a key that the client sends.
     CustomerKey(CustomerKey),
 }
 
@@ -77,7 +78,7 @@ impl Encryption {
         }
     }
 
-    /// No error repeats the key.
+    /// Reads an SSE-C key from the headers that begin with `prefix`. No error message contains the key.
     pub(crate) fn of_customer(sent: &HeaderMap, prefix: &str) -> S3Result<Option<Self>> {
         let given = ["algorithm", "key", "key-md5"].map(|name| value(sent, &format!("{prefix}-customer-{name}")));
         let (key, md5) = match given {
@@ -110,8 +111,8 @@ impl Encryption {
     pub fn with_key_arn(&self, region: &str) -> Self {
         match self {
             Self::NamedKey { id, context } if !(id.starts_with("arn:") && id.contains(":key/")) => Self::NamedKey {
-                // No key has a colon in its name, and within an ARN the part after the colon could be
-                // mistaken for a key's name.
+                // Leaves a name with a colon unchanged. No key has such a name, and within an ARN the part after the
+                // colon could be mistaken for a key's name.
                 id: match key_name(id) {
                     name if name.contains(':') => id.clone(),
                     name => format!("arn:aws:kms:{region}:{ACCOUNT}:key/{name}"),
@@ -122,7 +123,7 @@ impl Encryption {
         }
     }
 
-    /// The headers that are stored with the object, and that reads return.
+    /// The encryption headers that are stored with the object, and that reads return.
     pub fn shown_headers(&self) -> Vec<(String, String)> {
         let shown = match self {
             Self::ClusterKey => vec![(SSE_HEADER, "AES256")],
@@ -142,7 +143,7 @@ fn value(sent: &HeaderMap, name: &str) -> Option<String> {
         .map(String::from)
 }
 
-/// The name in a key id, which may also be an alias or an ARN.
+/// Extracts the KMS key's name from a key id, which may also be an alias or an ARN.
 pub fn key_name(id: &str) -> &str {
     let resource = id
         .strip_prefix("arn:")

@@ -44,7 +44,7 @@ pub struct LockRetention {
 }
 
 impl LockRetention {
-    /// `argument` is the header or element that held the date.
+    /// Refuses a retention that has already ended. `argument` is the header or element that held the date.
     pub fn require_future(self, argument: &str, now_ms: u64) -> S3Result<()> {
         if self.until_ms > now_ms {
             return Ok(());
@@ -58,7 +58,7 @@ impl LockRetention {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct ObjectLock {
     pub retention: Option<LockRetention>,
-    /// `None`: no hold was ever set or lifted.
+    /// Whether a legal hold is on, or `None` if no hold was ever set or lifted.
     pub legal_hold: Option<bool>,
 }
 
@@ -144,7 +144,7 @@ fn invalid(argument: &str, message: &str) -> S3Error {
     InvalidArgument.because(message).with("ArgumentName", argument)
 }
 
-/// The messages match those of AWS, because backup tools search for their text.
+/// The errors about object lock. Their messages match those of AWS, because backup tools search for their text.
 impl S3Error {
     #[must_use]
     pub fn locked() -> Self {
@@ -158,7 +158,7 @@ impl S3Error {
         InvalidRequest.because("Bucket is missing Object Lock Configuration")
     }
 
-    /// The version has no retention, or never had a legal hold.
+    /// The error for a version that has no retention, or never had a legal hold.
     #[must_use]
     pub fn no_lock() -> Self {
         NoSuchObjectLockConfiguration.because("The specified object does not have a ObjectLock configuration")

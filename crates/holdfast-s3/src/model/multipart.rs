@@ -10,10 +10,10 @@ use crate::limits::PART_NUMBER_MAX;
 use crate::model::checksum::{Checksum, UploadChecksum};
 use crate::model::write_conditions::WriteConditions;
 
-/// An upload id as S3 clients see it: the cluster's id, followed by the chosen checksum.
+/// An upload id as S3 clients see it: the cluster's id for the upload, followed by the chosen checksum.
 ///
-/// So a part can be received without reading the upload and its list of parts, which would take
-/// O(n²) for n parts. The suffix is only a hint: the completion goes by the stored upload.
+/// With this suffix, a part can be received without reading the upload and its list of parts, which would take O(n²)
+/// for n parts. The completion does not trust the suffix, and uses the stored upload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UploadName {
     pub id: u128,
@@ -44,22 +44,23 @@ impl fmt::Display for UploadName {
 /// request declares.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct UploadCompletion {
-    /// At least one, in the order in which the client wrote them.
+    /// The parts to assemble, at least one, in the order in which the client listed them.
     pub parts: Vec<CompletedPart>,
     pub size: Option<u64>,
-    /// A composite value may lack its number of parts.
+    /// The object's checksum as the client declares it. A composite value may lack its number of parts.
     pub checksum: Option<Checksum>,
-    /// What must be true of the object that is replaced.
+    /// The conditions that the object being replaced must meet.
     pub conditions: WriteConditions,
-    /// See [`IF_SAME_TAGS_HEADER`](super::evidence::IF_SAME_TAGS_HEADER).
+    /// Whether the replaced object must have the upload's tags: see
+    /// [`IF_SAME_TAGS_HEADER`](super::evidence::IF_SAME_TAGS_HEADER).
     pub requires_same_tags: bool,
 }
 
-/// A part that the client chose.
+/// A part that the client lists in `CompleteMultipartUpload`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CompletedPart {
     pub number: u16,
-    /// Without quotes.
+    /// The part's ETag, without quotes.
     pub etag: String,
     pub checksums: Vec<Checksum>,
 }

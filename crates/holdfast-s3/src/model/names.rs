@@ -9,12 +9,13 @@ use crate::error::ErrorCode::{InvalidArgument, InvalidBucketName, KeyTooLongErro
 use crate::error::S3Result;
 use crate::limits::{IDENTITY_NAME_BYTES_MAX, KEY_BYTES_MAX};
 
-/// A cluster is one account, and policies ignore its number. Terraform wants twelve digits.
+/// The AWS account number of every cluster. A cluster is one account, and policies ignore the number. It has twelve
+/// digits, because Terraform requires that.
 pub const ACCOUNT: &str = "000000000000";
 /// AWS's id for the owner of what an unsigned request has written.
 pub const ANONYMOUS_ID: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 
-/// Refuses a name against "General purpose bucket naming rules" in the S3 user guide. Prefixes and
+/// Refuses a bucket name that breaks the "General purpose bucket naming rules" in the S3 user guide. Prefixes and
 /// suffixes that AWS reserves for its own products are allowed.
 pub fn check_bucket_name(name: &str) -> S3Result<()> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
@@ -62,7 +63,8 @@ pub fn check_policy_name(name: &str) -> S3Result<()> {
     check_identity_name("policy", name)
 }
 
-/// Unlike in AWS, a name has no comma, because MinIO's API joins names by commas. Clients remove `.` and `..` from URLs.
+/// Refuses an invalid name of a group or policy. Unlike in AWS, commas are refused, because MinIO's API joins names by
+/// commas. `.` and `..` are refused, because clients remove them from URLs.
 fn check_identity_name(kind: &str, name: &str) -> S3Result<()> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@+=".contains(&byte);
     if (1..=IDENTITY_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal) && !matches!(name, "." | "..")
@@ -78,7 +80,8 @@ fn check_identity_name(kind: &str, name: &str) -> S3Result<()> {
 pub(crate) const USER_ID_PREFIX: &str = "AIDA";
 pub(crate) const ENTITY_ID_DIGITS: usize = 17;
 
-/// The id by which IAM knows a user, group or policy. A name that returns has another stamp, and so another id.
+/// The id by which IAM knows a user, group or policy. An entity that is deleted and created again has another stamp,
+/// and so another id.
 pub(crate) fn entity_id(prefix: &str, name: &str, stamp: u64) -> String {
     let digest = Sha256::new_with_prefix(stamp.to_le_bytes()).chain_update(name);
     [

@@ -48,7 +48,7 @@ pub fn minio_spelling(name: &str) -> String {
     spelled
 }
 
-/// The stored headers that every reader of the object may see, also one without its key.
+/// The stored headers that every reader of the object may see, even a reader without its encryption key.
 pub fn shown<T: FromIterator<(String, String)>>(stored: &[(String, String)]) -> T {
     let is_encrypted = stored.iter().any(|(name, _)| name.starts_with(encryption::SSE_HEADER));
     stored
@@ -58,7 +58,8 @@ pub fn shown<T: FromIterator<(String, String)>>(stored: &[(String, String)]) -> 
         .collect()
 }
 
-/// The headers of a write that are stored. Refuses them if they are too large or not UTF-8.
+/// Collects the headers of a write request that are stored with the object. Refuses them if they are too large or not
+/// UTF-8.
 pub fn from_request(request: &HeaderMap) -> S3Result<Vec<(String, String)>> {
     let mut kept = Vec::new();
     for name in request.keys().filter(|name| is_stored(name.as_str())) {
@@ -71,7 +72,8 @@ pub fn from_request(request: &HeaderMap) -> S3Result<Vec<(String, String)>> {
         }
         let mut value = headers::value(request, name).unwrap_or_default().into_owned();
         if name == "content-encoding" {
-            // `aws-chunked` describes the framing of the request, not the object.
+            // Removes `aws-chunked` from `Content-Encoding`, because it describes the framing of the request, not the
+            // object.
             let codings = value
                 .split(',')
                 .filter(|coding| !coding.trim().eq_ignore_ascii_case("aws-chunked"));
@@ -170,7 +172,7 @@ impl UploadChecksum {
         Self::from_names(find(ALGORITHM_HEADER), find(TYPE_HEADER)).ok()?
     }
 
-    /// Adds the choice to the headers that are stored with an upload.
+    /// Adds the chosen checksum algorithm and type to the headers that are stored with an upload.
     pub fn store(self, headers: &mut Vec<(String, String)>) {
         set(headers, ALGORITHM_HEADER, self.algorithm.name().to_owned());
         set(headers, TYPE_HEADER, self.kind.name().to_owned());

@@ -22,7 +22,7 @@ pub enum PreconditionResult {
     Proceed,
     /// 304: the client has the object already.
     NotModified,
-    /// 412.
+    /// 412: a precondition does not hold.
     Failed,
 }
 
@@ -58,7 +58,7 @@ impl Preconditions {
     #[must_use]
     pub fn evaluate(&self, etag: &str, modified_ms: u64) -> PreconditionResult {
         let modified_s = modified_ms / 1000;
-        // `If-Match` compares strongly, and `If-None-Match` takes weak tags, too (§8.8.3.2).
+        // `If-Match` compares ETags strongly, while `If-None-Match` also accepts weak ones (RFC 9110 §8.8.3.2).
         let holds = |list: &str, takes_weak: bool| {
             let mut tags = list.split(',').map(str::trim);
             tags.any(|tag| tag == "*" || (unquoted(tag) == etag && (takes_weak || !tag.starts_with("W/"))))
@@ -76,7 +76,7 @@ impl Preconditions {
     }
 }
 
-/// An ETag without its quotes, which S3 does not demand, and without the mark of a weak one.
+/// Strips an ETag of its quotes, which S3 does not require, and of the prefix `W/` of a weak ETag.
 #[must_use]
 pub fn unquoted(tag: &str) -> &str {
     tag.trim().trim_start_matches("W/").trim_matches('"')

@@ -5,18 +5,19 @@ use std::ops::Range;
 /// One range of bytes, as a client asks for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ByteRange {
-    /// From `first` to `last`, both included. Without `last`, to the end.
+    /// The bytes from `first` to `last`, both included. Without `last`, the range runs to the end of the object.
     From { first: u64, last: Option<u64> },
-    /// This many bytes at the end of the object.
+    /// The given number of bytes at the end of the object.
     Suffix(u64),
 }
 
 impl ByteRange {
-    /// `None` for anything but a single range of bytes. A server ignores such a header.
+    /// Parses a `Range` header. Returns `None` for anything but a single range of bytes, and the server then ignores
+    /// the header.
     #[must_use]
     pub fn parse(value: &str) -> Option<Self> {
         let (unit, range) = value.split_once('=')?;
-        // A number too large for 64 bits is beyond the end of every object.
+        // Clamps a number that is too large for 64 bits, since it is beyond the end of every object anyway.
         let number = |text: &str| {
             let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
             is_number.then(|| text.parse().unwrap_or(u64::MAX))
@@ -41,8 +42,8 @@ impl ByteRange {
         }
     }
 
-    /// The bytes of an object of this size. `None`: the range is not satisfiable (416). A suffix of
-    /// an empty object is empty. `Content-Range` cannot say that, so it is answered with 200.
+    /// The offsets that the range selects in an object of `size` bytes, or `None` if it is not satisfiable (416). A
+    /// suffix of an empty object is an empty range. `Content-Range` cannot express that, so it is answered with 200.
     #[must_use]
     pub fn within(self, size: u64) -> Option<Range<u64>> {
         match self {

@@ -14,10 +14,10 @@ use crate::error::ErrorCode::InvalidTag;
 use crate::error::{S3Error, S3Result};
 
 pub const REQUEST_HEADER: &str = "x-amz-tagging";
-/// Holds the tags that a sibling was written with, in the form of [`REQUEST_HEADER`].
+/// The stored header with the tags that a sibling was written with, in the form of [`REQUEST_HEADER`].
 pub const STORED_HEADER: &str = "holdfast-tags";
 const OF_OBJECT_MAX: usize = 10;
-/// AWS counts in units of UTF-16.
+/// The longest key of a tag, in UTF-16 code units, which is how AWS counts.
 const KEY_UNITS_MAX: usize = 128;
 const VALUE_UNITS_MAX: usize = 256;
 
@@ -49,7 +49,7 @@ impl Tags {
         Ok(Self(tags))
     }
 
-    /// Takes all elements `Tag` out of their parent.
+    /// Removes all `Tag` elements from `parent`, and parses them.
     pub(crate) fn take(parent: &mut Element, count_max: usize) -> S3Result<Self> {
         let read = |mut tag: Element| {
             let pair = (tag.take_required("Key")?, tag.take_required("Value")?);
@@ -71,7 +71,7 @@ impl Tags {
         Self::of_root(xml::parse(document, "Tagging")?, OF_OBJECT_MAX)
     }
 
-    /// New tags of an object, if they are valid.
+    /// Validates new tags for an object.
     pub fn for_object(pairs: Vec<(String, String)>) -> S3Result<Self> {
         Self::checked(pairs, OF_OBJECT_MAX)
     }
@@ -98,7 +98,7 @@ impl Tags {
         Self(text.and_then(decoded_pairs).into_iter().flatten().collect())
     }
 
-    /// Whether an object could have been given the tags in this stored text.
+    /// Whether `text` is the stored form of a valid, non-empty set of object tags.
     #[must_use]
     pub fn is_stored_form(text: &str) -> bool {
         !text.is_empty() && decoded_pairs(text).is_some_and(|pairs| Self::checked(pairs, OF_OBJECT_MAX).is_ok())
@@ -120,7 +120,8 @@ impl Tags {
     }
 }
 
-/// The stored form. Only ASCII is encoded, so that the longest tags fit the headers of a sibling.
+/// Writes the stored form of the tags. Only ASCII characters are percent-encoded, so that the longest tags fit into the
+/// headers of a sibling.
 impl fmt::Display for Tags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let encode = |text: &str| -> String {

@@ -12,13 +12,13 @@ pub const VERSION_HEADER: &str = "x-amz-version-id";
 pub const DELETE_MARKER_HEADER: &str = "x-amz-delete-marker";
 pub const SOURCE_VERSION_HEADER: &str = "x-amz-copy-source-version-id";
 
-/// AWS's limit for a version id.
+/// The longest version id, which is AWS's limit.
 const ID_BYTES_MAX: usize = 1_024;
 
 /// A version id as clients spell it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VersionName {
-    /// `null`, or 32 hex digits.
+    /// A version id of Holdfast's own: `null`, or 32 hex digits.
     Own(u128),
     /// Another store's id, which only an imported version has.
     Foreign(Box<str>),
@@ -28,7 +28,8 @@ impl VersionName {
     /// The version that a bucket writes while its versioning is off or suspended.
     pub const NULL: Self = Self::Own(0);
 
-    /// Each id has one spelling, so that no other one evades a policy's condition on `s3:VersionId`.
+    /// Parses a version id. Each id has only one accepted spelling, so that no other spelling evades a policy's
+    /// condition on `s3:VersionId`.
     pub fn parse(text: &str) -> S3Result<Self> {
         if text == "null" {
             return Ok(Self::NULL);
@@ -48,7 +49,7 @@ impl VersionName {
         matches!(self, Self::Own(0))
     }
 
-    /// Names this version in the header of an answer.
+    /// Sets `x-amz-version-id` in a response to this version id.
     pub fn write_response(&self, response: &mut HeaderMap) {
         headers::set(response, VERSION_HEADER, self.to_string());
     }
@@ -65,7 +66,7 @@ impl fmt::Display for VersionName {
 }
 
 impl S3Error {
-    /// No version of this bucket can have the id.
+    /// The error for a version id that no version of the bucket can have.
     #[must_use]
     pub fn invalid_version(version: impl fmt::Display) -> Self {
         let error = InvalidArgument
@@ -80,14 +81,14 @@ impl S3Error {
         error.with("Key", key).with("VersionId", version)
     }
 
-    /// The current version of the key is a delete marker.
+    /// The `NoSuchKey` error for a key whose current version is a delete marker.
     #[must_use]
     pub fn hidden_by_marker(key: &str, marker: impl fmt::Display) -> Self {
         let error = NoSuchKey.because("The specified key does not exist.").with("Key", key);
         error.with(DELETE_MARKER_HEADER, true).with(VERSION_HEADER, marker)
     }
 
-    /// The request names a delete marker by its id, and a marker can only be deleted.
+    /// The error for a request that names a delete marker by its id, although a marker can only be deleted.
     #[must_use]
     pub fn is_marker(marker: impl fmt::Display, modified_ms: u64) -> Self {
         Self::not_on_marker(marker).with("last-modified", time::http_date(modified_ms))

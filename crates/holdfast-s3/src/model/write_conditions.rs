@@ -30,7 +30,7 @@ pub struct WriteConditions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EtagList {
     Any,
-    /// ETags without quotes. An empty list matches no object.
+    /// A list of ETags without quotes. An empty list matches no object.
     OneOf(Vec<String>),
 }
 
@@ -50,9 +50,9 @@ impl WriteConditions {
         })
     }
 
-    /// The conditions for these values of `If-Match` and `If-None-Match`.
+    /// Parses the write conditions from the values of `If-Match` and `If-None-Match`.
     pub fn on_etags(if_match: Option<&str>, if_none_match: Option<&str>) -> S3Result<Self> {
-        // `If-Match` compares strongly, so a weak tag matches nothing there (§8.8.3.2).
+        // Drops weak ETags from `If-Match`, which compares strongly, so that they match nothing (RFC 9110 §8.8.3.2).
         Ok(Self {
             if_match: if_match.map(|list| parse_etags("If-Match", list, false)).transpose()?,
             if_none_match: if_none_match
@@ -62,7 +62,7 @@ impl WriteConditions {
         })
     }
 
-    /// Whether the conditions fail where there is no object.
+    /// Whether the conditions fail if the object does not exist.
     #[must_use]
     pub const fn need_object(&self) -> bool {
         self.if_match.is_some() || self.size.is_some() || self.modified_s.is_some()
@@ -81,7 +81,8 @@ fn parse_etags(name: &str, list: &str, takes_weak: bool) -> S3Result<EtagList> {
             format!("must be *, or 1 to {CONDITION_ETAGS_MAX} ETags of at most {CONDITION_ETAG_BYTES_MAX} bytes");
         return Err(S3Error::invalid_argument(name, list, &rule));
     }
-    // A client that quotes every value means the star, too. As an ETag it would exclude nothing.
+    // Treats a quoted `"*"` as the wildcard, because a client that quotes every value means that. As an ETag it would
+    // exclude nothing.
     if tags().any(|tag| unquoted(tag) == "*") {
         return Ok(EtagList::Any);
     }
@@ -95,7 +96,8 @@ pub(crate) fn parse_size(name: &str, text: Option<&str>) -> S3Result<Option<u64>
         .transpose()
 }
 
-/// Unix seconds. SDKs send the date of HTTP, and listings show that of ISO 8601.
+/// Parses the date of a condition into Unix seconds. Accepts an HTTP date, which SDKs send, and ISO 8601, which
+/// listings show.
 pub(crate) fn parse_time(name: &str, text: Option<&str>) -> S3Result<Option<u64>> {
     let invalid = |text| S3Error::invalid_argument(name, text, "must be a date such as Fri, 02 Jan 2026 03:04:05 GMT");
     let parse = |text| {

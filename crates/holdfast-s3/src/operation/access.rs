@@ -7,7 +7,7 @@ use crate::policy::AccessPolicy;
 use crate::policy::public_access::{PublicAccessBlock, SWITCHES};
 use crate::request::S3Head;
 
-/// `None` removes the setting.
+/// An operation on a bucket's policy or public access block. Setting `None` removes the setting.
 #[derive(Debug)]
 pub enum AccessOperation {
     GetPolicy,

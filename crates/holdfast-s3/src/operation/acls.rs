@@ -7,7 +7,8 @@ use crate::model::acl::{ObjectOwnership, RequestedAcl};
 use crate::operation::S3Operation;
 use crate::request::S3Head;
 
-/// An ACL is that of the object if the request has a key, and otherwise that of the bucket.
+/// An operation on an ACL or on object ownership. The ACL is the object's if the request has a key, and otherwise the
+/// bucket's.
 #[derive(Debug)]
 pub enum AclOperation {
     GetAcl,

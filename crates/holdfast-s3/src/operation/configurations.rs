@@ -11,11 +11,13 @@ use crate::request::S3Head;
 pub enum ConfigurationOperation {
     Get,
     Put {
-        /// A valid document, as it is stored.
+        /// The validated configuration, as the XML document to store.
         document: String,
-        /// False with S3's `SkipDestinationValidation`.
+        /// Whether the destinations of notification rules are checked. False if the request has S3's
+        /// `SkipDestinationValidation`.
         checks_destinations: bool,
-        /// An event of reads that the request named and `document` lacks. The cluster's defaults decide whether it may.
+        /// A read event that the request named and that was removed from `document`. The cluster's defaults decide
+        /// whether such a request is accepted.
         read_event: Option<String>,
     },
     Delete,

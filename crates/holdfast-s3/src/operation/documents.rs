@@ -72,20 +72,20 @@ pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Ope
 #[derive(Debug)]
 pub struct DeleteList {
     pub entries: Vec<DeleteEntry>,
-    /// Whether the answer names only the keys that failed.
+    /// Whether the answer to DeleteObjects names only the keys that failed.
     pub is_quiet: bool,
 }
 
 #[derive(Debug)]
 pub struct DeleteEntry {
     pub key: String,
-    /// The id as it was sent, which the answer repeats.
+    /// The version id as the client sent it, which the answer repeats.
     pub(crate) version_text: Option<String>,
     pub version: Option<VersionName>,
     /// The delete marker that the deletion has made or removed.
     pub marker: Option<VersionName>,
     pub conditions: WriteConditions,
-    /// Why the key is not deleted. An entry that is refused has this from the start.
+    /// Why the key is not deleted, if so. The parser already sets it for an invalid entry.
     pub error: Option<S3Error>,
 }
 

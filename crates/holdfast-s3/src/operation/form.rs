@@ -1,5 +1,5 @@
-//! Turns a browser form into a put. A field means what the header of its name means, so the put
-//! takes the same path as every other.
+//! Turns a browser form into a put. Each field is treated like the header of the same name, so the put takes the same
+//! path as any other put.
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -17,8 +17,8 @@ use crate::model::{names, object_headers};
 use crate::request::{S3Head, header_line};
 
 impl FormFields {
-    /// Checks a signed form against its verified policy, and gives the request its key. Returns
-    /// the put, its body, and the bytes of that body that came with the fields.
+    /// Checks a signed form against its verified policy, and sets the request's object key from the form. Returns the
+    /// put, its body, and the bytes of that body that arrived with the fields.
     pub fn into_put(
         mut self,
         request: &mut S3Head,
@@ -32,7 +32,8 @@ impl FormFields {
         let (file, first) = reader.into_file(lengths);
         names::check_key(&request.key)?;
         let headers = self.as_headers()?;
-        // Rights are judged by the request's headers, and only the fields are signed.
+        // Replaces the request's own ACL and storage class headers by the form's fields: rights are judged by the
+        // headers, but only the fields are signed.
         for name in ["x-amz-acl", "x-amz-storage-class"] {
             request.head.headers.remove(name);
         }

@@ -10,16 +10,16 @@ use crate::model::multipart::UploadName;
 use crate::request::S3Head;
 
 const BUCKETS_MAX: u64 = 10_000;
-/// A continuation token is this digit and the last key in base64. The digit lets the format change.
+/// The version digit that begins a continuation token, before the last key in base64. It lets the format change.
 const TOKEN_VERSION: char = '1';
 
-/// What listings of objects and of uploads share.
+/// The query parameters that listings of objects and of uploads share.
 #[derive(Debug)]
 pub struct PageQuery {
     pub prefix: String,
-    /// Empty: keys are not grouped.
+    /// The delimiter at which keys are grouped into common prefixes. Empty if keys are not grouped.
     pub delimiter: String,
-    /// Only keys after this one. Empty: from the beginning.
+    /// The key after which the listing begins. Empty to list from the beginning.
     pub after: String,
     pub count_max: u32,
     pub is_url_encoded: bool,
@@ -48,8 +48,8 @@ pub struct ObjectsQuery {
 }
 
 impl ObjectsQuery {
-    /// For a listing of versions, the version of the key `page.after` behind which it begins. If that is
-    /// empty, it begins behind all versions of the key.
+    /// For a listing of versions, the version of the key `page.after` after which the listing begins. An empty marker
+    /// skips all versions of that key.
     #[must_use]
     pub fn version_marker(&self) -> Option<&str> {
         match &self.style {
@@ -59,7 +59,7 @@ impl ObjectsQuery {
     }
 }
 
-/// Which of the three listings of objects was asked for, with what its answer repeats.
+/// Which of the three listings of objects was requested, with the parameters that its answer repeats.
 #[derive(Debug)]
 pub(crate) enum Style {
     V1,
@@ -113,13 +113,13 @@ pub(crate) fn versions(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
 #[derive(Debug)]
 pub struct UploadsQuery {
     pub page: PageQuery,
-    /// Uploads of the key `page.after` are listed, too, if they come after this one.
+    /// The upload id marker: uploads of the key `page.after` are listed, too, if they come after this upload.
     pub after_upload: Option<UploadName>,
 }
 
 pub(crate) fn uploads(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
     let page = PageQuery::parse(query, "key-marker", "max-uploads")?;
-    // S3 ignores the marker of an upload without the marker of a key.
+    // Ignores `upload-id-marker` without a `key-marker`, as S3 does.
     let marker = query
         .get("upload-id-marker")
         .filter(|id| !id.is_empty() && !page.after.is_empty());
@@ -129,7 +129,7 @@ pub(crate) fn uploads(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
 
 #[derive(Clone, Copy, Debug)]
 pub struct PartsQuery {
-    /// Only parts with a higher number.
+    /// The part number after which the listing of parts begins.
     pub after: u32,
     pub count_max: u32,
 }
@@ -157,7 +157,7 @@ pub struct BucketsQuery {
     pub(crate) after: String,
     pub(crate) region: Option<String>,
     pub(crate) count_max: usize,
-    /// S3 tells the region of each bucket if the request has one of its parameters.
+    /// Whether the answer names each bucket's region, which S3 does if the request has any parameter of ListBuckets.
     pub(crate) with_region: bool,
 }
 

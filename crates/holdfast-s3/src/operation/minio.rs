@@ -8,7 +8,7 @@ use crate::error::{S3Error, S3Result};
 use crate::request::S3Head;
 
 pub const FORCE_DELETE_HEADER: &str = "x-minio-force-delete";
-/// What to do instead of letting MinIO replicate to Holdfast.
+/// The advice for a request from MinIO's replication, which Holdfast refuses.
 pub const USE_IMPORT: &str =
     "MinIO cannot replicate to Holdfast. `holdfast import` copies a bucket with its versions, dates and ETags.";
 pub(super) const FAN_OUT_FIELD: &str = "x-minio-fanout-list";
@@ -16,7 +16,7 @@ const SNOWBALL_HEADER: &str = "x-amz-meta-snowball-auto-extract";
 const ZIP_HEADER: &str = "x-minio-extract";
 const REPLICATION_HEADERS: &str = "x-minio-source-* x-minio-replication-* x-minio-check-replication-ready";
 
-/// Parameters that name an operation on a bucket, each with what to do instead.
+/// The query parameters that name one of MinIO's own operations on a bucket, each with advice on what to do instead.
 const BUCKET_OPERATIONS: [(&str, &str); 3] = [
     (
         "replication-metrics replication-check replication-reset*",

@@ -30,7 +30,7 @@ use objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
 /// Holdfast's own header for the mode of a bucket: `strict` or `available`.
 pub(crate) const MODE_HEADER: &str = "x-holdfast-mode";
 
-/// An operation with all its inputs but the body. Lists of pairs are the headers to store.
+/// A parsed S3 operation with all its inputs but the body. The lists of pairs in its variants are the headers to store.
 #[derive(Debug)]
 pub enum S3Operation {
     ListBuckets(BucketsQuery),
@@ -38,31 +38,31 @@ pub enum S3Operation {
         region: Option<String>,
         is_strict: bool,
         has_lock: bool,
-        /// The document of its tags.
+        /// The new bucket's tags, as the XML document to store.
         tags: Option<String>,
     },
     HeadBucket,
     DeleteBucket,
     GetBucketLocation,
     Configuration(&'static ConfigurationKind, ConfigurationOperation),
-    /// Both versions of ListObjects, and ListObjectVersions.
+    /// The operations ListObjects, ListObjectsV2 and ListObjectVersions.
     ListObjects(ObjectsQuery),
     PutObject(Vec<(String, String)>, WriteConditions),
     PostObject(Vec<(String, String)>, FormSuccess),
-    /// GetObject or HeadObject.
+    /// The operation GetObject or HeadObject.
     ReadObject(ReadOptions),
     GetObjectAttributes(AttributesQuery),
     CopyObject(CopyFrom, CopyChanges, WriteConditions),
     DeleteObject(WriteConditions),
     DeleteObjects(DeleteList),
     GetObjectTags,
-    /// `None`: DeleteObjectTagging.
+    /// PutObjectTagging, or DeleteObjectTagging if the tags are `None`.
     SetObjectTags(Option<Tags>),
     CreateMultipartUpload(Vec<(String, String)>, Option<UploadChecksum>),
     UploadPart(UploadName, u16),
     UploadPartCopy(UploadName, u16, CopyFrom, Option<Range<u64>>),
     CompleteMultipartUpload(UploadName, UploadCompletion),
-    /// With the Unix second in which the upload must have begun.
+    /// AbortMultipartUpload, optionally on the condition that the upload began in the given Unix second.
     AbortMultipartUpload(UploadName, Option<u64>),
     ListParts(UploadName, PartsQuery),
     ListMultipartUploads(UploadsQuery),
@@ -94,13 +94,14 @@ impl S3Operation {
     }
 }
 
-/// AWS's answer for a setting that was never made. Clients that ask before they act can go on.
+/// The answer for a bucket setting that Holdfast does not have. It is AWS's answer for a setting that was never made,
+/// so clients that read a setting before they act can continue.
 #[derive(Clone, Copy, Debug)]
 pub enum Unset {
-    /// A document: its root, and what stands in it.
+    /// Answers with a fixed XML document, given as its root element and its content.
     Empty(&'static str, &'static str),
-    /// An error: its code, and what the bucket lacks.
+    /// Answers with an error, given as its code and the name of what the bucket lacks.
     Missing(ErrorCode, &'static str),
-    /// A put has asked for what holds anyway.
+    /// Answers with an empty 200, because a put has asked for what holds anyway.
     Unchanged,
 }

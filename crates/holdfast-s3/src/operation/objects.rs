@@ -1,4 +1,4 @@
-//! Parses requests about one object or one upload that say everything in their head.
+//! Parses the requests about one object or one upload that have all their inputs in the URL and the headers.
 
 use http::header::{IF_RANGE, RANGE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
@@ -34,7 +34,7 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// The inputs that HTTP itself defines.
+    /// Reads the options of a GET or HEAD that HTTP itself defines: preconditions and ranges.
     pub fn of(method: &Method, sent: &HeaderMap) -> Self {
         Self {
             with_body: method == Method::GET,
@@ -121,18 +121,19 @@ pub(crate) fn delete(request: &S3Head) -> S3Result<S3Operation> {
 pub struct CopyFrom {
     pub bucket: String,
     pub key: String,
-    /// `None`: the current version.
+    /// The version to copy, or `None` for the current version.
     pub version: Option<VersionName>,
     pub expected_owner: Option<String>,
-    /// The customer's key, if the source needs one.
+    /// The SSE-C key of the copy's source, if it needs one.
     pub encryption: Option<Encryption>,
-    /// The copy is onto itself and asks for no change. Only the bucket's default encryption can justify it.
+    /// Whether the object is copied onto itself without any requested change. Such a copy is valid only if the bucket
+    /// has a default encryption.
     pub is_unchanged_target: bool,
     pub preconditions: Preconditions,
 }
 
 impl CopyFrom {
-    /// Sets `is_unchanged_target`. Whoever rewrites either key must call this again.
+    /// Sets `is_unchanged_target`. A caller that rewrites the source's or the target's key must call this again.
     pub fn compare_with_target(&mut self, request: &S3Head, replaces_headers: bool) {
         let changes = [
             WEBSITE_REDIRECT,
@@ -143,18 +144,18 @@ impl CopyFrom {
         ];
         let is_changed =
             replaces_headers || self.encryption.is_some() || changes.iter().any(|name| request.header(*name).is_some());
-        // A copy of an earlier version onto its own key restores that version.
+        // A copy that names a version does not count as a copy onto itself, because it restores that version.
         let is_target = self.bucket == request.bucket && self.key == request.key && self.version.is_none();
         self.is_unchanged_target = is_target && !is_changed;
     }
 }
 
-/// What a copy does otherwise than its source.
+/// The ways in which a copy shall differ from its source.
 #[derive(Debug)]
 pub struct CopyChanges {
-    /// The headers of the request that can be stored.
+    /// The headers of the copy request that can be stored with an object.
     pub headers: Vec<(String, String)>,
-    /// Whether they take the place of the source's.
+    /// Whether the request's headers replace those of the source.
     pub replaces_headers: bool,
     pub replaces_tags: bool,
     pub algorithm: Option<Algorithm>,
@@ -166,7 +167,7 @@ fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     let (path, version) = value
         .split_once("?versionId=")
         .map_or((&*value, None), |(path, id)| (path, Some(id)));
-    // Unlike in a path, `+` is a space here.
+    // Decodes `+` in `x-amz-copy-source` as a space, unlike in a URL's path.
     let path = path.replace('+', " ");
     let path = url::decode(&path).map_err(|_| invalid())?;
     let (bucket, key) = path
@@ -180,7 +181,7 @@ fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     names::check_bucket_name(bucket)
         .and(names::check_key(key))
         .map_err(|_| invalid())?;
-    // Some SDKs encode the id and others do not, so a `+` in it stays one.
+    // Keeps a `+` in the version id, because some SDKs percent-encode the id and others do not.
     let version = version.map(|id| VersionName::parse(&url::decode(id).map_err(|_| S3Error::invalid_version(id))?));
     Ok(CopyFrom {
         bucket: bucket.to_owned(),

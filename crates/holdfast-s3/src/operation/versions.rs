@@ -8,14 +8,14 @@ use crate::error::{S3Error, S3Result};
 use crate::model::lock::{DefaultLock, LockMode, LockPeriod, LockRetention, ObjectLock, hold_from_name};
 use crate::request::S3Head;
 
-/// AWS's limits for a default retention.
+/// The longest default retention in days and in years, as in AWS.
 const DAYS_MAX: u32 = 36_500;
 const YEARS_MAX: u32 = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub enum VersioningOperation {
     GetVersioning,
-    /// False suspends it.
+    /// Enables the bucket's versioning if true, and suspends it if false.
     SetVersioning(bool),
     GetLockConfiguration,
     /// Turns object lock on, and replaces the default retention.
@@ -25,14 +25,14 @@ pub enum VersioningOperation {
 #[derive(Clone, Copy, Debug)]
 pub enum LockOperation {
     GetRetention,
-    /// `None` removes it.
+    /// Sets a version's retention, or removes it if `None`.
     SetRetention(Option<LockRetention>),
     GetLegalHold,
     SetLegalHold(bool),
 }
 
 impl LockOperation {
-    /// What the request sets, for the conditions of policies.
+    /// The retention or legal hold that the request sets, which the conditions of policies can test.
     #[must_use]
     pub fn requested(self) -> ObjectLock {
         let mut lock = ObjectLock::default();
@@ -145,7 +145,8 @@ fn required(document: &[u8], root: &str) -> S3Result<Element> {
     xml::parse(document, root)
 }
 
-/// The text of a child. Some clients send an empty element for a field that is not set.
+/// Removes a child element and returns its trimmed text. An empty element counts as absent, because some clients send
+/// one for a field that is not set.
 fn word(parent: &mut Element, name: &str) -> S3Result<Option<String>> {
     let text = parent.take_text(name)?.map(|text| text.trim().to_owned());
     Ok(text.filter(|text| !text.is_empty()))

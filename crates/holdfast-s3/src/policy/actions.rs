@@ -1,7 +1,7 @@
 //! The names of actions, from AWS's "Required permissions for Amazon S3 API operations".
 
-/// All actions on buckets and objects in AWS's Service Authorization Reference. Also those of features
-/// that Holdfast lacks, so that a policy written for AWS can be used as it is.
+/// All actions on buckets and objects in AWS's Service Authorization Reference. They include those of features that
+/// Holdfast lacks, so that a policy written for AWS can be used unchanged.
 const ACTIONS: &str = "\
     AbortMultipartUpload AllowVendedLogDeliveryForResource BypassGovernanceRetention CreateBucket \
     CreateBucketMetadataTableConfiguration DeleteBucket DeleteBucketMetadataTableConfiguration DeleteBucketPolicy \
@@ -29,7 +29,8 @@ const ACTIONS: &str = "\
     UpdateBucketMetadataAnnotationTableConfiguration UpdateBucketMetadataInventoryTableConfiguration \
     UpdateBucketMetadataJournalTableConfiguration UpdateObjectEncryption";
 
-/// The other actions of that reference, on access points, jobs and the like. No request here needs one.
+/// The actions in AWS's Service Authorization Reference that concern access points, jobs and the like. No request to
+/// Holdfast needs one.
 pub(super) const CONTROL_ACTIONS: &str = "\
     AssociateAccessGrantsIdentityCenter CreateAccessGrant CreateAccessGrantsInstance CreateAccessGrantsLocation \
     CreateAccessPoint CreateAccessPointForObjectLambda CreateJob CreateMultiRegionAccessPoint CreateStorageLensGroup \
@@ -52,7 +53,7 @@ pub(super) const CONTROL_ACTIONS: &str = "\
     SubmitMultiRegionAccessPointRoutes UpdateAccessGrantsLocation UpdateJobPriority UpdateJobStatus \
     UpdateStorageLensGroup";
 
-/// The operations whose action has another name, each with that action.
+/// The S3 operations whose policy action has another name, each with that action.
 const ACTIONS_OF_OTHER_NAME: &[(&str, &str)] = &[
     ("HeadObject", "GetObject"),
     ("GetObjectAttributes", "GetObject"),
@@ -132,7 +133,8 @@ pub fn judged_action(action: &'static str, names_version: bool, bucket_has_versi
     found.map_or(action, |(_, of_version)| of_version)
 }
 
-/// `GetObject` for `GetObjectVersion`, and so on. Other actions stay as they are.
+/// Maps an action on versions to its plain counterpart, such as `GetObjectVersion` to `GetObject`. Other actions stay
+/// unchanged.
 pub fn plain_action(action: &str) -> &str {
     let found = VERSION_ACTIONS.iter().find(|(_, of_version)| *of_version == action);
     found.map_or(action, |(plain, _)| plain)
@@ -143,17 +145,19 @@ pub fn all() -> impl Iterator<Item = &'static str> {
     ACTIONS.split_ascii_whitespace()
 }
 
-/// The action that an operation of the table needs. A copy also needs `GetObject` of its source.
+/// The policy action that an S3 operation needs. A copy also needs `GetObject` on its source.
 pub fn action_of(operation: &'static str) -> &'static str {
     let found = ACTIONS_OF_OTHER_NAME.iter().find(|(name, _)| *name == operation);
     found.map_or(operation, |(_, action)| action)
 }
 
-/// The action that a person means by its name or by that of an operation, in any case, with or without `s3:`.
+/// Finds the policy action for a name that a person typed: an action or an operation, in any letter case, with or
+/// without `s3:`.
 pub fn action_named(text: &str) -> Option<&'static str> {
     let text = text.to_ascii_lowercase();
     let name = text.strip_prefix("s3:").unwrap_or(&text);
-    // Operations come first, because `GetObjectAttributes` is also an action by which no request is judged.
+    // Tries operation names before action names, because `GetObjectAttributes` is also an action, but one by which no
+    // request is judged.
     meant_by(&format!("s3:{name}")).or_else(|| all().find(|action| action.eq_ignore_ascii_case(name)))
 }
 
@@ -179,7 +183,8 @@ pub(super) fn meant_by(text: &str) -> Option<&'static str> {
     found.map(|(_, action)| *action)
 }
 
-/// One of these actions that no request is judged by, although the action that takes its place is missing.
+/// Finds among `actions` one that no request is judged by, such as `GetObjectAttributes`, if the list lacks the action
+/// that decides in its place.
 pub(super) fn unasked_variant<'a>(actions: &[&'a str]) -> Option<&'a str> {
     let lacks_base = |action: &&str| {
         let base = match *action {

@@ -1,12 +1,12 @@
 //! The named policies that every cluster has without storing them.
 //!
-//! **Invariant**: a text never changes its meaning, because users and groups refer to it by name.
+//! **Invariant**: a built-in policy never changes its meaning, because users and groups refer to it by name.
 
 use super::dialect::Dialect;
 
-/// What a tenant begins with. It restricts nothing.
+/// The name of the built-in policy that a new tenant gets. It restricts nothing.
 pub const FULL_ACCESS: &str = "full-access";
-/// Gets and lists everything.
+/// The name of the built-in policy that allows getting and listing everything.
 pub const READ_ACCESS: &str = "read-access";
 
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub struct BuiltInPolicy {
     pub dialect: Dialect,
 }
 
-/// Holdfast's own, and those that a fresh MinIO 2025-01-20 lists.
+/// All built-in policies: Holdfast's own, and those that a fresh MinIO 2025-01-20 lists.
 pub const BUILT_IN: &[BuiltInPolicy] = &[
     BuiltInPolicy {
         name: FULL_ACCESS,

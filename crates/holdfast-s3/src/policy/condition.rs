@@ -1,4 +1,4 @@
-//! The conditions of a statement: an operator, a key, and the values of which one must fit.
+//! The conditions of a policy statement: an operator, a key, and the values of which one must match.
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -18,26 +18,26 @@ pub(super) struct Condition {
     pub(super) key: ConditionKey,
     pub(super) tests: Vec<Test>,
     pub(super) is_negated: bool,
-    /// Of a key with several values, all must pass. Otherwise one is enough.
+    /// Whether all of a request's values for a multivalued key must pass the condition. If false, one is enough.
     needs_all: bool,
-    /// The result for a request without the key.
+    /// The condition's result for a request that lacks the key.
     pub(super) if_missing: bool,
-    /// One of its values is the word that stands for requests without a signature.
+    /// Whether one of the condition's values is `anonymous`, which stands for requests without a signature.
     names_anonymous: bool,
 }
 
 #[derive(Debug)]
 pub(super) enum Test {
     Like(Pattern),
-    /// In lower case.
+    /// Matches a text in any letter case. The text is stored in lower case.
     AnyCase(String),
     AnyCaseWithVariables(Pattern),
-    /// A number, or a date as Unix seconds.
+    /// Compares the request's value with a number, or with a date in Unix seconds.
     Compared(fn(Ordering) -> bool, f64),
     Within(IpNet),
-    /// The ARN or the `UserId` of one user, key, role or session, which fits however the client's own is spelled.
+    /// Matches the one user, key, role or session that an ARN or a `UserId` names, however the client's own is spelled.
     Names(Principal),
-    /// `Null`: whether a key that is there passes.
+    /// The operator `Null`, with its result for a request that has the key.
     Present(bool),
 }
 
@@ -91,7 +91,8 @@ impl Condition {
     }
 
     pub(super) fn holds(&self, request: &PolicyRequest<'_>, effect: Permission, budget: &Budget) -> bool {
-        // The usual conditions on time and address need not print the value and parse it again.
+        // Fast path: evaluates the usual conditions on time and address without printing the value and parsing it
+        // again.
         match (self.key.fact, &self.tests[..], request.source) {
             (Fact::CurrentTime, [Test::Compared(fits, bound)], _) => {
                 return fits((request.now_s as f64).total_cmp(bound)) != self.is_negated;
@@ -125,9 +126,9 @@ impl Condition {
         }
     }
 
-    /// `FULL_CONTROL` includes the other permissions, so it must not evade a `Deny` on one of them.
-    /// Clients routinely give it to the owner. So a user counts only if the condition names it, and not
-    /// for `Null` or a negation.
+    /// Whether a `FULL_CONTROL` grant in the request matches this condition on another grant header. `FULL_CONTROL`
+    /// includes the other permissions, so it must not evade a `Deny` on one of them. But clients routinely give it to
+    /// the owner, so a user counts only if the condition names it, and not for `Null` or a negation.
     fn fits_full_control(&self, request: &PolicyRequest<'_>, passes: impl Fn(&str) -> bool) -> bool {
         if !matches!(self.key.fact, Fact::Write(WriteFact::Grant(permission)) if permission != FullControl) {
             return false;
@@ -143,7 +144,9 @@ impl Condition {
     fn values<'a>(&self, request: &PolicyRequest<'a>) -> Values<'a> {
         let missing_or = |value: &'static str| Values::Each(vec![None, Some(value.into())]);
         match self.key.fact {
-            // Stored policies tell strangers from keys by `Null` or by `*`, and must not begin to admit them.
+            // Unless the condition names `anonymous`, an unsigned request counts both as having that user id and as
+            // having none. Stored policies distinguish unsigned requests by `Null` or by `*`, and must not begin to
+            // admit them.
             Fact::UserId if request.principal.is_none() && !self.is_null() => {
                 if self.names_anonymous {
                     Values::of(ANONYMOUS)
@@ -151,18 +154,21 @@ impl Condition {
                     missing_or(ANONYMOUS)
                 }
             }
-            // An empty prefix and no prefix are the same listing.
+            // For `Null`, an empty prefix counts both as missing and as present, because it is the same listing as one
+            // without a prefix.
             Fact::Prefix if self.is_null() && request.listing.is_some_and(|listing| listing.prefix.is_empty()) => {
                 missing_or("")
             }
             Fact::Write(fact) => match self.key.values(request) {
-                // An upload does not store whether its first request had the header.
+                // For `Null`, accepts both readings of a value that may be implied, because an upload does not store
+                // whether its first request had the header.
                 Values::One(Some(value))
                     if self.is_null() && request.continues_upload && fact.may_be_implied(&value) =>
                 {
                     Values::AnyOf(vec![None, Some(value)])
                 }
-                // A policy that demands any key, as by `key/*`, is not met by a request that names none.
+                // An implied KMS key also counts as missing for a pattern such as `key/*`, because a request that names
+                // no key does not meet a policy that demands one.
                 Values::Implied(name) if fact == WriteFact::KmsKey && !self.patterns().all(Pattern::is_fixed) => {
                     Values::Each(vec![None, Some(name)])
                 }
@@ -176,7 +182,7 @@ impl Condition {
         matches!(self.tests.first(), Some(Test::Present(_)))
     }
 
-    /// Its key, and the variables in its values.
+    /// The condition keys that the condition uses: its own key, and the variables in its values.
     pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         self.patterns().flat_map(Pattern::variables).chain([&self.key])
     }
@@ -188,7 +194,7 @@ impl Condition {
         })
     }
 
-    /// Whether only fixed clients or networks pass, as in AWS's "The meaning of public".
+    /// Whether only fixed clients or networks pass the condition, as in AWS's "The meaning of public".
     pub(super) fn excludes_strangers(&self) -> bool {
         let is_narrow = |test: &Test| match (self.key.fact, test) {
             (Fact::SourceIp, Test::Within(network)) => network.prefix_len() >= network.max_prefix_len() / 4,
@@ -203,7 +209,7 @@ impl Condition {
         !self.is_negated && !self.if_missing && !admits_anonymous && self.tests.iter().all(is_narrow)
     }
 
-    /// Whether only requests without a signature pass.
+    /// Whether only requests without a signature pass the condition.
     pub(super) fn excludes_keys(&self) -> bool {
         self.key.fact == Fact::PrincipalType && self.names_anonymous && !self.is_negated && self.tests.len() == 1
     }
@@ -216,7 +222,7 @@ impl Condition {
     }
 }
 
-/// A value of a policy, spelled as that of a request is.
+/// Normalises a value in a policy to the spelling that a request's value has.
 fn normalized(fact: Fact, value: &str) -> Vec<String> {
     match (fact, &value.splitn(6, ':').collect::<Vec<_>>()[..]) {
         (Fact::PrincipalArn, ["arn", partition, "iam", "", _account, path]) if is_partition(partition) => {
@@ -253,7 +259,7 @@ impl Test {
             return Ok(Self::Names(user));
         }
         let order = match operator {
-            // As in AWS, `ArnEquals` has wildcards, too.
+            // Only `StringEquals` is without wildcards: as in AWS, `ArnEquals` has them, too.
             "StringEquals" | "StringLike" | "ArnEquals" | "ArnLike" => {
                 return match Principal::of_arn(value).filter(|_| fact == Fact::PrincipalArn) {
                     None | Some((Principal::Everybody | Principal::Account, _)) => {
@@ -304,7 +310,7 @@ impl Test {
     }
 }
 
-/// The forms that release 0.2.0 reads.
+/// Parses a whole number, or a date as Unix seconds, in the forms that release 0.2.0 reads.
 pub(super) fn whole_number_or_day(text: &str) -> Option<u64> {
     text.parse()
         .ok()
@@ -314,7 +320,7 @@ pub(super) fn whole_number_or_day(text: &str) -> Option<u64> {
 
 fn number_or_date(text: &str) -> Option<f64> {
     let whole = whole_number_or_day(text).or_else(|| parse_iso_date(&format!("{text}-01T00:00:00Z")));
-    // Adding zero turns -0 into 0, which `total_cmp` would tell apart.
+    // Adding zero turns -0 into 0, which `total_cmp` would treat as different numbers.
     let decimal = || Some(text.parse::<f64>().ok().filter(|number| number.is_finite())? + 0.0);
     whole.map(|whole| whole as f64).or_else(decimal)
 }

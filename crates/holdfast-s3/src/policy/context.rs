@@ -15,20 +15,21 @@ use crate::signature::AuthType;
 pub(super) const ANONYMOUS: &str = "anonymous";
 const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
-/// One way to read a request. `None`: the key is missing.
+/// One possible value of a condition key for a request, or `None` if the key is missing.
 pub(super) type Reading<'a> = Option<Cow<'a, str>>;
 
 pub(super) enum Values<'a> {
     One(Reading<'a>),
-    /// A value that the request has without stating it. `Null` takes the key for missing.
+    /// A value that the request has without stating it. The operator `Null` treats the key as missing.
     Implied(Cow<'a, str>),
-    /// The values of a multivalued key. Empty: the key is missing.
+    /// The values of a multivalued condition key. An empty set means that the key is missing.
     Set(Vec<Cow<'a, str>>),
-    /// The request means all of these. A `Deny` applies if one fits, and an `Allow` if all do.
+    /// Several values that all hold for the request. A `Deny` applies if one matches, and an `Allow` only if all do.
     Each(Vec<Reading<'a>>),
-    /// An upload began with one of these, which have the same effect. The most favourable one counts.
+    /// Several values with the same effect, any of which the upload's first request may have had. The one most
+    /// favourable to the client counts.
     AnyOf(Vec<Reading<'a>>),
-    /// The value is not known at this step, and is no reason to refuse it.
+    /// The key's value is not known at this step, so the condition is no reason to refuse the request.
     Unknown,
 }
 
@@ -47,7 +48,8 @@ impl<'a> Values<'a> {
         Self::of(if value { "true" } else { "false" })
     }
 
-    /// The names of keys have no case, but tags do. So several tags can answer to one name.
+    /// The values of the tags named `name`. Condition keys ignore letter case but tags do not, so several tags can
+    /// match one name.
     pub(super) fn of_tag(tags: &Tags, name: &str) -> Self {
         let lower = name.to_lowercase();
         let named = tags.0.iter().filter(|(key, _)| key.to_lowercase() == lower);
@@ -72,7 +74,8 @@ impl ConditionKey {
             Fact::SourceIp => Values::of_option(request.source.map(|address| address.to_canonical().to_string())),
             Fact::Referer => Values::of_option(request.referer),
             Fact::UserAgent => Values::of_option(request.user_agent),
-            // The condition decides how a request that is not signed is read.
+            // `aws:userid` is missing for an unsigned request here; `Condition::values` decides whether it reads as
+            // `anonymous`.
             Fact::UserId => Values::of_option(request.principal),
             Fact::UserName => Values::of_option(request.user),
             Fact::PrincipalArn => Values::of_option(match request.role {
@@ -85,7 +88,8 @@ impl ConditionKey {
                 (_, Some(_)) => "AssumedRole",
                 (_, None) => "User",
             }),
-            // AWS omits the key for strangers, who would then pass a `Deny` that only means to spare services.
+            // For an unsigned request, the key counts both as missing and as false. AWS omits it, and unsigned requests
+            // would then pass a `Deny` that only means to spare AWS's services.
             Fact::IsAwsService if request.principal.is_none() => Values::Each(vec![None, Some("false".into())]),
             Fact::IsAwsService => Values::of_bool(false),
             Fact::HasMfa => Values::of_option(request.token_issued_s.map(|_| "false")),
@@ -107,7 +111,7 @@ impl ConditionKey {
                 AuthType::Query => "REST-QUERY-STRING",
                 AuthType::Form => "POST",
             })),
-            // SigV2 does not say when it was made. As in AWS, its age is 0.
+            // A SigV2 signature has the age 0, as in AWS, because it does not say when it was made.
             Fact::SignatureAge => Values::of_option(signature.map(|signature| {
                 let age_s = request.now_s.saturating_sub(signature.signed_s.unwrap_or(u64::MAX));
                 age_s.saturating_mul(1_000).to_string()
@@ -137,12 +141,12 @@ impl ConditionKey {
         matches!(WriteFact::RequestTagKeys.values(request, ""), Values::Set(keys) if keys.iter().all(|key| key != name))
     }
 
-    /// Its value as a variable. A key with several values has none.
+    /// The key's value as a policy variable, or `None` if it has none or several.
     pub(super) fn variable<'a>(&self, request: &PolicyRequest<'a>) -> Reading<'a> {
         match self.values(request) {
             Values::One(value) => value,
             Values::Implied(value) => Some(value),
-            // With an empty claim, `home/${jwt:name}*` would match everybody's folder.
+            // An empty claim counts as missing, because `home/${jwt:name}*` would otherwise match everybody's folder.
             Values::Set(mut values) if values.len() == 1 => values.pop().filter(|value| !value.is_empty()),
             Values::Each(mut readings) if readings.len() == 1 => readings.pop()?,
             _ => None,
@@ -150,7 +154,8 @@ impl ConditionKey {
     }
 }
 
-/// Only a signature in the header covers the body. The holder of a URL can send any hash.
+/// The value of the condition key `s3:x-amz-content-sha256`. It is `UNSIGNED-PAYLOAD` unless the signature is in the
+/// header, because the holder of a presigned URL can send any hash.
 fn content_sha256<'a>(request: &PolicyRequest<'a>) -> Values<'a> {
     let Some(signature) = request.signature else {
         return Values::MISSING;

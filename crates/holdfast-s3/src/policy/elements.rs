@@ -30,7 +30,8 @@ pub(super) fn conditions_in(
     Ok(conditions)
 }
 
-/// Whether a field of an ARN, which may have wildcards, matches this value. A short ARN leaves its last fields open.
+/// Whether field `at` of an ARN, which may have wildcards, matches `actual`. A field that a short ARN lacks matches
+/// anything.
 pub(super) fn arn_field_fits(fields: &[&str], at: usize, actual: &str) -> bool {
     let matches = |pattern: Pattern| pattern.matches(actual, &PolicyRequest::default(), &Budget::default());
     fields.get(at).is_none_or(|field| wildcards(field).is_ok_and(matches))

@@ -1,7 +1,7 @@
 //! Reads what a `Deny` says about the actions of IAM, STS and MinIO's admin API (rule I8).
 //!
-//! No `Allow` grants these: operators, the owners of keys and the clients that a role trusts have them. But a `Deny` takes
-//! them away on every interface, by whichever API's name it knows them.
+//! No `Allow` grants these actions: operators, the owners of keys and the clients that a role trusts have them. But a
+//! `Deny` removes them on every interface, by whichever API's name it calls them.
 //!
 //! **Invariant**: nothing here fails a policy, because earlier releases have stored such statements unread. One that
 //! cannot be evaluated is noted as unenforceable.
@@ -38,7 +38,8 @@ const OPERATORS_ACTIONS: &str = "admin:* \
 /// What a client can do outside buckets, whichever interface it uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IdentityAction {
-    /// All that operators do. They can give themselves any right, so a `Deny` of any part takes all away (rule I6).
+    /// Everything that operators can do. They can give themselves any right, so a `Deny` of any part removes all of it
+    /// (rule I6).
     Operate,
     GetOwnUser,
     ListOwnKeys,
@@ -63,7 +64,7 @@ impl IdentityAction {
         Self::GetSessionToken,
     ];
 
-    /// Its names in AWS's policies and in MinIO's, separated by spaces.
+    /// The action's names in AWS's policies and in MinIO's, separated by spaces.
     const fn spellings(self) -> &'static str {
         match self {
             Self::Operate => OPERATORS_ACTIONS,
@@ -78,19 +79,20 @@ impl IdentityAction {
         }
     }
 
-    /// The action of a request, with its service.
+    /// The action name by which a request is judged, with its service prefix, such as `iam:GetUser`.
     pub fn name(self) -> &'static str {
         let spellings = self.spellings();
         spellings.split_once(' ').map_or(spellings, |(first, _)| first)
     }
 
-    /// The resource of a request: the end of the ARN of this role, or else of this user.
+    /// The resource by which a request for this action is judged: `role/NAME` for assuming a role, and otherwise
+    /// `user/NAME`.
     pub fn resource(self, name: &str) -> String {
         let is_on_role = matches!(self, Self::AssumeRole | Self::AssumeRoleWithWebIdentity);
         [if is_on_role { "role/" } else { "user/" }, name].concat()
     }
 
-    /// Whether the entries of `Action` or `NotAction`, in lower case, cover it.
+    /// Whether the entries of `Action` or `NotAction`, in lower case, cover this action.
     fn is_among(self, entries: &[String], is_negated: bool) -> bool {
         let patterns: Vec<_> = entries.iter().filter_map(|entry| wildcards(entry).ok()).collect();
         let is_listed = |name: &str| {
@@ -114,7 +116,7 @@ pub(super) fn is_identity_action(entry: &str) -> bool {
         .any(|action| action.is_among(&entries, false))
 }
 
-/// The part of a `Deny` that covers identity actions, if it has one.
+/// Extracts the part of a `Deny` that covers identity actions, if it has one.
 pub(super) fn read(deny: &Value, has_variables: bool, findings: &mut Findings) -> Option<Statement> {
     try_read(deny, has_variables, findings).unwrap_or_else(|why| {
         findings.note_unenforceable(&why);
@@ -141,7 +143,7 @@ fn try_read(deny: &Value, has_variables: bool, findings: &mut Findings) -> Parse
                 .any(|it| it.starts_with(service) && is_identity_action(it))
     };
     let (mut arns, mut excepts) = element(deny, "Resource")?;
-    // MinIO ignores the resources of admin actions.
+    // Applies a `Deny` of admin actions to all resources, because MinIO ignores the resources of such actions.
     if arns.is_empty() || names("admin:") {
         (arns, excepts) = (vec!["*".to_owned()], false);
     }
@@ -217,7 +219,8 @@ fn condition_key(name: &str) -> Parsed<ConditionKey> {
     Ok(key)
 }
 
-/// A pattern such as `role/NAME`. `None` if the ARN names nothing in IAM. As in principals, account and path are ignored.
+/// Converts an ARN into a pattern such as `role/NAME`. Returns `None` if the ARN names nothing in IAM. As in
+/// principals, account and path are ignored.
 fn pattern_of(arn: &str, has_variables: bool, findings: &mut Findings) -> Parsed<Option<Pattern>> {
     let arn = arn.replace("${aws:PrincipalAccount}", ACCOUNT);
     let fields: Vec<_> = arn.splitn(6, ':').collect();
@@ -229,7 +232,7 @@ fn pattern_of(arn: &str, has_variables: bool, findings: &mut Findings) -> Parsed
         [.., "*"] if is_iam => "*",
         _ => return Ok(None),
     };
-    // A variable may contain a slash.
+    // Looks for a path only before the first variable, because a variable may contain a slash.
     let (fixed, variable) = resource.split_at(resource.find("${").unwrap_or(resource.len()));
     let text = match fixed.split('/').collect::<Vec<_>>()[..] {
         [kind @ ("user" | "role"), _, .., name] => {

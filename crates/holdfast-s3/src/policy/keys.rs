@@ -7,7 +7,7 @@
 use crate::model::acl::AclPermission::{self, FullControl, Read, ReadAcp, Write, WriteAcp};
 use ValueKind::{Address, Bool, Date, Number, OneOf, Text};
 
-/// What a key asks of a request. `context.rs` has the answers.
+/// The property of a request that a condition key tests. `context.rs` computes the values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fact {
     CurrentTime,
@@ -38,11 +38,11 @@ pub(super) enum Fact {
     ObjectTag,
     Version,
     Write(WriteFact),
-    /// No request has the key, because Holdfast has none of what is named here.
+    /// A condition key that no request has, because Holdfast lacks the feature that the text names.
     Absent(&'static str),
 }
 
-/// What a key asks of a write. `write_context.rs` has the answers.
+/// The property of a write that a condition key tests. `write_context.rs` computes the values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteFact {
     IfMatch,
@@ -56,7 +56,7 @@ pub(super) enum WriteFact {
     StorageClass,
     /// A header that is stored with the object as it was sent.
     Stored(&'static str),
-    /// A header that no upload has.
+    /// A request header that is not stored with a multipart upload.
     Header(&'static str),
     RequestTag,
     RequestTagKeys,
@@ -69,7 +69,7 @@ pub(super) enum WriteFact {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueKind {
     Text,
-    /// One of these words.
+    /// The key's value is one of the given words, which are separated by spaces.
     OneOf(&'static str),
     Number,
     Date,
@@ -96,10 +96,11 @@ const LOCK: &str = "PutObject PutObjectRetention PutObjectLegalHold BypassGovern
 const CANNED_ACLS: &str = "private public-read public-read-write authenticated-read aws-exec-read bucket-owner-read \
     bucket-owner-full-control log-delivery-write";
 
-/// Name, fact, type and actions. A name that ends in `/` or `:` is followed by that of a tag or claim.
+/// A condition key's name, fact, type and actions. A name that ends in `/` or `:` is followed by the name of a tag or
+/// claim.
 type Row = (&'static str, Fact, ValueKind, &'static str);
 
-/// The keys that release 0.2.0 knows, too.
+/// The condition keys that release 0.2.0 knows, too.
 #[rustfmt::skip]
 const FIRST_KEYS: &[Row] = &[
     ("aws:CurrentTime", Fact::CurrentTime, Date, ALL),
@@ -135,7 +136,7 @@ const FIRST_KEYS: &[Row] = &[
     ("s3:x-amz-server-side-encryption", Fact::Write(WriteFact::Encryption),
         OneOf("AES256 aws:kms aws:kms:dsse"), ENCRYPT),
     ("s3:x-amz-server-side-encryption-aws-kms-key-id", Fact::Write(WriteFact::KmsKey), Text, ENCRYPT),
-    // Unlike in AWS, a get has this key, too.
+    // Unlike in AWS, `GetObject` also has the condition key for the SSE-C algorithm.
     ("s3:x-amz-server-side-encryption-customer-algorithm",
         Fact::Write(WriteFact::Stored("x-amz-server-side-encryption-customer-algorithm")), OneOf("AES256"),
         "PutObject GetObject BypassGovernanceRetention ReplicateObject"),
@@ -168,15 +169,16 @@ const LATER_KEYS: &[Row] = &[
     ("s3:object-lock-retain-until-date", Fact::Write(WriteFact::LockUntil), Date, LOCK),
     ("s3:object-lock-remaining-retention-days", Fact::Write(WriteFact::LockDays), Number, LOCK),
     ("s3:object-lock-legal-hold", Fact::Write(WriteFact::LegalHold), OneOf("ON OFF"), LOCK),
-    // Translations from MinIO's dialect need these, because there the case of a tag's name counts.
+    // The `minio:` keys compare a tag's name case-sensitively, which translations from MinIO's dialect need.
     ("minio:ExistingObjectTag/", Fact::ObjectTag, Text, TAGGED),
     ("minio:RequestObjectTag/", Fact::Write(WriteFact::RequestTag), Text, TAG),
 ];
 
-/// Users can have tags, but policies cannot read them (decision 92).
+/// The feature that Holdfast lacks for `aws:PrincipalTag/`: users can have tags, but policies cannot read them
+/// (decision 92).
 pub(super) const PRINCIPAL_TAGS: &str = "tags that policies can read on users";
 
-/// Keys that no request has: their names, their actions, and what Holdfast lacks.
+/// The condition keys that no request has: their names, their actions, and the feature that Holdfast lacks.
 #[rustfmt::skip]
 const ABSENT_KEYS: &[(&str, &str, &str)] = &[
     ("aws:CalledVia aws:CalledViaFirst aws:CalledViaLast aws:PrincipalServiceName aws:PrincipalServiceNamesList \
@@ -198,7 +200,8 @@ const ABSENT_KEYS: &[(&str, &str, &str)] = &[
     ("s3:x-amz-bucket-namespace", "CreateBucket", "namespaces of buckets"),
 ];
 
-/// Keys that are refused. If they were absent, a policy would lock out the clients that it means to admit.
+/// The condition keys that make a policy invalid, each with the reason. If they were merely absent, a policy would lock
+/// out the clients that it means to admit.
 #[rustfmt::skip]
 const REFUSED_KEYS: &[(&str, &str)] = &[
     ("aws:SourceVpc aws:SourceVpce aws:SourceVpcArn aws:VpcSourceIp aws:VpceAccount aws:VpceOrgID aws:VpceOrgPaths \
@@ -212,17 +215,17 @@ const REFUSED_KEYS: &[(&str, &str)] = &[
         "Holdfast signs clients in by its own roles; use aws:PrincipalArn, or a claim such as jwt:groups"),
 ];
 
-/// A key as a policy names it, in a condition or as a variable.
+/// A condition key as a policy names it, in a condition or as a variable.
 #[derive(Debug)]
 pub(super) struct ConditionKey {
-    /// As it is written.
+    /// The condition key's name as the policy spells it.
     pub(super) name: String,
     pub(super) fact: Fact,
     pub(super) kind: ValueKind,
     actions: &'static str,
-    /// Where the name of a tag or claim begins in `name`.
+    /// The offset in `name` at which the name of a tag or claim begins.
     suffix_at: usize,
-    /// Release 0.2.0 cannot parse it.
+    /// Whether the condition key is one that release 0.2.0 cannot parse.
     pub(super) is_new: bool,
 }
 
@@ -266,7 +269,8 @@ impl ConditionKey {
         })
     }
 
-    /// The same in a statement that also has actions of other services, whose keys no request has here.
+    /// Like [`Self::parse`], for a statement that also has actions of other services. Their condition keys are
+    /// accepted, but no request has them.
     pub(super) fn parse_among_services(name: &str) -> Result<Self, String> {
         match name.to_ascii_lowercase().split_once(':') {
             Some((service, _)) if !matches!(service, "aws" | "s3" | "jwt") => Ok(Self::absent(name, "such service")),
@@ -285,17 +289,18 @@ impl ConditionKey {
         }
     }
 
-    /// The name of its tag or claim. Empty for other keys.
+    /// The name of the tag or claim that the condition key refers to. Empty for other keys.
     pub(super) fn suffix(&self) -> &str {
         &self.name[self.suffix_at..]
     }
 
-    /// Whether it names a tag only in the same case.
+    /// Whether the condition key compares a tag's name case-sensitively, as the `minio:` keys do.
     pub(super) fn is_case_sensitive(&self) -> bool {
         (self.name.split_once(':')).is_some_and(|(service, _)| service.eq_ignore_ascii_case("minio"))
     }
 
-    /// What it costs to find its value, in steps of a match. Some keys parse headers or compare tags.
+    /// The cost of finding the key's value, in steps of the evaluation budget. Keys that parse headers or compare tags
+    /// cost more.
     pub(super) const fn lookup_steps(&self) -> usize {
         match self.fact {
             Fact::Write(_) | Fact::ObjectTag => 50,
@@ -307,7 +312,7 @@ impl ConditionKey {
         self.actions == ALL || self.actions().any(|its| its == action)
     }
 
-    /// The actions that have this key, the usual ones first. Nothing if all have it.
+    /// The actions that have this condition key, the usual ones first. Empty if all actions have it.
     pub(super) fn actions(&self) -> impl Iterator<Item = &'static str> {
         self.actions.split_ascii_whitespace()
     }

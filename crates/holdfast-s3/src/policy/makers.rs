@@ -1,8 +1,9 @@
-//! Judges a key that a user has made as each of its makers, too, so that a new id gains nothing (decision 63).
+//! Judges an access key that a user has created also as each key in its chain of creators (its makers), so that a new
+//! id gains no rights (decision 63).
 //!
-//! **Invariant**: a statement denies what it would deny to any maker, and allows only what it would allow to all.
-//! The exception is a statement that spells out the key's id. A user cannot choose an id that a policy has, so its
-//! author knew this very key.
+//! **Invariant**: a statement denies what it would deny to any maker, and allows only what it would allow to all. The
+//! exception is a statement that spells out the key's id. A user cannot choose an id that a policy has, so its author
+//! knew this very key.
 
 use super::condition::{Condition, Test};
 use super::keys::Fact;
@@ -28,7 +29,8 @@ impl Statement {
         applies
     }
 
-    /// Most statements treat all keys of a user alike, and need only one judgement.
+    /// Whether the statement may treat two access keys of one user differently. Most statements do not, and need only
+    /// one evaluation.
     fn can_tell_keys_apart(&self, user: Option<&str>) -> bool {
         let may_be_key = |listed: &Principal| matches!(listed, Principal::User(name) if user != Some(name));
         self.principals.listed.iter().any(may_be_key)

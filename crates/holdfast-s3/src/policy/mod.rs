@@ -1,9 +1,9 @@
 //! Policies of buckets and access keys, in the grammar of AWS's "IAM JSON policy reference".
 //!
-//! **Invariant**: a policy that is accepted is understood whole. An element, operator, condition key
-//! or action that is unknown is an error, because a `Deny` that is passed over protects nothing. Only
-//! what belongs to other services of AWS is passed over, because no request here can match it. IAM and STS are served
-//! here, so `identity_denials.rs` reads each `Deny` of their actions.
+//! **Invariant**: a policy that is accepted is understood completely. An element, operator, condition key or action
+//! that is unknown is an error, because a `Deny` that is ignored protects nothing. Only what belongs to other services
+//! of AWS is ignored, because no request here can match it. IAM and STS are served here, so `identity_denials.rs` reads
+//! each `Deny` of their actions.
 
 mod actions;
 pub mod built_in;
@@ -57,7 +57,7 @@ pub use pattern::RequestSteps;
 /// A policy is public if its networks together have more IPv4 addresses than four of the size /8.
 const PRIVATE_ADDRESSES_MAX: u64 = 4 << 24;
 
-/// What a policy hangs on.
+/// What a policy is attached to: an access key or a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PolicyHolder<'a> {
     AccessKey,
@@ -67,35 +67,37 @@ pub enum PolicyHolder<'a> {
 /// One request as policies see it.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct PolicyRequest<'a> {
-    /// The id of the access key. `None`: the request is not signed.
+    /// The id of the request's access key, or `None` if the request is not signed.
     pub principal: Option<&'a str>,
-    /// The key that made this one, then its maker and so on, separated by spaces. Empty: an operator made it.
+    /// The id of the access key that created the request's key, then that of its creator and so on, separated by
+    /// spaces. Empty if an operator created the key.
     pub makers: &'a str,
     pub user: Option<&'a str>,
-    /// Tells the user from earlier ones of its name (rule I4).
+    /// The stamp that distinguishes the user from earlier, deleted users of the same name (rule I4).
     pub user_stamp: u64,
     pub role: Option<&'a str>,
-    /// All roles of the client. A bucket's policy is asked for each of them as `role`.
+    /// All roles of the client. A bucket's policy is evaluated once for each, with that role as `role`.
     pub roles: &'a [Arc<str>],
     /// The name that the client gave its session when it assumed the role.
     pub session_name: Option<&'a str>,
-    /// When its temporary key was issued, in Unix seconds.
+    /// When the client's temporary key was issued, in Unix seconds.
     pub token_issued_s: Option<u64>,
-    /// The claims of its ID token, each with its values. Policies read them as `jwt:NAME`.
+    /// The claims of the client's ID token, each with its values. Policies read them as `jwt:NAME`.
     pub claims: &'a [(String, Vec<String>)],
-    /// Without `s3:`, such as `GetObject`.
+    /// The request's action without the prefix `s3:`, such as `GetObject`.
     pub action: &'a str,
-    /// `BUCKET` or `BUCKET/KEY`. Empty for the list of all buckets.
+    /// The request's resource: `BUCKET` or `BUCKET/KEY`. Empty for the list of all buckets.
     pub resource: &'a str,
     pub version: Option<&'a VersionName>,
     pub listing: Option<crate::request::ListingScope<'a>>,
     pub source: Option<IpAddr>,
     pub is_tls: bool,
-    /// `1.2` or `1.3`. `None` without TLS, and if a proxy has ended it.
+    /// The connection's TLS version, `1.2` or `1.3`. `None` without TLS, and if a proxy has terminated it.
     pub tls_version: Option<&'a str>,
-    /// `None` for a stranger, the admin token, a session of the console and a transfer grant.
+    /// The facts about the request's signature. `None` for an unsigned request, the admin token, a session of the
+    /// console and a transfer grant.
     pub signature: Option<SignatureFacts>,
-    /// The header `x-amz-content-sha256`.
+    /// The value of the header `x-amz-content-sha256`.
     pub content_sha256: Option<&'a str>,
     pub cluster_id: &'a str,
     pub region: &'a str,
@@ -103,29 +105,31 @@ pub struct PolicyRequest<'a> {
     pub referer: Option<&'a str>,
     pub user_agent: Option<&'a str>,
     pub headers: Option<&'a HeaderMap>,
-    /// It adds a part or completes an upload.
+    /// Whether the request adds a part to a multipart upload, or completes one.
     pub continues_upload: bool,
-    /// The stored headers of that upload. `None`: conditions on them are no reason to refuse.
+    /// The stored headers of the upload that the request continues. With `None`, conditions on them are no reason to
+    /// refuse the request.
     pub upload: Option<&'a [(String, String)]>,
-    /// False for the beginning of an upload and for its parts.
+    /// Whether the write creates an object. False for the beginning of a multipart upload and for its parts.
     pub creates_object: bool,
-    /// What the bucket gives a write that chooses no encryption.
+    /// The bucket's default encryption, which applies to a write that chooses none.
     pub default_encryption: Option<&'a Encryption>,
-    /// `None`: those of its headers.
+    /// The write's conditions. With `None`, they are read from the request's headers.
     pub write_conditions: Option<&'a WriteConditions>,
-    /// The ACL that it sets. `None`: that of its headers.
+    /// The ACL that the request sets. With `None`, it is read from the request's headers.
     pub acl: Option<&'a RequestedAcl>,
-    /// The retention or the legal hold that it sets, or that its upload has. `None`: those of its headers.
+    /// The retention or the legal hold that the request sets, or that its upload has. With `None`, they are read from
+    /// the request's headers.
     pub lock: Option<ObjectLock>,
-    /// The tags that it writes. `None`: those of its header.
+    /// The tags that the request writes. With `None`, they are read from its header `x-amz-tagging`.
     pub request_tags: Option<&'a Tags>,
-    /// `None`: the action has no object, or may replace it.
+    /// The existing tags of the request's object. `None` if the action has no object, or may replace it.
     pub object_tags: Option<&'a ObjectTags>,
     pub steps: Option<&'a RequestSteps>,
 }
 
-/// The tags of the object that a request uses. Reading them costs, so a request is first judged
-/// without them. That judgement counts unless a condition has asked for them.
+/// The tags of the object that a request uses. Reading them is costly, so a request is first judged without them. That
+/// result stands unless a condition has asked for the tags.
 #[derive(Default, Debug)]
 pub struct ObjectTags {
     tags: Tags,
@@ -150,10 +154,10 @@ impl ObjectTags {
     }
 }
 
-/// What a policy says of a request. Of several, the greatest counts: deny before allow.
+/// A policy's verdict on a request. If several apply, the greatest wins, so a deny overrides an allow.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Permission {
-    /// No statement applies.
+    /// No statement of the policy applies to the request.
     Unstated,
     Allowed,
     Denied,
@@ -163,7 +167,7 @@ pub enum Permission {
 #[derive(Debug)]
 pub struct AccessPolicy {
     statements: Vec<Statement>,
-    /// What its statements deny outside buckets.
+    /// The policy's denials of identity actions, which concern no bucket.
     identity_denials: Vec<Statement>,
     findings: Findings,
     judges_new_objects: bool,
@@ -172,13 +176,14 @@ pub struct AccessPolicy {
 
 #[derive(Debug)]
 struct Statement {
-    /// Its place in the text, which may also have statements about other services.
+    /// The statement's index in the policy's text, which may also have statements about other services.
     index: usize,
     effect: Permission,
     principals: Element<Principal>,
     /// Every known action that the statement's patterns match, sorted.
     actions: Element<&'static str>,
-    /// One of its actions begins with `s3:Replicate`, so it does not cover replication by a wildcard alone.
+    /// Whether one of the statement's actions begins with `s3:Replicate`, so that it covers replication by name and not
+    /// by a wildcard alone.
     names_replication: bool,
     resources: Element<Pattern>,
     conditions: Vec<Condition>,
@@ -208,7 +213,8 @@ impl Statement {
     }
 
     fn applies(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
-        // A `Deny` of the plain action applies too, or enabling versioning would bypass existing policies.
+        // A `Deny` of a plain action also covers its counterpart for versions, because enabling versioning would
+        // otherwise bypass existing policies.
         let denies_plain_action = || {
             self.effect == Permission::Denied
                 && !self.actions.is_negated
@@ -225,7 +231,7 @@ impl Statement {
             && (self.conditions.iter()).all(|condition| condition.holds(request, self.effect, budget))
     }
 
-    /// Its actions for which it also has a resource of the right kind.
+    /// The statement's actions for which it also has a resource of the right kind, object or bucket.
     fn possible_actions(&self) -> impl Iterator<Item = &'static str> {
         let can_match = |object| self.resources.is_negated || self.resources.has(|pattern| pattern.can_match(object));
         let (has_objects, has_buckets) = (can_match(true), can_match(false));
@@ -239,7 +245,7 @@ impl Statement {
         })
     }
 
-    /// The keys of its conditions and its variables.
+    /// The condition keys that the statement uses, in its conditions and as variables.
     fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         let in_resources = self.resources.listed.iter().flat_map(Pattern::variables);
         in_resources.chain(self.conditions.iter().flat_map(Condition::keys))
@@ -250,7 +256,8 @@ impl Statement {
         self.resources.listed.iter().chain(in_conditions)
     }
 
-    /// Whether it allows more than reading to `"*"`, and nothing ties that to some clients or to their own folders.
+    /// Whether the statement allows more than reading to `"*"`, and nothing limits that to some clients or to their own
+    /// folders.
     fn lets_every_key_write(&self) -> bool {
         let is_narrow =
             |condition: &Condition| condition.excludes_strangers() && condition.key.fact != Fact::PrincipalAccount;
@@ -271,8 +278,8 @@ impl AccessPolicy {
         self.deciding_statement(request).0
     }
 
-    /// The permission, and the index in the text's `Statement` of the first statement that gives it. A denial without
-    /// an index means that the judgement ran out of steps.
+    /// The policy's verdict, and the index in the text's `Statement` of the first statement that gives it. A denial
+    /// without an index means that the evaluation ran out of steps.
     pub fn deciding_statement(&self, request: &PolicyRequest<'_>) -> (Permission, Option<usize>) {
         Self::decide(&self.statements, request)
     }
@@ -291,7 +298,8 @@ impl AccessPolicy {
         if let Some(steps) = request.steps {
             steps.charge(&budget);
         }
-        // The statement that was not matched to its end may be a `Deny`.
+        // Denies the request if the evaluation ran out of steps, because a statement that was not matched to its end
+        // may be a `Deny`.
         if budget.is_spent() {
             return (Permission::Denied, None);
         }
@@ -317,7 +325,7 @@ impl AccessPolicy {
         })
     }
 
-    /// Whether the policy allows something to strangers, from almost any address.
+    /// Whether the policy allows something to unsigned requests, from almost any address.
     pub const fn is_public(&self) -> bool {
         self.is_public
     }
@@ -340,17 +348,17 @@ impl AccessPolicy {
         IpNet::aggregate(&networks).iter().map(size).sum::<u64>() > PRIVATE_ADDRESSES_MAX
     }
 
-    /// Whether it allows more than reading to every access key.
+    /// Whether the policy allows more than reading to every access key.
     pub fn lets_every_key_write(&self) -> bool {
         self.statements.iter().any(Statement::lets_every_key_write)
     }
 
-    /// Whether it allows more than reading to `"*"`, under whatever conditions.
+    /// Whether the policy allows more than reading to `"*"`, under whatever conditions.
     pub fn allows_writes_to_everybody(&self) -> bool {
         self.statements.iter().any(Statement::allows_writes_to_everybody)
     }
 
-    /// Where it does not do what it seems to say, in sentences for people.
+    /// Warnings for people about where the policy does not do what it seems to say.
     pub fn warnings(&self) -> Vec<String> {
         let findings = &self.findings;
         [
@@ -361,12 +369,12 @@ impl AccessPolicy {
         .concat()
     }
 
-    /// Whether it would be refused as a new policy.
+    /// Whether the policy would be refused if it were set anew.
     pub const fn has_flaws(&self) -> bool {
         !self.findings.faults.is_empty() || !self.findings.unenforceable.is_empty()
     }
 
-    /// Whether it denies something to `"*"`, and no condition limits that to unsigned requests.
+    /// Whether the policy denies something to `"*"`, and no condition limits that to unsigned requests.
     pub fn denies_to_every_key(&self) -> bool {
         self.statements.iter().any(|statement| {
             statement.effect == Permission::Denied
@@ -389,17 +397,17 @@ impl AccessPolicy {
         grants
     }
 
-    /// Whether release 0.2.0 cannot parse it, and would fail every request that it judges.
+    /// Whether release 0.2.0 cannot parse the policy, and so would fail every request that the policy judges.
     pub const fn needs_upgraded_members(&self) -> bool {
         self.findings.is_new
     }
 
-    /// Whether it has a key that begins with `minio:`, which release 0.3.0 cannot parse.
+    /// Whether the policy has a condition key that begins with `minio:`, which release 0.3.0 cannot parse.
     pub fn has_minio_keys(&self) -> bool {
         self.keys().any(ConditionKey::is_case_sensitive)
     }
 
-    /// Whether a judgement can depend on [`PolicyRequest::upload`] or [`PolicyRequest::default_encryption`].
+    /// Whether the policy's verdict can depend on [`PolicyRequest::upload`] or [`PolicyRequest::default_encryption`].
     pub const fn judges_new_objects(&self) -> bool {
         self.judges_new_objects
     }
@@ -416,7 +424,7 @@ impl AccessPolicy {
         self.statements.iter().flat_map(Statement::keys)
     }
 
-    /// The buckets in which it allows something by their whole name, sorted.
+    /// The sorted buckets in which the policy allows something, and which it names without a wildcard.
     pub fn named_buckets(&self) -> Vec<&str> {
         let allows = |it: &&Statement| it.effect == Permission::Allowed && !it.resources.is_negated;
         let resources = self

@@ -13,7 +13,7 @@ use crate::policy::principal::{FORMS, Principal, is_partition};
 use crate::policy::review::Findings;
 use crate::policy::{AccessPolicy, Element, Permission, PolicyHolder, PolicyRequest, Statement, actions};
 
-/// How the ARNs of S3's access points, jobs and the like go on after the account.
+/// The prefixes that follow the account in the ARNs of S3's access points, jobs and the like.
 const CONTROL_RESOURCES: [&str; 5] = [
     "accesspoint/",
     "job/",
@@ -23,7 +23,7 @@ const CONTROL_RESOURCES: [&str; 5] = [
 ];
 
 impl AccessPolicy {
-    /// A policy that is being set. It is refused if it cannot do what it says.
+    /// Parses a policy that is being set. It is refused if it cannot do what it says.
     pub fn parse(text: &str, holder: PolicyHolder<'_>) -> S3Result<Self> {
         let policy = Self::stored(text, holder)?;
         match policy.findings.faults.first() {
@@ -32,8 +32,8 @@ impl AccessPolicy {
         }
     }
 
-    /// Refuses a restriction that cannot be enforced, unless the policy only repeats the `stored` text that it replaces.
-    /// Earlier releases have accepted those, and scripts set their policies again on every run.
+    /// Refuses a policy with a restriction that cannot be enforced, unless it only repeats the `stored` text that it
+    /// replaces. Earlier releases have accepted such policies, and scripts set their policies again on every run.
     pub fn require_enforceable(&self, text: &str, stored: Option<&str>) -> S3Result<()> {
         let json = |text: &str| serde_json::from_str::<Value>(text).ok();
         match self.findings.unenforceable.first() {
@@ -42,7 +42,7 @@ impl AccessPolicy {
         }
     }
 
-    /// A policy that was accepted before, perhaps by an earlier release.
+    /// Parses a policy that was accepted before, perhaps by an earlier release. Its faults become warnings.
     pub fn stored(text: &str, holder: PolicyHolder<'_>) -> S3Result<Self> {
         let mut findings = Findings::default();
         let [statements, identity_denials] = statements(text, holder, &mut findings).map_err(|why| malformed(&why))?;
@@ -72,13 +72,13 @@ pub(super) fn malformed(why: &str) -> S3Error {
     ErrorCode::MalformedPolicy.because(format!("The policy is not valid: {why:.400}."))
 }
 
-/// The statements about buckets, and the denials of identity actions.
+/// Parses a policy into two lists: its statements about buckets, and its denials of identity actions.
 fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> Parsed<[Vec<Statement>; 2]> {
     if text.len() > POLICY_BYTES_MAX {
         return Err(format!("it is longer than {POLICY_BYTES_MAX} bytes"));
     }
     let root: Value = serde_json::from_str(text).map_err(|error| format!("it is not JSON ({error})"))?;
-    // The parser keeps only the last of two members with one name, and the first may be a `Deny`.
+    // Refuses duplicate member names, because the JSON parser keeps only the last one, and the first may be a `Deny`.
     crate::encoding::json::check_names(text)?;
     let mut root = members(root, "it")?;
     let has_variables = match root.remove("Version").as_ref().map(Value::as_str) {
@@ -87,7 +87,7 @@ fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> 
         Some(_) => return Err("Version must be 2012-10-17".into()),
     };
     root.remove("Id");
-    // MinIO and RustFS export this spelling.
+    // Also accepts `ID` for `Id`, because MinIO and RustFS export that spelling.
     findings.is_new |= root.remove("ID").is_some();
     let listed = one_or_more(root.remove("Statement").ok_or("it has no Statement")?)?;
     refuse_rest(&root)?;
@@ -103,19 +103,19 @@ fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> 
 }
 
 struct StatementReader<'a> {
-    /// The elements that are still to be read.
+    /// The statement's elements that have not been read yet.
     given: Members,
     holder: PolicyHolder<'a>,
     has_variables: bool,
     denies: bool,
-    /// The statement also covers actions or resources that Holdfast does not have.
+    /// Whether the statement also covers actions or resources that Holdfast does not have.
     reaches_beyond: bool,
     names_replication: bool,
     findings: &'a mut Findings,
 }
 
 impl<'a> StatementReader<'a> {
-    /// `None` if the statement is only about what Holdfast does not have.
+    /// Parses one statement. Returns `None` if it is only about actions that Holdfast does not have.
     fn read(
         value: Value,
         holder: PolicyHolder<'a>,
@@ -172,7 +172,8 @@ impl<'a> StatementReader<'a> {
     fn element(&mut self, name: &str) -> Parsed<(Value, bool)> {
         let mut take = |name: &str| {
             let value = self.given.remove(name)?;
-            // RustFS exports the unused one of the two as an empty list.
+            // Treats an empty list as absent, because RustFS exports the unused one of an element and its negation that
+            // way.
             let is_empty = value.as_array().is_some_and(Vec::is_empty);
             self.findings.is_new |= is_empty;
             (!is_empty).then_some(value)
@@ -209,7 +210,8 @@ impl<'a> StatementReader<'a> {
         Ok(Element { listed, is_negated })
     }
 
-    /// Also returns whether the statement covers no action of another service.
+    /// Reads the statement's `Action` or `NotAction`. Also returns whether the statement covers no action of another
+    /// service.
     fn actions(&mut self) -> Parsed<(Element<&'static str>, bool)> {
         let (value, is_negated) = self.element("Action")?;
         let qualified = |action: &str| format!("s3:{}", action.to_ascii_lowercase());
@@ -242,7 +244,8 @@ impl<'a> StatementReader<'a> {
         Ok((Element { listed, is_negated }, is_only_s3))
     }
 
-    /// As in AWS, the policy of a key may name actions that match nothing, and that of a bucket may not.
+    /// Warns about or refuses an entry of `Action` that matches no known action. As in AWS, an access key's policy may
+    /// name actions that match nothing, and a bucket's policy may not.
     fn unknown_action(&mut self, text: &str, is_negated: bool) -> Parsed<()> {
         let is_of_key = self.holder == PolicyHolder::AccessKey;
         if let Some(meant) = actions::meant_by(text) {

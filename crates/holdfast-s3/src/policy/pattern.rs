@@ -22,7 +22,7 @@ enum Piece {
     Anything,
 }
 
-/// `${KEY}`, or `${KEY, 'DEFAULT'}`.
+/// A policy variable, written `${KEY}` or `${KEY, 'DEFAULT'}`.
 #[derive(Debug)]
 struct Variable {
     key: ConditionKey,
@@ -53,22 +53,23 @@ impl Variable {
     }
 }
 
-/// Steps that one policy may take for one judgement. Usual policies take a few dozen.
+/// The most matching steps that one evaluation of a policy may take. Usual policies take a few dozen.
 const STEPS_MAX: usize = 100_000;
-/// Steps that all judgements of one request share: a few milliseconds.
+/// The most matching steps that all policy evaluations of one request share, which take a few milliseconds.
 const REQUEST_STEPS_MAX: usize = 1_000_000;
-/// Steps that a judgement still gets after those, so that one costly policy does not fail the usual ones.
+/// The steps that an evaluation still gets once its request has used up `REQUEST_STEPS_MAX`, so that one costly policy
+/// does not fail the usual ones.
 const STEPS_MIN: usize = 1_000;
 
-/// The steps that the judgements of one request have taken. A multi-delete is judged for each of its
-/// keys, and the list of buckets for each bucket.
+/// Counts the matching steps that the policy evaluations of one request have taken. A multi-delete is evaluated for
+/// each of its keys, and the list of buckets for each bucket.
 #[derive(Default, Debug)]
 pub struct RequestSteps {
     taken: AtomicUsize,
     has_denied: AtomicBool,
 }
 
-/// A copy belongs to another request, and starts anew.
+/// A clone belongs to another request, so its count of steps starts at zero.
 impl Clone for RequestSteps {
     fn clone(&self) -> Self {
         Self::default()
@@ -76,7 +77,7 @@ impl Clone for RequestSteps {
 }
 
 impl RequestSteps {
-    /// Whether a judgement was a denial because it ran out of steps.
+    /// Whether an evaluation denied the request because it ran out of steps.
     pub fn has_denied(&self) -> bool {
         self.has_denied.load(Ordering::Relaxed)
     }
@@ -97,7 +98,7 @@ impl RequestSteps {
     }
 }
 
-/// Counts the steps of one judgement.
+/// Counts and limits the matching steps of one policy evaluation.
 pub(super) struct Budget {
     taken: Cell<usize>,
     max: usize,
@@ -110,7 +111,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Returns whether the steps may be taken.
+    /// Charges `steps` to the budget, and returns whether they are still within it.
     pub(super) fn spend(&self, steps: usize) -> bool {
         self.taken.set(self.taken.get() + steps);
         !self.is_spent()
@@ -121,11 +122,11 @@ impl Budget {
     }
 }
 
-/// What is special in a pattern.
+/// Whether wildcards and variables have a special meaning in a pattern.
 #[derive(Clone, Copy)]
 pub(super) struct Syntax {
     pub(super) has_wildcards: bool,
-    /// Only policies of the version 2012-10-17 have variables.
+    /// Whether `${…}` is a variable. Only policies of the version 2012-10-17 have variables.
     pub(super) has_variables: bool,
 }
 
@@ -174,7 +175,7 @@ impl Pattern {
         })
     }
 
-    /// Whether it has a default, or a tag as a variable. Release 0.2.0 cannot parse those.
+    /// Whether the pattern has a variable with a default, or a tag as a variable. Release 0.2.0 cannot parse those.
     pub(super) fn has_new_variables(&self) -> bool {
         let is_tag = |fact| {
             matches!(
@@ -196,7 +197,7 @@ impl Pattern {
         texts.collect()
     }
 
-    /// The fixed text with which the name of its bucket begins, and whether that is the whole name.
+    /// The fixed text with which the bucket name in a resource pattern begins, and whether that is the whole name.
     pub(super) fn bucket_part(&self) -> (&str, bool) {
         match self.0.first() {
             Some(Piece::Text(text)) => text
@@ -206,7 +207,7 @@ impl Pattern {
         }
     }
 
-    /// Whether some object, or else some bucket, can match.
+    /// Whether the resource pattern can match any object if `object` is true, or any bucket if it is false.
     pub(super) fn can_match(&self, object: bool) -> bool {
         let has_slash = self
             .0
@@ -223,7 +224,7 @@ impl Pattern {
         matches(&self.0, text, request, budget)
     }
 
-    /// False only if the pattern matches no text that begins with `start`.
+    /// Whether the pattern may match a text that begins with `start`. It is false only if no such text matches.
     pub(super) fn could_begin_with(&self, start: &str) -> bool {
         match &self.0[..] {
             [Piece::Text(all)] => all.starts_with(start),
@@ -232,7 +233,7 @@ impl Pattern {
         }
     }
 
-    /// Whether what stands before the first slash matches the name of a bucket.
+    /// Whether the part of the pattern before its first slash matches the bucket `name`.
     pub(super) fn matches_bucket(&self, name: &str, request: &PolicyRequest<'_>) -> bool {
         for (at, piece) in self.0.iter().enumerate() {
             if let Piece::Text(text) = piece
@@ -247,7 +248,8 @@ impl Pattern {
     }
 }
 
-/// After a mismatch, the last `*` takes one more character. Earlier ones never need to.
+/// Matches a text against a pattern's pieces. After a mismatch it backtracks only to the last `*`, which takes one more
+/// character; earlier ones never need to.
 fn matches(pieces: &[Piece], mut text: &str, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
     let (mut at, mut last_star) = (0, None);
     while budget.spend(1) {

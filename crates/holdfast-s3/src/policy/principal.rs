@@ -11,13 +11,13 @@ pub(super) const FORMS: &str =
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Principal {
     Everybody,
-    /// As in AWS, to allow the account leaves it to the keys' own policies.
+    /// The whole account. As in AWS, an `Allow` for it leaves the decision to the access keys' own policies.
     Account,
-    /// The name of a user, or the id of a key.
+    /// A user by its name, or an access key by its id.
     User(String),
-    /// An id as ACLs have it: the name of a user, or the id of the cluster for the keys without one.
+    /// A canonical id as in ACLs: the name of a user, or the id of the cluster for the access keys without a user.
     Canonical(String),
-    /// The `UserId` that IAM shows, which belongs to one life of a user's name.
+    /// The `UserId` that IAM shows. It changes if a user is deleted and created again under the same name.
     UserId(String),
     Role(String),
     Session {
@@ -27,7 +27,7 @@ pub(super) enum Principal {
 }
 
 impl Principal {
-    /// One entry of `{"KIND": [...]}`, and whether release 0.2.0 cannot parse it.
+    /// Parses one entry of a principal `{"KIND": [...]}`. Also returns whether release 0.2.0 cannot parse it.
     pub(super) fn parse(kind: &str, name: &str) -> Result<(Self, bool), String> {
         let why = match kind {
             "AWS" => match Self::of_arn(name) {
@@ -61,7 +61,7 @@ impl Principal {
             return None;
         }
         let is_new = partition != "aws";
-        // The path between the kind and the name only sorts users in AWS's console.
+        // Ignores the ARN's path between the kind and the name, which only sorts users in AWS's console.
         Some(match (service, &resource.split('/').collect::<Vec<_>>()[..]) {
             ("iam", ["root"]) => (Self::Account, is_new),
             ("iam", ["user", path @ .., name]) => (Self::User((*name).into()), is_new || !path.is_empty()),
@@ -80,7 +80,8 @@ impl Principal {
         is_id.then(|| Self::UserId(text.to_owned()))
     }
 
-    /// Whether this is the client of a request. An account counts only where it takes rights away.
+    /// Whether this principal is the request's client. An account matches only with `counts_account`, which is set
+    /// where a match removes rights.
     pub(super) fn is(&self, request: &PolicyRequest<'_>, counts_account: bool) -> bool {
         let is_account = counts_account && request.principal.is_some();
         match self {
@@ -101,7 +102,7 @@ impl Principal {
     }
 }
 
-/// `aws`, or that of China or of GovCloud.
+/// Whether `text` is the partition of an ARN: `aws`, or that of China or of GovCloud.
 pub(super) fn is_partition(text: &str) -> bool {
     text == "aws" || text.starts_with("aws-")
 }

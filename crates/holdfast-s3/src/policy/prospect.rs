@@ -1,10 +1,10 @@
-//! Tells whether a policy could allow a request whose body, and so whose keys or tags, are not known yet.
+//! Decides whether a policy could allow a request whose body, and so whose keys or tags, are not known yet.
 
 use super::{AccessPolicy, PolicyRequest};
 
 impl AccessPolicy {
-    /// False only if no request for this action is allowed on a resource that begins like this one.
-    /// Conditions and every `Deny` are left to the judgement of the complete request.
+    /// Whether the policy may allow the request's action on some resource that begins with `request.resource`.
+    /// Conditions and every `Deny` are left to the evaluation of the complete request.
     pub fn could_allow(&self, request: &PolicyRequest<'_>) -> bool {
         self.allowing(request).any(|statement| {
             let resources = &statement.resources;

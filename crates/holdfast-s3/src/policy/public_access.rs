@@ -1,6 +1,6 @@
 //! The public access block of a bucket: four switches that guard against public policies and ACLs.
 
-/// The elements of the document, from the lowest bit on.
+/// The XML element names of the four switches of a public access block, in the order of their bits, lowest first.
 pub const SWITCHES: [&str; 4] = [
     "BlockPublicAcls",
     "IgnorePublicAcls",
@@ -8,18 +8,18 @@ pub const SWITCHES: [&str; 4] = [
     "RestrictPublicBuckets",
 ];
 
-/// One bit for each switch, as it is stored.
+/// A bucket's public access block in its stored form, with one bit for each switch.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct PublicAccessBlock(pub u8);
 
 impl PublicAccessBlock {
-    /// `None` if a name is not among the [`SWITCHES`].
+    /// Builds a public access block with the named switches on. Returns `None` if a name is not among the [`SWITCHES`].
     pub fn from_names(names: &[String]) -> Option<Self> {
         let add = |bits: u8, name: &String| Some(bits | 1 << SWITCHES.iter().position(|switch| switch == name)?);
         names.iter().try_fold(0, add).map(Self)
     }
 
-    /// The switches that are on.
+    /// The names of the public access block's switches that are on.
     pub fn names(self) -> Vec<String> {
         let on = (0..SWITCHES.len()).filter(|switch| self.is_on(*switch));
         on.map(|switch| SWITCHES[switch].to_owned()).collect()

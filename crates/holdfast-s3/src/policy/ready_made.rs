@@ -8,13 +8,15 @@ use crate::model::names::{check_bucket_name, check_key};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyRight {
-    /// Get and list objects and their versions.
+    /// The right to get and list objects and their versions.
     Read,
-    /// Put and delete objects. It removes no version, so a versioned bucket survives the theft of such a key.
+    /// The right to put and delete objects. It does not cover removing versions, so a versioned bucket survives the
+    /// theft of such a key.
     Write,
-    /// Everything, also creating and deleting the buckets and changing their policies.
+    /// The right to do everything in the buckets, including creating and deleting them and changing their policies.
     Admin,
-    /// Fill replicas from another cluster. It reads no body, and changes no other bucket.
+    /// The right to fill replica buckets from another cluster. It covers neither reading bodies nor changing other
+    /// buckets.
     Replicate,
 }
 
@@ -22,15 +24,15 @@ pub enum KeyRight {
 #[derive(Clone, Debug)]
 pub struct KeyScope {
     pub rights: Vec<KeyRight>,
-    /// Empty: all buckets.
+    /// The buckets to which the access key is limited. An empty list stands for all buckets.
     pub buckets: Vec<String>,
     pub prefix: String,
-    /// From this Unix second on, the key may do nothing.
+    /// The Unix second from which the access key may do nothing.
     pub until_s: Option<u64>,
 }
 
 impl KeyScope {
-    /// The policy, as JSON.
+    /// Generates the JSON policy that grants exactly this scope.
     pub fn policy(&self) -> S3Result<String> {
         let has = |right| self.rights.contains(&right);
         if self.rights.is_empty() {
@@ -61,7 +63,8 @@ impl KeyScope {
         }
         let keys = with_prefix(&self.prefix)?;
         if self.buckets.is_empty() && !self.prefix.is_empty() {
-            // The star for the bucket would match slashes, too, and so the prefix in any folder.
+            // Refuses a prefix without named buckets: the `*` for the bucket would match slashes, too, and so the
+            // prefix in any folder.
             return Err(S3Error::invalid_argument(
                 "prefix",
                 &self.prefix,
@@ -82,7 +85,7 @@ impl KeyScope {
                 &buckets,
             );
             if !self.prefix.is_empty() {
-                // HeadBucket has no prefix, and many tools begin with it.
+                // Uses `IfExists`, because HeadBucket has no prefix, and many tools begin with it.
                 list["Condition"] = json!({"StringLikeIfExists": {"s3:prefix": keys}});
             }
             statements.extend([allow(&["s3:GetObject*"], &objects), list]);
@@ -109,7 +112,7 @@ impl KeyScope {
                 allow(&["s3:ReplicateObject", "s3:ReplicateDelete"], &objects),
             ]);
         }
-        // A `Deny`, so that it also ends what the policies of buckets allow to the key.
+        // Writes the key's end time as a `Deny`, so that it also ends what the policies of buckets allow to the key.
         statements.extend(self.until_s.map(|until_s| {
             let has_ended =
                 json!({"DateGreaterThanEquals": {"aws:CurrentTime": iso_date(until_s.saturating_mul(1_000))}});
@@ -136,7 +139,7 @@ fn bucket_arn(name: &str) -> S3Result<String> {
     Ok(format!("arn:aws:s3:::{name}"))
 }
 
-/// The pattern of all keys with a prefix, whose own characters stay text.
+/// The pattern that matches all keys with `prefix`. Any `$`, `*` and `?` in the prefix are escaped.
 fn with_prefix(prefix: &str) -> S3Result<String> {
     if !prefix.is_empty() {
         check_key(prefix)?;

@@ -15,9 +15,9 @@ use crate::policy::pattern::{Budget, Pattern};
 use crate::policy::principal::Principal;
 use crate::policy::{Permission, PolicyHolder, PolicyRequest, Statement, actions};
 
-/// More would not be read, and parsed policies stay in memory.
+/// The most findings of each kind that a policy keeps. Nobody would read more, and parsed policies stay in memory.
 const FINDINGS_MAX: usize = 8;
-/// If a condition silently exempts one of these actions, people are told.
+/// The actions for which the review warns if a statement has a condition on a key that they lack.
 const MAIN_ACTIONS: [&str; 4] = ["GetObject", "PutObject", "DeleteObject", "ListBucket"];
 
 #[derive(Default, Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Findings {
     pub(super) faults: Vec<String>,
     pub(super) unenforceable: Vec<String>,
     pub(super) warnings: Vec<String>,
-    /// Release 0.2.0 cannot parse the policy.
+    /// Whether the policy uses something that release 0.2.0 cannot parse.
     pub(super) is_new: bool,
 }
 
@@ -46,7 +46,8 @@ impl Findings {
         push_once(&mut self.unenforceable, text);
     }
 
-    /// Takes over the flaws that a review of the same statement has found for its identity actions.
+    /// Adds, as unenforceable restrictions, the flaws that a review of the same statement has found for its identity
+    /// actions.
     pub(super) fn adopt_as_unenforceable(&mut self, other: Self) {
         for text in other.faults.into_iter().chain(other.unenforceable) {
             if !self.faults.contains(&text) {
@@ -59,7 +60,8 @@ impl Findings {
         format!("in statement {}, {text:.380}", self.statement).replace(char::is_control, "\u{FFFD}")
     }
 
-    /// No request has the tags of its user, so a statement that restricts by one spares the users that it means.
+    /// Reports a statement that restricts by `aws:PrincipalTag/` as unenforceable. No request has the tags of its user,
+    /// so the statement would spare the users that it means.
     pub(super) fn review_principal_tags(&mut self, statement: &Statement) {
         let denies = statement.effect == Permission::Denied;
         let resources = (statement.resources.listed.iter()).filter(|_| denies != statement.resources.is_negated);
@@ -78,7 +80,8 @@ impl Findings {
         }
     }
 
-    /// `protects`: the statement would allow more if the resource did not match.
+    /// Reports a resource that matches no bucket, or that ends in a space. `protects` means that the statement would
+    /// allow more if the resource did not match.
     pub(super) fn review_resource(&mut self, arn: &str, pattern: &Pattern, protects: bool) {
         let (start, is_whole) = pattern.bucket_part();
         let is_legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '.' || c == '-';
@@ -98,7 +101,7 @@ impl Findings {
         let is_ordered = is("Numeric") || is("Date");
         self.is_new |= is_ordered && values.iter().any(|value| whole_number_or_day(value).is_none());
         self.is_new |= (condition.tests.iter()).any(|test| matches!(test, Test::AnyCaseWithVariables(_)));
-        // Tags and claims can hold numbers, dates and truth values.
+        // Accepts any operator for tags and claims, because they can hold numbers, dates and booleans.
         let is_untyped = matches!(fact, Fact::Absent(_)) || !condition.key.suffix().is_empty();
         let is_on_address = family.contains("IpAddress");
         let needed = match kind {
@@ -180,7 +183,8 @@ impl Findings {
         let denies = statement.effect == Permission::Denied;
         let actions: Vec<_> = statement.possible_actions().collect();
         for condition in &statement.conditions {
-            // IAM takes such a statement in a user's policy, but S3 does not in a bucket's.
+            // A condition key that none of the actions has is always a fault in a bucket's policy, because S3 refuses
+            // it there. IAM accepts it in a user's policy.
             self.review_key(condition, &actions, denies, holder != PolicyHolder::AccessKey);
         }
         for key in statement.keys() {
@@ -239,7 +243,7 @@ impl Findings {
         }
     }
 
-    /// What depends on several statements.
+    /// Reviews a policy for flaws that depend on several statements.
     pub(super) fn review_policy(&mut self, statements: &[Statement]) {
         let uses = |fact| statements.iter().flat_map(Statement::keys).any(|key| key.fact == fact);
         if uses(Fact::SignatureAge) && !uses(Fact::SignatureVersion) {

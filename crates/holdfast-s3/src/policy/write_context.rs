@@ -1,7 +1,7 @@
 //! The values of the condition keys that describe a write: its ACL, encryption, tags, lock and preconditions.
 //!
-//! A part or a completion has none of these in its own headers. It is judged by what its upload has
-//! stored, so that a policy also binds uploads that began before it.
+//! A part or a completion has none of these in its own headers. It is judged by what its upload has stored, so that a
+//! policy also binds uploads that began before the policy was set.
 
 use std::borrow::Cow;
 
@@ -26,7 +26,7 @@ const DAY_S: u64 = 86_400;
 type Grant = (AclPermission, Grantee);
 
 impl WriteFact {
-    /// Whether the answer can depend on the bucket's default encryption or on an upload.
+    /// Whether the condition key's value can depend on the bucket's default encryption or on a stored upload.
     pub(super) const fn describes_object(self) -> bool {
         !matches!(
             self,
@@ -34,7 +34,7 @@ impl WriteFact {
         )
     }
 
-    /// Whether a write can get this value without stating it, as [`Values::Implied`].
+    /// Whether a write can have `value` for this condition key without stating it, as [`Values::Implied`].
     pub(super) fn may_be_implied(self, value: &str) -> bool {
         self == Self::Encryption || (self == Self::KmsKey && value == KMS_KEY_DEFAULT)
     }
@@ -44,14 +44,15 @@ impl WriteFact {
             self,
             Self::LockMode | Self::LockUntil | Self::LockDays | Self::LegalHold
         );
-        // This crate cannot decode a stored lock, so the caller passes that of an upload as the request's own.
+        // A later step of an upload is judged by the upload's stored headers, except for its lock: this crate cannot
+        // decode a stored lock, so the caller passes it as the request's own.
         if request.continues_upload && self.describes_object() && !(is_of_lock && request.lock.is_some()) {
             return request
                 .upload
                 .map_or(Values::Unknown, |stored| self.of_upload(stored, tag));
         }
         let header = |name| header(request, name);
-        // A request that chooses no encryption gets the bucket's.
+        // A request that chooses no encryption gets the bucket's default encryption.
         let by_default = || {
             let has_chosen = header(SSE_HEADER).or_else(|| header(CUSTOMER_ALGORITHM_HEADER));
             request.default_encryption.filter(|_| has_chosen.is_none())
@@ -62,7 +63,8 @@ impl WriteFact {
                 Some(EtagList::Any) => Values::of("*"),
                 Some(EtagList::OneOf(etags)) => each_or_missing(etags),
             },
-            // With a list of ETags, the write would still replace almost any object.
+            // `s3:if-none-match` is present only for `*`, because with a list of ETags the write would still replace
+            // almost any object.
             Self::IfNoneMatch => {
                 Values::of_option((conditions(request).if_none_match == Some(EtagList::Any)).then_some("*"))
             }
@@ -121,7 +123,8 @@ impl WriteFact {
             Self::Grant(permission) => {
                 let acl = acl();
                 let grantees = grantees(&shared_grants(&acl), permission);
-                // A stored ACL does not tell whether its request has named the owners.
+                // The value is unknown if only the owners have the permission, because a stored ACL does not show
+                // whether its request named them.
                 if grantees.is_empty() && acl.grants.iter().any(|(its, _)| *its == permission) {
                     Values::Unknown
                 } else {
@@ -145,7 +148,7 @@ impl WriteFact {
         }
     }
 
-    /// A value of a policy, spelled as [`Self::values`] spells those of a request.
+    /// Normalises a value in a policy to the spelling that [`Self::values`] gives those of a request.
     pub(super) fn normalized(self, value: &str) -> Vec<String> {
         let one = match self {
             Self::CopySource => value.trim_start_matches('/'),
@@ -171,7 +174,7 @@ fn header<'a>(request: &PolicyRequest<'a>, name: &str) -> Reading<'a> {
     headers::value(request.headers?, name).filter(|value| !value.is_empty())
 }
 
-/// The same headers on a read are no conditions of a write.
+/// The conditions of a write. Empty for a read, whose `If-Match` and `If-None-Match` are not write conditions.
 fn conditions(request: &PolicyRequest<'_>) -> WriteConditions {
     let is_write =
         request.action.starts_with("PutObject") || matches!(request.action, "DeleteObject" | "DeleteObjectVersion");
@@ -185,13 +188,13 @@ fn lock(request: &PolicyRequest<'_>) -> ObjectLock {
     request.lock.or_else(sent).unwrap_or_default()
 }
 
-/// `BUCKET/KEY`, decoded as the copy decodes it.
+/// The `BUCKET/KEY` in `x-amz-copy-source`, decoded in the same way as the copy itself decodes it.
 fn copy_source(sent: &str) -> Option<String> {
     let path = sent.split("?versionId=").next()?.replace('+', " ");
     Some(url::decode(&path).ok()?.trim_start_matches('/').to_owned())
 }
 
-/// The part of a pattern for key ids that matches the name of the key. Region and account are ignored.
+/// The part of a pattern for KMS key ids that matches the key's name. Region and account are ignored.
 fn key_pattern(value: &str) -> &str {
     let resource = match value.splitn(6, ':').nth(5) {
         Some(resource) if value.starts_with("arn:") => resource,
@@ -213,7 +216,8 @@ fn each_or_missing<'a>(values: Vec<String>) -> Values<'a> {
     }
 }
 
-/// The key is missing as the request is spelled, but another spelling of it would have these values.
+/// The readings of a condition key that the request does not state, although an equivalent request would: missing, and
+/// each of `values`.
 fn unstated<'a>(values: Vec<impl Into<Cow<'a, str>>>) -> Values<'a> {
     let meant = values.into_iter().map(|value| Some(value.into()));
     Values::Each(meant.chain([None]).collect())
@@ -231,7 +235,7 @@ fn shared_grants(acl: &Acl) -> Vec<Grant> {
     acl.grants.iter().filter(is_shared).cloned().collect()
 }
 
-/// Those who get a permission, as a header would name them.
+/// The grantees that get `permission`, spelled as in an `x-amz-grant-*` header.
 fn grantees(grants: &[Grant], permission: AclPermission) -> Vec<String> {
     let name = |(_, grantee): &Grant| match grantee {
         Grantee::Id(id) => Some(format!("id={id}")),
@@ -242,7 +246,7 @@ fn grantees(grants: &[Grant], permission: AclPermission) -> Vec<String> {
     granted.filter_map(name).collect()
 }
 
-/// The canned ACLs that share an object as these grants do.
+/// The names of the canned ACLs whose grant to a group is among `grants`.
 fn canned_names(grants: &[Grant]) -> Vec<&'static str> {
     let rules = [
         ("public-read", "/AllUsers", Read),
@@ -258,12 +262,13 @@ fn canned_names(grants: &[Grant]) -> Vec<&'static str> {
     rules.into_iter().filter(is_granted).map(|(name, ..)| name).collect()
 }
 
-/// The values of `x-amz-acl` with which an upload can have got this ACL.
+/// The values of `x-amz-acl` from which an upload's stored ACL can have resulted.
 fn canned_spellings<'a>(acl: &Acl) -> Vec<Reading<'a>> {
     let shared = shared_grants(acl);
     if !shared.is_empty() {
         let mut names = canned_names(&shared);
-        // `public-read-write` includes `public-read`, and must not pass for it.
+        // Uses only the last matching name, because `public-read-write` includes `public-read`, and must not be
+        // mistaken for it.
         return vec![names.pop().map(Cow::from)];
     }
     let gives = |permission| acl.grants.contains(&(permission, Grantee::BucketOwner));

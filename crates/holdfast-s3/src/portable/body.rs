@@ -1,4 +1,4 @@
-//! Turns a stream of frames into the pieces of an HTTP body. Large data passes without a copy.
+//! Turns a stream of frames into the pieces of an HTTP body. Large data is passed on without being copied.
 
 use std::task::Poll;
 
@@ -11,7 +11,7 @@ use super::frames::VersionFrame;
 /// Shorter frames are joined up to this length, because each piece of an HTTP body costs a system call.
 const JOINED_BYTES: usize = 64 * 1024;
 
-/// The bytes of these frames. It never holds a frame back while it waits for the next.
+/// Encodes a stream of frames into bytes. It never holds a frame back while it waits for the next.
 pub fn encode_frames<'a>(frames: impl Stream<Item = VersionFrame> + Send + 'a) -> BoxStream<'a, Bytes> {
     let (mut frames, mut large) = (frames.boxed().fuse(), None);
     let pieces = stream::poll_fn(move |context| {

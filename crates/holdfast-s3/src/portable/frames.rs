@@ -15,9 +15,9 @@ use serde::de::DeserializeOwned;
 
 use super::{PortablePart, PortableVersion, ReplicaOrigin, StreamEnd, VersionAddress, VersionReceipt};
 
-/// The length of a chunk, so that a sender need not cut what it reads.
+/// The longest data frame. It equals the length of a chunk, so that a sender need not split what it reads.
 pub const DATA_BYTES_MAX: usize = 4 << 20;
-/// A key and 16 KiB of headers are shorter, even if every byte is escaped.
+/// The longest frame other than data. A key and 16 KiB of headers fit, even if every byte is escaped in JSON.
 const JSON_BYTES_MAX: usize = 256 << 10;
 const HEAD_BYTES: usize = 5;
 const DATA: u8 = b'd';
@@ -29,13 +29,13 @@ pub enum VersionFrame {
     Deletion(VersionAddress),
     Wanted(VersionAddress),
     Part(PortablePart),
-    /// At most [`DATA_BYTES_MAX`]. A reader may return the bytes of one frame in several pieces.
+    /// Bytes of a body, at most [`DATA_BYTES_MAX`]. A reader may return the bytes of one frame in several pieces.
     Data(Bytes),
-    /// The BLAKE3 hash of the part's bytes.
+    /// Ends a part of a body, with the BLAKE3 hash of the part's bytes.
     PartEnd([u8; 32]),
     /// The wanted version has been deleted since it was listed.
     Gone,
-    /// Why the wanted body, or its rest, cannot be read.
+    /// The requested body, or the rest of it, cannot be read, for the given reason.
     Failed(String),
     Receipt(VersionReceipt),
     End(StreamEnd),
@@ -46,7 +46,8 @@ pub enum VersionFrame {
 pub struct VersionFrameError(pub String);
 
 impl VersionFrame {
-    /// Appends the frame. It returns the bytes of [`VersionFrame::Data`] instead of copying them, and they must be sent next.
+    /// Appends the encoded frame to `to`. The bytes of [`VersionFrame::Data`] are returned instead of copied, and must
+    /// be sent next.
     #[must_use]
     pub fn encode(self, to: &mut BytesMut) -> Option<Bytes> {
         let (kind, payload) = match self {
@@ -73,7 +74,7 @@ impl VersionFrame {
         None
     }
 
-    /// Appends the frame with its data.
+    /// Appends the encoded frame to `to`, including a copy of its data.
     pub fn append_to(self, to: &mut BytesMut) {
         if let Some(data) = self.encode(to) {
             to.put(data);
@@ -107,16 +108,16 @@ fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T, VersionFrameError> {
     serde_json::from_slice(payload).map_err(|error| VersionFrameError(format!("{:.200}", error.to_string())))
 }
 
-/// Cuts frames from bytes that arrive in pieces of any size. It does not copy data.
+/// Parses frames from bytes that arrive in pieces of any size. It does not copy the bytes of data frames.
 #[derive(Default, Debug)]
 pub struct VersionFrameReader {
-    /// The beginning of a frame that is not data, or of the head of any frame.
+    /// The bytes received so far of an incomplete frame. Of a data frame, only the head is buffered here.
     partial: Vec<u8>,
     data_bytes_left: usize,
 }
 
 impl VersionFrameReader {
-    /// Takes the next frame from `input`. `None`: the input is used up.
+    /// Parses the next frame from `input`. Returns `None` once the input is used up.
     pub fn next(&mut self, input: &mut Bytes) -> Result<Option<VersionFrame>, VersionFrameError> {
         while self.data_bytes_left == 0 {
             if !self.fill(HEAD_BYTES, input) {
@@ -145,7 +146,7 @@ impl VersionFrameReader {
         Ok((!data.is_empty()).then_some(VersionFrame::Data(data)))
     }
 
-    /// Whether the partial frame has reached this length.
+    /// Moves bytes from `input` into the partial frame, and returns whether it has reached `length`.
     fn fill(&mut self, length: usize, input: &mut Bytes) -> bool {
         let taken = length.saturating_sub(self.partial.len()).min(input.len());
         self.partial.extend_from_slice(&input[..taken]);

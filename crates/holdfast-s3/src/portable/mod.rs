@@ -28,18 +28,19 @@ pub struct PortableVersion {
     pub key: String,
     /// The version id as clients see it. It is `null` without versioning.
     pub id: String,
-    /// Tells this write from the others of its key. Only the cluster that exported it knows what it means.
+    /// An opaque stamp that distinguishes this write from the other writes of its key. Only the cluster that exported
+    /// it can interpret it.
     pub stamp: String,
-    /// Last-Modified, in Unix milliseconds.
+    /// The version's Last-Modified, in Unix milliseconds.
     pub date_ms: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_marker: bool,
-    /// A concurrent value of the null version that S3 does not show. It ranks below the one that is shown.
+    /// Whether this is a sibling of the null version that S3 does not show. It ranks below the sibling that is shown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_hidden_sibling: bool,
     pub etag: String,
     pub size: u64,
-    /// Metadata, checksums, tags, ACL and lock, as they are stored, sorted by name.
+    /// The version's stored headers, sorted by name: metadata, checksums, tags, ACL and lock.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,13 +58,13 @@ pub enum PortableEncryption {
     CustomerKey { headers: Vec<(String, String)> },
 }
 
-/// Begins one part of a body. Every version but a marker has at least one.
+/// The frame that begins one part of a body. Every version but a delete marker has at least one.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PortablePart {
-    /// 0 for a body that was put in one piece.
+    /// The part's number, or 0 for a body that was put in one piece.
     pub number: u16,
-    /// How many bytes follow. For SSE-C these are the sealed ones.
+    /// How many bytes of the part follow. For SSE-C it counts the encrypted bytes.
     pub length: u64,
     pub is_last: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -79,15 +80,15 @@ pub struct PortablePart {
 pub struct VersionAddress {
     pub key: String,
     pub id: String,
-    /// Empty in a deletion.
+    /// The stamp of the wanted write, as in [`PortableVersion::stamp`]. Empty in a deletion.
     #[serde(default)]
     pub stamp: String,
-    /// The asker has this many parts already. It counts only while the version has this stamp.
+    /// How many parts of the body the requester already has. It counts only while the version still has `stamp`.
     #[serde(default)]
     pub parts_held: u16,
 }
 
-/// Begins a stream to a replica.
+/// The frame that identifies the sending bucket at the start of a stream to a replica.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicaOrigin {
@@ -97,7 +98,8 @@ pub struct ReplicaOrigin {
     pub bucket: String,
     pub has_versions: bool,
     pub has_lock: bool,
-    /// The sender read all keys of the stream after this Unix millisecond, which orders their null versions (rule M12).
+    /// The Unix millisecond after which the sender read all keys of the stream. It orders their null versions (rule
+    /// M12).
     pub read_ms: u64,
 }
 
@@ -106,33 +108,35 @@ pub struct ReplicaOrigin {
 #[serde(rename_all = "snake_case")]
 pub enum VersionReceipt {
     Stored,
-    /// It was there already. Its tags, ACL and lock are now the sender's.
+    /// The receiver already had the version. Its tags, ACL and lock are now the sender's.
     Present,
-    /// It must be sent with its body, apart from the first `parts_held` parts.
+    /// The version must be sent again with its body, apart from the first `parts_held` parts.
     NeedsBody {
         parts_held: u16,
     },
-    /// The receiver has a state that was read later. The sender reads the key again, under a `read_ms` above this one.
+    /// The receiver has a state of the key that was read later. The sender must read the key again, under a `read_ms`
+    /// above the one given here.
     Outdated {
         read_ms: u64,
     },
-    /// A retry may succeed.
+    /// The receiver has failed to store the version or deletion, but a retry may succeed.
     Failed {
         why: String,
     },
-    /// No retry will succeed until somebody acts.
+    /// The receiver refuses the version or deletion, and no retry will succeed until somebody removes the cause.
     Refused {
         why: String,
     },
 }
 
-/// Ends every stream, so that one that was cut off is noticed.
+/// The frame that ends every stream of versions, so that a truncated stream is detected.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StreamEnd {
-    /// In a listing: the stamps of the versions that their named key does not open, or whose key cannot be looked up.
+    /// In a listing: the stamps of the versions that their named KMS key does not decrypt, or whose key cannot be
+    /// looked up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erased: Vec<String>,
-    /// Where the next page of a listing begins.
+    /// The position at which the next page of a listing begins, or `None` after the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// Why acknowledged writes may be missing from this page, in words (rule M11).
@@ -148,7 +152,7 @@ pub struct StreamEnd {
 }
 
 impl PortableVersion {
-    /// Whether a body that was exported for one of the two also belongs to the other.
+    /// Whether this version and `other` have the same body, so that a body exported for one also belongs to the other.
     #[must_use]
     pub fn has_body_of(&self, other: &Self) -> bool {
         (&self.key, &self.id, &self.stamp) == (&other.key, &other.id, &other.stamp)

@@ -14,7 +14,7 @@ use crate::error::S3Result;
 use crate::model::tags::Tags;
 use page::text;
 
-/// Reads `bytes FIRST-LAST/SIZE`.
+/// Parses a `Content-Range` of the form `bytes FIRST-LAST/SIZE` into the range's offset and length.
 #[must_use]
 pub fn offset_and_size(content_range: &str) -> Option<(u64, u64)> {
     let (first, last) = content_range
@@ -26,7 +26,7 @@ pub fn offset_and_size(content_range: &str) -> Option<(u64, u64)> {
     Some((first, last.checked_sub(first)?.checked_add(1)?))
 }
 
-/// The answer to `GetObjectTagging`. Its tags are not held to the rules for new ones.
+/// Parses the answer to `GetObjectTagging`. Its tags are not checked against the rules for new tags.
 pub fn tags_of(document: &[u8]) -> S3Result<Tags> {
     let root = xml::parse(document, "Tagging")?;
     let tags = root.children.iter().flat_map(|set| &set.children);
@@ -34,7 +34,7 @@ pub fn tags_of(document: &[u8]) -> S3Result<Tags> {
     Ok(Tags(tags.filter_map(pair).collect()))
 }
 
-/// The answer to `GetBucketVersioning`: whether it is enabled, or `None` if it never was.
+/// Parses the answer to `GetBucketVersioning`: whether versioning is enabled, or `None` if it never was.
 pub fn versioning_of(document: &[u8]) -> S3Result<Option<bool>> {
     let root = xml::parse(document, "VersioningConfiguration")?;
     Ok(text(&root, "Status").map(|status| status == "Enabled"))

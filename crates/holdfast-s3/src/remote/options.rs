@@ -1,18 +1,18 @@
-//! What an operator can say about the habits of another store, and the text in which that is stored.
+//! The options with which an operator adapts requests to another store, and their stored text form.
 
-/// The defaults suit MinIO.
+/// The options for talking to another S3 store. The defaults suit MinIO.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct RemoteOptions {
-    /// Buckets are addressed as `BUCKET.HOST` rather than by path.
+    /// Whether buckets are addressed as `BUCKET.HOST` rather than by path.
     pub virtual_hosts: bool,
-    /// The store has no tags, so objects are written without theirs.
+    /// Whether the store lacks support for tags, so that objects are written without theirs.
     pub no_tags: bool,
-    /// The URL of the HTTP proxy that all requests pass.
+    /// The URL of the HTTP proxy through which all requests to the store go.
     pub proxy: Option<String>,
 }
 
 impl RemoteOptions {
-    /// One word for each option that is set, each followed by a space.
+    /// Encodes the options for storage: one word for each option that is set, each followed by a space.
     #[must_use]
     pub fn encode(&self) -> String {
         let Self {
@@ -26,7 +26,7 @@ impl RemoteOptions {
         words
     }
 
-    /// `None` if a word is unknown, because ignoring it could send requests elsewhere.
+    /// Decodes stored options. Returns `None` if a word is unknown, because ignoring it could send requests elsewhere.
     #[must_use]
     pub fn decode(words: &str) -> Option<Self> {
         let mut options = Self::default();

@@ -10,11 +10,11 @@ use crate::error::S3Result;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteEntry {
     pub key: String,
-    /// `null` in a listing of objects.
+    /// The entry's version id. It is `null` in a listing of objects.
     pub version_id: String,
     pub is_marker: bool,
     pub is_latest: bool,
-    /// Without quotes.
+    /// The entry's ETag, without quotes.
     pub etag: String,
     pub size: u64,
     pub modified_ms: u64,
@@ -23,11 +23,11 @@ pub struct RemoteEntry {
 /// A page of `ListObjectsV2` or `ListObjectVersions`.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct RemotePage {
-    /// In the order of the document.
+    /// The page's objects, versions and delete markers, in the order of the XML document.
     pub entries: Vec<RemoteEntry>,
     pub prefixes: Vec<String>,
     pub is_truncated: bool,
-    /// The continuation token, or the key marker.
+    /// The continuation token or the key marker for the next page.
     pub next: Option<String>,
     pub next_version: Option<String>,
 }
@@ -42,7 +42,7 @@ impl RemotePage {
     }
 
     pub fn read(root: &Element) -> S3Result<Self> {
-        // A store that ignores `encoding-type` says so by leaving this element out.
+        // Decodes keys only if the answer has `EncodingType`, which a store that ignores `encoding-type` leaves out.
         let is_encoded = text(root, "EncodingType") == Some("url");
         let key = |text: &str| match is_encoded {
             true => decode(&text.replace('+', " ")).map(String::from),
@@ -85,7 +85,7 @@ impl RemotePage {
     }
 }
 
-/// The text of a child, unless it is empty.
+/// The text of the child element `name`, unless it is absent or empty.
 pub(super) fn text<'a>(parent: &'a Element, name: &str) -> Option<&'a str> {
     let child = parent.children.iter().find(|child| child.name == name)?;
     Some(child.text.as_str()).filter(|text| !text.is_empty())

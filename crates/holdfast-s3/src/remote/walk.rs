@@ -1,7 +1,7 @@
 //! Walks the listing of another store, key by key, whatever its pages look like.
 //!
 //! Stores return empty pages in the middle, split a key over pages, list markers apart from versions, and sort by
-//! folder. So a caller gets whole keys, but must not rely on their order, nor take an unlisted key for a deleted one.
+//! folder. So a caller gets whole keys, but must not rely on their order, nor assume that an unlisted key was deleted.
 //!
 //! **Invariant**: a walk ends only where the store says that its listing is complete.
 
@@ -11,7 +11,7 @@ use std::fmt;
 use super::page::{RemoteEntry, RemotePage};
 use crate::limits::PAGE_ENTRIES_MAX;
 
-/// A truncated listing that cannot be continued. It prints as the rest of a sentence about the store.
+/// The error for a truncated listing that cannot be continued. It prints as the rest of a sentence about the store.
 #[derive(Debug)]
 pub struct PagingError(&'static str);
 
@@ -21,14 +21,14 @@ impl fmt::Display for PagingError {
     }
 }
 
-/// The whole keys of one page, each with its versions from old to new.
+/// The keys whose versions are completely listed after one more page, each with its versions from old to new.
 #[derive(Default)]
 pub struct WholeKeys {
     pub keys: BTreeMap<String, Vec<RemoteEntry>>,
     pub prefixes: Vec<String>,
 }
 
-/// The position in a listing. After an error, the same page can be asked for again.
+/// A cursor in another store's listing. After an error, the same page can be requested again.
 #[derive(Default)]
 pub struct RemoteWalk {
     pub prefix: String,
@@ -39,9 +39,9 @@ pub struct RemoteWalk {
     after: String,
     token: Option<String>,
     after_version: Option<String>,
-    /// Keys that may go on in the next page.
+    /// The keys whose versions may continue on the next page, with the versions listed so far.
     unfinished: BTreeMap<String, Vec<RemoteEntry>>,
-    /// An earlier position, by which a listing that runs in a circle is noticed (Brent's algorithm).
+    /// An earlier position in the listing, by which a cycle of pages is detected (Brent's algorithm).
     landmark: Option<(String, Option<String>, Option<String>)>,
     pages: u64,
     pub is_over: bool,
@@ -58,7 +58,7 @@ impl RemoteWalk {
         }
     }
 
-    /// Whether a key has been listed that sorts after this one.
+    /// Whether an unfinished key that sorts after `key` has been listed.
     #[must_use]
     pub fn has_begun_key_after(&self, key: &str) -> bool {
         self.unfinished.keys().any(|other| other.as_str() > key)
@@ -73,7 +73,7 @@ impl RemoteWalk {
             ("prefix", self.prefix.clone()),
             ("delimiter", self.delimiter.clone()),
         ];
-        // A marker before the prefix skips nothing, and not every store accepts one.
+        // Omits a marker outside the prefix: one before the prefix skips nothing, and not every store accepts it.
         let after = Some(self.after.clone()).filter(|after| after.starts_with(&self.prefix));
         match (self.lists_versions, &self.token) {
             (true, _) => {
@@ -91,12 +91,13 @@ impl RemoteWalk {
         query
     }
 
-    /// Takes the answer to [`Self::query`].
+    /// Consumes the page that answers [`Self::query`], and returns the keys that are now complete.
     pub fn advance(&mut self, page: RemotePage) -> Result<WholeKeys, PagingError> {
         let last = page.entries.last();
         if page.is_truncated {
             let last_name = last.map(|entry| &entry.key).max(page.prefixes.last());
-            // A store may repeat the marker that it was given. Its last entry then tells where to go on.
+            // Ignores a next marker that only repeats the one in the request, as some stores send. The listing then
+            // continues after the page's last entry.
             let is_repeated = |key: &String| (key, &page.next_version) == (&self.after, &self.after_version);
             let stated = page
                 .next
@@ -144,15 +145,15 @@ impl RemoteWalk {
     }
 }
 
-/// S3 lists a key's versions and markers together, the newest first, and their dates need not follow that order. A
-/// store that lists the two kinds apart leaves only the dates to tell how they alternate.
+/// Orders one key's listed versions from old to new. S3 lists versions and markers together, the newest first, and
+/// their dates need not follow that order. If a store lists the two kinds apart, they are interleaved by date.
 fn oldest_first(mut listed: Vec<RemoteEntry>) -> Vec<RemoteEntry> {
     if listed.len() > 1 {
         let mut ids = HashSet::new();
         listed.retain(|entry| ids.insert(entry.version_id.clone()));
     }
     let newness = |entry: &RemoteEntry| (entry.is_latest, entry.modified_ms);
-    // SeaweedFS lists the null version last, and always calls it the latest.
+    // Moves the null version to its place by date, because SeaweedFS lists it last, and always calls it the latest.
     if let Some(mut at) = listed.iter().position(|entry| entry.version_id == "null") {
         listed[at].is_latest &= listed.iter().filter(|entry| entry.is_latest).count() == 1;
         while at > 0 && newness(&listed[at]) > newness(&listed[at - 1]) {

@@ -1,11 +1,11 @@
-//! Notices a bucket in a host name that is under no base domain (decision 33).
+//! Detects a bucket in a host name that is under no base domain (decision 33).
 //!
-//! Most SDKs send `PUT /backups/f` to `photos.s3.example.org` for the key `backups/f` of the bucket
-//! `photos`. Read in path style, that request writes into the bucket `backups`. But clients also reach
-//! nodes by names that no configuration lists, and one request does not always show which is meant.
+//! Most SDKs send `PUT /backups/f` to `photos.s3.example.org` for the key `backups/f` of the bucket `photos`. Read in
+//! path style, that request writes into the bucket `backups`. But clients also reach nodes by names that no
+//! configuration lists, and one request does not always show which is meant.
 //!
-//! **Invariant**: a guess can only refuse a request. It never chooses the bucket, or a team could
-//! capture the requests of all others by naming a bucket like the server.
+//! **Invariant**: a guess can only refuse a request. It never chooses the bucket, or a team could capture the requests
+//! of all others by naming a bucket like the server.
 
 use std::net::Ipv4Addr;
 
@@ -21,11 +21,12 @@ use crate::request::{S3Endpoint, S3Head, host};
 
 /// Words by which people name object stores and their machines, and hardly ever buckets.
 const SERVER_WORDS: [&str; 7] = ["s3", "minio", "holdfast", "storage", "gateway", "node", "api"];
-/// Below `localhost`, these are as usual for a server as for a bucket.
+/// Words that, as a label below `localhost`, name a server as often as a bucket.
 const AMBIGUOUS_WORDS: [&str; 5] = ["store", "objectstore", "objects", "files", "cdn"];
 /// Top-level domains in which a name of two labels, such as `nas.lan`, is a machine.
 const PRIVATE_DOMAINS: [&str; 6] = ["localhost", "local", "internal", "lan", "home", "test"];
-/// A bucket's name may have dots. Each further one that we try could cost a lookup.
+/// The most leading labels of a host name that are tried as a bucket's name, which may have dots. Each further
+/// candidate could cost a lookup.
 const BUCKET_LABELS_MAX: usize = 4;
 
 /// A host name that may begin with a bucket.
@@ -45,16 +46,20 @@ pub struct HostReading<'a> {
 /// How strongly the host name alone suggests that a bucket is meant.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Likelihood {
-    /// As in `storage.example.org`. Only the shape of the request can show that a bucket is meant.
+    /// The host name probably has no bucket, as in `storage.example.org`. Only the shape of the request can show that
+    /// one is meant.
     Unlikely,
-    /// As in `photos.s3.example.org`. A bucket is meant if the client has one of that name.
+    /// The host name may begin with a bucket, as in `photos.s3.example.org`. A bucket is meant if the client has one of
+    /// that name.
     Plausible,
-    /// As in `photos.localhost`. A bucket is meant if anybody has one of that name.
+    /// The host name probably begins with a bucket, as in `photos.localhost`. A bucket is meant if anybody has one of
+    /// that name.
     Presumed,
 }
 
 impl<'a> UnlistedHost<'a> {
-    /// `None` if the host leaves no doubt. `own_names` are this server's names, in lower case.
+    /// The request's host name, if it may begin with a bucket under no base domain. Returns `None` if the host is
+    /// unambiguous. `own_names` are this server's names, in lower case.
     pub fn of(head: &Parts, endpoint: &S3Endpoint, own_names: &'a [String]) -> Option<Self> {
         let host = host(head);
         let name = without_port(&host);
@@ -156,7 +161,8 @@ impl HostReading<'_> {
 fn lacks_bucket(request: &S3Head) -> bool {
     let S3Head { head, query, .. } = request;
     if !request.bucket.is_empty() {
-        // The SDKs for Go and JavaScript name their operation in the query.
+        // Detects an object operation without a key by `x-id`, the query parameter in which the SDKs for Go and
+        // JavaScript name their operation.
         return request.key.is_empty() && query.get("x-id").is_some_and(|name| name.ends_with("Object"));
     }
     let count = |names: [&str; 3]| names.iter().filter(|name| query.get(name).is_some()).count();
@@ -166,7 +172,8 @@ fn lacks_bucket(request: &S3Head) -> bool {
             let kind = request.header(CONTENT_TYPE).unwrap_or_default();
             query.get("delete").is_some() || kind.to_ascii_lowercase().starts_with("multipart/form-data")
         }
-        // ListBuckets has a prefix, too, and some clients send it a delimiter.
+        // One listing parameter alone does not imply a bucket: ListBuckets has a prefix, too, and some clients send it
+        // a delimiter.
         Method::GET => {
             let is_of_bucket = |(name, _): (&str, &str)| defines_parameter(name) && !is_of_list_buckets(name);
             query.iter().any(is_of_bucket) || count(["prefix", "delimiter", "max-keys"]) > 1
@@ -196,27 +203,30 @@ fn first_label(name: &str) -> &str {
     name.split('.').next().unwrap_or_default()
 }
 
-/// True for `example.co.uk`, which is as bare a domain as `example.org`.
+/// Whether a domain ends in a public suffix of two labels, like `example.co.uk`, which is as bare a domain as
+/// `example.org`.
 fn has_two_label_suffix(domain: &str) -> bool {
     let mut labels = domain.rsplit('.');
     labels.next().is_some_and(|top| top.len() == 2)
         && matches!(labels.next(), Some("co" | "com" | "org" | "net" | "ac"))
 }
 
-/// True for `minio`, `node1` and `holdfast-0`, but not for `api-logs`, which may well be a bucket.
+/// Whether a DNS label is a server word with at most a number, like `minio`, `node1` and `holdfast-0`. False for
+/// `api-logs`, which may well be a bucket.
 fn is_machine_name(label: &str) -> bool {
     let mut endings = SERVER_WORDS.into_iter().filter_map(|word| label.strip_prefix(word));
     endings.any(|ending| ending.chars().all(|c| c == '-' || c.is_ascii_digit()))
 }
 
-/// True for `shop-minio`, `s3-eu` and `store`.
+/// Whether any word of a DNS label may name a server, as in `shop-minio`, `s3-eu` and `store`.
 fn may_name_a_server(label: &str) -> bool {
     label
         .split('-')
         .any(|word| names_a_server(word) || AMBIGUOUS_WORDS.contains(&word))
 }
 
-/// True for `minio`, `node1`, `holdfast-0` and `s3-eu`, but not for `photo-storage`.
+/// Whether a DNS label begins with a server word, like `minio`, `node1`, `holdfast-0` and `s3-eu`. False for
+/// `photo-storage`.
 fn names_a_server(label: &str) -> bool {
     let word = label.split('-').next().unwrap_or_default();
     let unnumbered = word.trim_end_matches(|c: char| c.is_ascii_digit());

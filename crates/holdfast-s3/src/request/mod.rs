@@ -19,7 +19,7 @@ use crate::model::checksum::Algorithm;
 use crate::model::names;
 use crate::model::versions::VersionName;
 
-/// What the protocol must know of the server.
+/// The settings of the server that parsing an S3 request depends on.
 #[derive(Clone, Debug)]
 pub struct S3Endpoint {
     /// Domains under which `bucket.domain` names a bucket.
@@ -44,7 +44,7 @@ impl S3Endpoint {
         Ok(())
     }
 
-    /// The scheme by which the client came, for links in the answer.
+    /// The URL scheme that the client used, for links in the answer.
     pub(crate) fn scheme(&self, head: &Parts) -> &'static str {
         let is_https = self.is_https
             || head
@@ -54,7 +54,7 @@ impl S3Endpoint {
         if is_https { "https" } else { "http" }
     }
 
-    /// The name of the bucket, also in a request that is not valid.
+    /// Extracts the bucket's name from a request, even from one that is not valid.
     pub fn bucket_of(&self, head: &Parts) -> String {
         bucket_in_host(&host(head), &self.base_domains).unwrap_or_else(|| {
             let path = percent_encoding::percent_decode_str(head.uri.path()).decode_utf8_lossy();
@@ -63,8 +63,8 @@ impl S3Endpoint {
     }
 }
 
-/// What a listing asks for. A listing without a prefix has the empty one, so that no client
-/// evades a condition of a policy by leaving it out.
+/// The parameters of a listing that policies can test. A missing prefix counts as the empty one, so that no client
+/// evades a policy's condition by leaving it out.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct ListingScope<'a> {
     pub prefix: &'a str,
@@ -76,9 +76,9 @@ pub struct ListingScope<'a> {
 #[derive(Debug)]
 pub struct S3Head {
     pub head: Parts,
-    /// Empty for a request about the whole service.
+    /// The request's bucket. Empty for a request about the whole service.
     pub bucket: String,
-    /// Empty for a request about a bucket.
+    /// The request's object key. Empty for a request about a bucket.
     pub key: String,
     pub(crate) query: Parameters,
     pub(crate) is_virtual_hosted: bool,
@@ -113,7 +113,7 @@ impl S3Head {
         Ok(request)
     }
 
-    /// Makes headers of `x-amz-*` parameters: clients that presign move headers into the query.
+    /// Turns `x-amz-*` query parameters into headers, because clients that presign a URL move headers into the query.
     fn lift_parameters(&mut self) -> S3Result<()> {
         let is_sigv2 = self.query.get("Signature").is_some();
         let mut lifted = HeaderMap::new();
@@ -121,11 +121,14 @@ impl S3Head {
             let name = name.to_ascii_lowercase();
             let is_header = match name.strip_prefix("x-amz-") {
                 None | Some("algorithm" | "credential" | "date" | "expires" | "signedheaders" | "signature") => false,
-                // SigV2 signs all of them as headers.
+                // With SigV2, every other `x-amz-*` parameter becomes a header, because SigV2 signs them all as
+                // headers.
                 Some(_) if is_sigv2 => true,
-                // The holder of a URL may declare more about the body than its signer did.
+                // `UNSIGNED-PAYLOAD` does not become a header, because the holder of a URL may declare more about the
+                // body than its signer did.
                 Some("content-sha256") => value != "UNSIGNED-PAYLOAD",
-                // By default, SDKs presign the checksum of an empty body, whatever will be sent.
+                // Ignores the checksum parameters that SDKs presign by default, which describe an empty body, whatever
+                // will be sent.
                 Some("sdk-checksum-algorithm") => false,
                 Some(_) => Algorithm::from_header(&name).is_none_or(|algorithm| algorithm.of(b"").value != value),
             };
@@ -145,8 +148,8 @@ impl S3Head {
         Ok(())
     }
 
-    /// Whether a policy may allow the request although it has no signature. As in AWS, a stranger must
-    /// not choose the headers of the answer: a link could make a page of any public file.
+    /// Whether a policy may allow the request although it has no signature. As in AWS, an unsigned request must not
+    /// choose the headers of the answer: a link could turn any public file into a web page.
     pub fn is_anonymous(&self) -> bool {
         let needs_signature =
             |name: &str| matches!(name, "Signature" | "X-Amz-Signature") || name.starts_with("response-");
@@ -160,7 +163,7 @@ impl S3Head {
         self.is_virtual_hosted
     }
 
-    /// A parameter of the query, decoded.
+    /// The decoded value of the query parameter `name`.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         self.query.get(name)
     }
@@ -171,7 +174,7 @@ impl S3Head {
         text.map(VersionName::parse).transpose()
     }
 
-    /// What the request asks for if it is a listing.
+    /// The prefix, delimiter and page size of the request, for the case that it is a listing.
     pub fn listing_scope(&self) -> ListingScope<'_> {
         ListingScope {
             prefix: self.query.get("prefix").unwrap_or_default(),
@@ -201,19 +204,19 @@ impl S3Head {
     }
 }
 
-/// A parameter or a field of a form as a header.
+/// Converts a query parameter or a form field into an HTTP header.
 pub(crate) fn header_line(name: &str, value: &str) -> S3Result<(HeaderName, HeaderValue)> {
     let line = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
     line.ok_or_else(|| S3Error::invalid_argument(name, value, "has a character that no HTTP header may hold"))
 }
 
-/// HTTP/2 has the host in the URI.
+/// The request's host: the `Host` header, or else the URI's authority, where HTTP/2 puts it.
 pub(crate) fn host(head: &Parts) -> Cow<'_, str> {
     let authority = || head.uri.authority().map_or("", |authority| authority.as_str()).into();
     headers::value(&head.headers, HOST).unwrap_or_else(authority)
 }
 
-/// The bucket of `bucket.domain`, by the longest domain that fits. Any other host means that the
+/// The bucket in a host name `bucket.domain`, by the longest base domain that matches. Any other host means that the
 /// bucket is in the path, and [`crate::request::host_name`] refuses requests that seem to mean otherwise.
 fn bucket_in_host(host: &str, base_domains: &[String]) -> Option<String> {
     let name = |host: &str| {

@@ -11,12 +11,12 @@ use crate::operation::listings::BucketsQuery;
 use crate::operation::{MODE_HEADER, Unset};
 use crate::policy::public_access::{PublicAccessBlock, SWITCHES};
 
-/// In this region, buckets have no location constraint, and creating one's bucket again succeeds.
+/// The region in which, as in AWS, buckets have no location constraint, and creating one's own bucket again succeeds.
 const CLASSIC_REGION: &str = "us-east-1";
 
-/// Refuses to create a bucket in another region.
+/// Refuses to create a bucket in a region other than the cluster's.
 pub fn check_region(account: &Account, wanted: Option<&str>) -> S3Result<()> {
-    // Like a MinIO without a region, a cluster with the default one serves clients that are set up for any other.
+    // A cluster in the default region accepts any location constraint, like a MinIO without a region.
     match wanted.filter(|wanted| *wanted != account.region && account.region != CLASSIC_REGION) {
         None => Ok(()),
         Some(wanted) => {
@@ -59,7 +59,8 @@ pub fn location(account: &Account) -> S3Response {
     document("LocationConstraint", |xml| xml.characters(region))
 }
 
-/// One page of all buckets, which come in order, each with its name and its time of creation.
+/// The answer to ListBuckets, with one page of `all`. `all` must yield each bucket's name and creation time, sorted by
+/// name.
 pub fn list<'a>(account: &Account, query: &BucketsQuery, all: impl Iterator<Item = (&'a str, u64)>) -> S3Response {
     let is_here = query.region.as_ref().is_none_or(|region| *region == account.region);
     let prefix = query.prefix.as_deref().unwrap_or_default();

@@ -11,7 +11,7 @@ use crate::encoding::xml::XmlWriter;
 use crate::error::S3Result;
 
 impl ConfigurationKind {
-    /// S3's answer to a read.
+    /// S3's answer to a GET of this configuration.
     pub fn response(&self, bucket: &str, stored: Option<&str>) -> S3Result<S3Response> {
         let stored = stored.filter(|stored| self.name != tags::BUCKET_TAGS.name || tags::has_tags(stored));
         let mut response = self.response_with(match (stored, self.missing) {
@@ -23,7 +23,7 @@ impl ConfigurationKind {
         Ok(response)
     }
 
-    /// S3's answer to a put.
+    /// S3's answer to a successful PUT of this configuration.
     pub fn stored_response(&self) -> S3Response {
         if self.name == tags::BUCKET_TAGS.name {
             empty(StatusCode::NO_CONTENT)
@@ -35,7 +35,8 @@ impl ConfigurationKind {
     fn response_with(&self, body: Bytes) -> S3Response {
         let mut response = S3Response::new(body);
         if self.name == lifecycle::LIFECYCLE.name {
-            // Terraform waits until it reads AWS's default back.
+            // Sends AWS's default for the minimum size of transitions, because Terraform waits until it reads that
+            // value back.
             headers::set(
                 response.headers_mut(),
                 "x-amz-transition-default-minimum-object-size",

@@ -21,20 +21,21 @@ pub struct ListingPage<'a, T> {
 pub struct ObjectSummary<'a> {
     pub key: &'a str,
     pub etag: &'a str,
-    /// `None`: the owner of the bucket.
+    /// The user who owns the object, or `None` for the owner of the bucket.
     pub owner: Option<&'a str>,
     pub size: u64,
     pub modified_ms: u64,
     pub checksum: Option<(Algorithm, ChecksumType)>,
-    /// Only in a listing of versions.
+    /// The entry's version id and state. It is set only in a listing of versions.
     pub version: Option<VersionSummary>,
     pub details: ListedDetails,
 }
 
-/// What MinIO's `metadata=true` adds to an entry. Each part is `None` unless the client has asked and may read it.
+/// What MinIO's `metadata=true` adds to an entry of a listing. Each field is `None` unless the client has asked for it
+/// and may read it.
 #[derive(Default)]
 pub struct ListedDetails {
-    /// The stored headers.
+    /// The object's stored headers.
     pub headers: Option<Vec<(String, String)>>,
     pub tags: Option<Tags>,
 }
@@ -48,14 +49,15 @@ pub struct VersionSummary {
 pub struct UploadSummary<'a> {
     pub key: &'a str,
     pub name: UploadName,
-    /// A user, or the id of an access key without one.
+    /// Who began the upload: a user, or the id of an access key without a user.
     pub initiator: &'a str,
-    /// Who will own the object. `None`: the owner of the bucket.
+    /// The user who will own the object, or `None` for the owner of the bucket.
     pub owner: Option<&'a str>,
     pub created_ms: u64,
 }
 
-/// `next_version` is the marker for the next page of versions, unless this page ends with a common prefix.
+/// The answer to a listing of objects or versions. `next_version` is the marker for the next page of versions, unless
+/// this page ends with a common prefix.
 #[must_use]
 pub fn objects(
     account: &Account,
@@ -79,7 +81,8 @@ pub fn objects(
             match &query.style {
                 Style::V1 => {
                     asked.key(xml, "Marker", Some(&asked.after));
-                    // Without a delimiter, clients go on after the last key, if there is one.
+                    // Sends `NextMarker` only with a delimiter or an empty page, because clients otherwise continue
+                    // after the last key.
                     let needs_marker = !asked.delimiter.is_empty() || page.entries.is_empty();
                     asked.key(xml, "NextMarker", page.next.filter(|_| needs_marker));
                 }
@@ -112,7 +115,7 @@ pub fn uploads(
     page: &ListingPage<'_, UploadSummary<'_>>,
 ) -> S3Response {
     let asked = &query.page;
-    // A page that ends with a common prefix has no marker of an upload.
+    // Sets `NextUploadIdMarker` only if the page ends with an upload, and not with a common prefix.
     let last = page.entries.last().filter(|upload| Some(upload.key) == page.next);
     document("ListMultipartUploadsResult", |xml| {
         xml.text("Bucket", bucket);
@@ -137,7 +140,7 @@ pub fn uploads(
     })
 }
 
-/// A page of parts, each with its number. `next`: the part after which the next page begins.
+/// The answer to ListParts, with a page of numbered parts. `next` is the part after which the next page begins.
 pub fn parts<'a>(
     account: &Account,
     bucket: &str,
@@ -181,7 +184,7 @@ impl PageQuery {
         }
     }
 
-    /// Writes what was asked for, then the entries, then the common prefixes.
+    /// Writes the listing's request parameters, then its entries, then its common prefixes.
     fn entries<T>(&self, xml: &mut XmlWriter, page: &ListingPage<'_, T>, write: impl Fn(&mut XmlWriter, &T)) {
         self.key(xml, "Prefix", Some(&self.prefix));
         self.key(
@@ -201,7 +204,7 @@ impl PageQuery {
 }
 
 impl ObjectSummary<'_> {
-    /// Without `bucket_owner`, the entry names no owner.
+    /// Writes one entry of a listing. Without `bucket_owner`, the entry names no owner.
     fn write(&self, xml: &mut XmlWriter, asked: &PageQuery, bucket_owner: Option<&Account>) {
         let (element, has_body) = match &self.version {
             None => ("Contents", true),
@@ -251,7 +254,8 @@ impl ListedDetails {
     }
 }
 
-/// `None` for a name that XML does not allow: one such object would make the whole page unreadable.
+/// The XML element name for a stored header. Returns `None` for a name that XML does not allow, because one such object
+/// would make the whole page unreadable.
 fn element_of_header(name: &str) -> Option<String> {
     name.bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))

@@ -18,10 +18,10 @@ use crate::encoding::xml::{self, XmlWriter};
 use crate::error::S3Error;
 use crate::model::checksum::{Checksum, ChecksumType, TYPE_HEADER};
 
-/// An answer with all its bytes. The server adds the body of an object itself.
+/// A complete, buffered S3 response. The server adds the body of an object itself.
 pub type S3Response = Response<Bytes>;
 
-/// Every XML document begins with this.
+/// The declaration with which every XML answer begins.
 pub const XML_DECLARATION: &str = xml::DECLARATION;
 
 /// An owner of buckets, in the cluster's region.
@@ -29,12 +29,12 @@ pub const XML_DECLARATION: &str = xml::DECLARATION;
 pub struct Account {
     /// The canonical id of the cluster.
     pub id: String,
-    /// `None`: the cluster itself.
+    /// The user who owns the buckets, or `None` for the cluster itself.
     pub user: Option<std::sync::Arc<str>>,
     pub region: String,
 }
 
-/// An answer without headers and body.
+/// An answer with only a status, and neither headers nor a body.
 #[must_use]
 pub fn empty(status: StatusCode) -> S3Response {
     let mut response = S3Response::default();
@@ -87,13 +87,14 @@ fn set_object_checksum(response: &mut HeaderMap, checksum: Option<&Checksum>) {
     }
 }
 
-/// Elements that several documents have.
+/// Writers for the XML elements that several answers share.
 impl XmlWriter {
     fn etag(&mut self, etag: &str) {
         self.etag_between("\"", etag);
     }
 
-    /// Listings escape the quotes, and other answers do not. Scripts without an XML parser rely on it.
+    /// Writes an ETag between two `quote`s. Listings escape the quotes and other answers do not, which scripts without
+    /// an XML parser rely on.
     fn etag_between(&mut self, quote: &'static str, etag: &str) {
         self.element("ETag", |xml| {
             xml.markup(quote);

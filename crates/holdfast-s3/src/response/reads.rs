@@ -18,13 +18,13 @@ use crate::operation::objects::{AttributesQuery, ReadOptions};
 
 pub(super) const ACTUAL_SIZE: &str = "ActualObjectSize";
 
-/// An object without its bytes.
+/// The metadata of an object, from which the answer to a read is built.
 pub struct ObjectDescription<'a> {
     pub etag: &'a str,
     pub size: u64,
     pub modified_ms: u64,
     pub headers: &'a [(String, String)],
-    /// Empty for an object that was put in one piece, and if the request does not ask about parts.
+    /// The object's parts. Empty for an object that was put in one piece, and if the request does not ask about parts.
     pub parts: Vec<PartDescription>,
 }
 
@@ -35,7 +35,7 @@ pub struct PartDescription {
 }
 
 impl ObjectDescription<'_> {
-    /// The head of the answer to a read, and the bytes of the object that must follow it.
+    /// The status and headers of the answer to a GET or HEAD, and the byte range of the object that must follow them.
     pub fn read(&self, options: ReadOptions) -> S3Result<(S3Response, Range<u64>)> {
         let mut response = self.check(&options.preconditions)?;
         if response.status() == StatusCode::NOT_MODIFIED {
@@ -103,7 +103,8 @@ impl ObjectDescription<'_> {
         Ok((response, if options.with_body { range } else { 0..0 }))
     }
 
-    /// Evaluates preconditions: 412, a whole 304, or the beginning of a 200.
+    /// Evaluates the preconditions of a read. Returns a 412 error, a complete 304, or a 200 that the caller must
+    /// complete.
     fn check(&self, preconditions: &Preconditions) -> S3Result<S3Response> {
         let mut response = empty(StatusCode::OK);
         response.headers_mut().reserve(self.headers.len() + 8);
@@ -120,7 +121,8 @@ impl ObjectDescription<'_> {
         Ok(response)
     }
 
-    /// The parts count from 1 without gaps here. An object in one piece is its own first part.
+    /// The byte range of the part `number` of a read, where parts count from 1 without gaps. An object in one piece is
+    /// its own first part.
     fn part(&self, number: usize) -> S3Result<(Range<u64>, Option<&PartDescription>)> {
         match self.parts.get(..number) {
             Some([before @ .., part]) => {
@@ -140,7 +142,7 @@ impl ObjectDescription<'_> {
             return Ok(checked);
         }
         let mut response = document("GetObjectAttributesResponse", |xml| {
-            // Only this operation tells the ETag without quotes.
+            // GetObjectAttributes is the only operation that reports the ETag without quotes.
             xml.optional("ETag", query.wants("ETag").then_some(self.etag));
             if let Some(checksum) = Checksum::stored(self.headers).filter(|_| query.wants("Checksum")) {
                 xml.element("Checksum", |xml| xml.object_checksum(Some(&checksum)));
@@ -176,11 +178,12 @@ impl ObjectDescription<'_> {
     }
 }
 
-/// Text outside ASCII as RFC 2047 writes it. Strict clients cannot read raw UTF-8 in a header.
+/// Encodes non-ASCII text as the encoded words of RFC 2047, because strict clients cannot read raw UTF-8 in a header.
 fn encoded_words(mut text: &str) -> String {
     let mut words = Vec::new();
     while !text.is_empty() {
-        // A word may be 75 characters long, and must hold whole characters.
+        // Splits after at most 45 bytes, because an encoded word may be 75 characters long, and must hold whole
+        // characters.
         let (word, rest) = text.split_at(text.floor_char_boundary(45));
         words.push(format!("=?UTF-8?B?{}?=", base64(word.as_bytes())));
         text = rest;

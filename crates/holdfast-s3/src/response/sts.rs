@@ -15,7 +15,7 @@ use crate::sts::{StsAction, StsRequest};
 
 const NAMESPACE: &str = " xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"";
 
-/// What a client is told about itself.
+/// The user id and ARN by which STS describes a client to itself.
 pub struct CallerIdentity {
     pub user_id: String,
     pub arn: String,
@@ -36,7 +36,8 @@ pub fn caller_identity(who: &CallerIdentity, request_id: &str) -> S3Response {
     })
 }
 
-/// `web` has issuer, audience and subject of a web identity.
+/// The answer to an STS action that has issued a temporary key. `web` has the issuer, audience and subject of a web
+/// identity.
 pub fn issued(
     request: &StsRequest,
     key: &IssuedKey,
@@ -74,7 +75,7 @@ pub(crate) fn error_in(namespace: &str, error: &S3Error, request_id: &str) -> S3
         ErrorCode::InvalidAccessKeyId | ErrorCode::InvalidToken => ErrorCode::InvalidClientTokenId,
         code => code,
     };
-    // S3 answers an expired key with 400, and STS with 403.
+    // STS answers an expired key with 403, whereas S3 uses 400.
     let status = match code {
         ErrorCode::ExpiredToken => StatusCode::FORBIDDEN,
         _ => code.status(),
@@ -98,8 +99,8 @@ pub(crate) fn error_in(namespace: &str, error: &S3Error, request_id: &str) -> S3
     response
 }
 
-/// Pages of any origin may call STS. That is safe because no cookie counts here: a page must bring a
-/// signature or a provider's token.
+/// The answer to a CORS preflight for STS, which pages of any origin may call. That is safe because STS reads no
+/// cookie: a page must bring a signature or a provider's token.
 pub fn preflight(sent: &HeaderMap) -> S3Response {
     let mut response = S3Response::default();
     let answer = response.headers_mut();
@@ -124,7 +125,7 @@ pub(crate) fn document_in(namespace: &str, root: &str, content: impl FnOnce(&mut
     headers::set(response.headers_mut(), CONTENT_TYPE, "text/xml");
     headers::set(response.headers_mut(), CACHE_CONTROL, "no-store");
     headers::set(response.headers_mut(), ACCESS_CONTROL_ALLOW_ORIGIN, "*");
-    // SDKs correct their clock by the date.
+    // Exposes `Date` to scripts, because SDKs correct their clock by it.
     headers::set(
         response.headers_mut(),
         ACCESS_CONTROL_EXPOSE_HEADERS,

@@ -3,7 +3,7 @@
 use super::{S3Response, document};
 use crate::model::lock::{DefaultLock, LockPeriod, LockRetention, hold_name};
 
-/// `None`: the bucket never had versioning.
+/// The answer to GetBucketVersioning. `is_enabled` is `None` if the bucket never had versioning.
 #[must_use]
 pub fn versioning(is_enabled: Option<bool>) -> S3Response {
     let status = is_enabled.map(|is_enabled| if is_enabled { "Enabled" } else { "Suspended" });

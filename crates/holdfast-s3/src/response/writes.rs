@@ -33,7 +33,7 @@ impl WriteResult<'_> {
         response
     }
 
-    /// The answer to a form. `location` is the URL of the object.
+    /// The answer to an upload through a browser form. `location` is the URL of the object.
     #[must_use]
     pub fn posted(&self, request: &S3Head, mut location: String, success: &FormSuccess) -> S3Response {
         let status = match success {
@@ -114,8 +114,8 @@ fn located(root: &str, request: &S3Head, location: &str, etag: &str, checksum: O
     })
 }
 
-/// The answer to DeleteObjects. Each entry without an error was deleted. The document has no place for reasons, so a
-/// header gives that of the first failed entry.
+/// The answer to DeleteObjects. Each entry without an error was deleted. The document has no place for an
+/// `ErrorReason`, so a header gives that of the first failed entry.
 #[must_use]
 pub fn deleted(list: &DeleteList) -> S3Response {
     let deleted = list

@@ -6,26 +6,28 @@ use std::cell::Cell;
 use hmac::Mac;
 use sha2::{Digest, Sha256};
 
-/// Day, region, service and `aws4_request`. The bound limits the work for a scope that nobody has parsed.
+/// The number of parts in a SigV4 scope: day, region, service and `aws4_request`. It bounds the work for a scope that
+/// has not been validated.
 const SCOPE_PARTS: usize = 4;
 
-/// How many signing keys a thread remembers.
+/// How many signing keys each thread caches.
 const CACHED_COUNT: usize = 64;
 
 #[derive(Clone, Copy)]
 struct CachedKey {
-    /// The hash of secret and scope. So the cache holds no secret, and a replaced secret finds nothing.
+    /// The hash of the secret and scope from which the key was derived. So the cache holds no secret, and a replaced
+    /// secret misses it.
     inputs: [u8; 32],
     key: [u8; 32],
 }
 
 thread_local! {
-    /// Deriving a key takes four HMACs, more than all other hashing for a signature. A client uses the same
-    /// key for a whole day.
+    /// Caches signing keys, because deriving one takes four HMACs, more than all other hashing for a signature. A
+    /// client uses the same key for a whole day.
     static CACHE: [Cell<Option<CachedKey>>; CACHED_COUNT] = const { [const { Cell::new(None) }; CACHED_COUNT] };
 }
 
-/// The key of a day, which is written like 20260102. It is valid for every region and service.
+/// Derives the SigV4 key for a `day`, which is written like 20260102. It is valid for every region and service.
 #[must_use]
 pub fn day_key(secret: &str, day: &str) -> [u8; 32] {
     derive(["AWS4", secret].concat().as_bytes(), day)
@@ -34,7 +36,7 @@ pub fn day_key(secret: &str, day: &str) -> [u8; 32] {
 /// The key that signs within a scope, such as `20260102/us-east-1/s3/aws4_request`.
 #[must_use]
 pub fn signing_key(secret: &str, scope: &str) -> [u8; 32] {
-    // The length keeps ("ab", "c") and ("a", "bc") apart.
+    // Hashes the secret's length first, so that ("ab", "c") and ("a", "bc") get different cache keys.
     let inputs = Sha256::new_with_prefix((secret.len() as u64).to_le_bytes());
     let inputs: [u8; 32] = inputs.chain_update(secret).chain_update(scope).finalize().into();
     CACHE.with(|cache| {

@@ -8,13 +8,13 @@ use crate::encoding::name_list::lists;
 use crate::error::ErrorCode::SignatureDoesNotMatch;
 use crate::error::{S3Error, holds_secret};
 
-/// Headers that S3 clients sign.
+/// The headers whose values a signature error may show: those that S3 clients usually sign.
 const SHOWN_HEADERS: &str = "accept accept-encoding amz-sdk-* cache-control content-* date expect expires host if-* \
     range transfer-encoding user-agent x-amz-*";
 const HIDDEN: &str = "(hidden)";
 
-/// For a text that holds no more than the client has sent on purpose: a form's policy, the hashes of
-/// a chunk, or SigV2's string with its `x-amz-` headers.
+/// The mismatch error for a string to sign that holds no more than the client has sent on purpose: a form's policy, the
+/// hashes of a chunk, or SigV2's string with its `x-amz-` headers.
 pub(super) fn of_text(string_to_sign: &str, provided: &str) -> S3Error {
     let lines = string_to_sign.split('\n').map(|line| hide(line, ':', holds_secret));
     error("")
@@ -22,16 +22,18 @@ pub(super) fn of_text(string_to_sign: &str, provided: &str) -> S3Error {
         .with("SignatureProvided", provided)
 }
 
-/// For the head of a SigV4 request. `is_under_prefix`: a proxy says that it has cut off a sub-path.
+/// The mismatch error for the head of a SigV4 request. `is_under_prefix` means that a proxy reports having cut off a
+/// sub-path.
 pub(super) fn of_head(canonical_request: &str, string_to_sign: &str, provided: &str, is_under_prefix: bool) -> S3Error {
-    // Method, path and query come first. An empty line ends the headers.
+    // In a canonical request, the headers follow the lines of method, path and query, and end at an empty line.
     let mut lines: Vec<String> = canonical_request.split('\n').map(str::to_owned).collect();
     let header_lines = lines.iter().skip(3).take_while(|line| !line.is_empty());
     let headers: Vec<(&str, &str)> = header_lines.filter_map(|line| line.split_once(':')).collect();
     let mut error = error(&likely_cause(&headers, is_under_prefix));
 
     let is_hidden = |name: &str| holds_secret(name) || !lists(SHOWN_HEADERS, name, "");
-    // Not only up to the empty line: the client lists the names, and a line break in one would end the headers early.
+    // Hides values in all remaining lines, not only up to the empty one: the client lists the header names, and a line
+    // break in one would end the headers early.
     for line in lines.iter_mut().skip(3) {
         *line = hide(line, ':', is_hidden);
     }
@@ -40,7 +42,8 @@ pub(super) fn of_head(canonical_request: &str, string_to_sign: &str, provided: &
         *query = pairs.join("&");
     }
     let shown = lines.join("\n");
-    // The string has a hash of the hidden values, against which guesses could be tested.
+    // Shows the string to sign only if nothing was hidden, because it has a hash of the hidden values, against which
+    // guesses could be tested.
     if shown == canonical_request {
         error = error.with("StringToSign", string_to_sign);
     }
@@ -49,7 +52,8 @@ pub(super) fn of_head(canonical_request: &str, string_to_sign: &str, provided: &
         .with("CanonicalRequest", shown)
 }
 
-/// SDKs show only the message, so it names the cause, and not only the elements do.
+/// A sentence on how a proxy has probably changed the request. It goes into the error's message, because SDKs show only
+/// that and not the other elements.
 fn likely_cause(headers: &[(&str, &str)], is_under_prefix: bool) -> String {
     if is_under_prefix {
         return " A proxy serves this store under a sub-path (X-Forwarded-Prefix). That cannot work, because the path \
@@ -65,14 +69,15 @@ fn likely_cause(headers: &[(&str, &str)], is_under_prefix: bool) -> String {
         " The request arrived for the host {host:.300}: if you sent it to another name or port, a proxy has changed \
          the signed header Host."
     );
-    // Go's SDK signs `identity`, and proxies that compress replace it.
+    // Mentions a signed `accept-encoding` other than `identity`: Go's SDK signs that value, and proxies that compress
+    // replace it.
     if let Some(encoding) = value_of("accept-encoding").filter(|encoding| *encoding != "identity") {
         cause += &format!(" The signed header accept-encoding arrived as {encoding:.64}.");
     }
     cause
 }
 
-/// Hides the value of `name:value` or `name=value`.
+/// Hides the value of `name:value` or `name=value`, if `is_hidden` selects the name.
 fn hide(pair: &str, separator: char, is_hidden: impl Fn(&str) -> bool) -> String {
     match pair.split_once(separator) {
         Some((name, value)) if !value.is_empty() && is_hidden(name) => format!("{name}{separator}{HIDDEN}"),

@@ -1,10 +1,10 @@
 //! Signatures of requests, presigned URLs and browser forms. S3, REST and gRPC share this one check.
 //!
-//! It has two steps, because the server must look up a secret between them. Reading a [`Signature`]
-//! checks all that needs no secret. [`Signature::verify`] does the rest.
+//! The check has two steps, because the server must look up a secret between them. Reading a [`Signature`] checks all
+//! that needs no secret. [`Signature::verify`] does the rest.
 //!
-//! **Invariants.** Signatures are compared in constant time. The expected one never leaves this
-//! module, so no error and no log can show it.
+//! **Invariants.** Signatures are compared in constant time. The expected one never leaves this module, so no error and
+//! no log can show it.
 
 pub mod key;
 mod mismatch;
@@ -30,7 +30,8 @@ pub const SECURITY_TOKEN: &str = "x-amz-security-token";
 /// A signature that is well-formed and valid at this time, but not verified yet.
 pub struct Signature {
     pub key_id: String,
-    /// It need not be signed, because the secret of a temporary key fits only its own token.
+    /// The session token of a temporary key. It need not be signed, because the secret of a temporary key fits only its
+    /// own token.
     pub session_token: Option<String>,
     provided: String,
     signed: Signed,
@@ -46,33 +47,33 @@ pub enum AuthType {
     Form,
 }
 
-/// What the conditions of policies can ask of a signature.
+/// The facts about a signature that the conditions of policies can test.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct SignatureFacts {
     pub auth_type: AuthType,
-    /// When it was made, in Unix seconds. `None`: it is of SigV2, which does not say.
+    /// When the signature was made, in Unix seconds. `None` for SigV2, which does not say.
     pub signed_s: Option<u64>,
 }
 
-/// What a client has signed.
+/// The text that a client has signed, by kind of signature.
 enum Signed {
     HeadV4(SignedHead),
     PolicyV4(Scope, String),
-    /// One of these strings.
+    /// With SigV2, the client has signed one of these candidate strings.
     V2(Vec<String>),
 }
 
 #[derive(Clone, Copy)]
 enum KeyMaterial<'a> {
     Secret(&'a str),
-    /// The first HMAC of SigV4: that of the day, under the secret.
+    /// The key of one day, which is the first HMAC in SigV4's derivation from the secret.
     DayKey([u8; 32]),
 }
 
 /// What a verified signature says of the body.
 pub enum SignedPayload {
     Unsigned,
-    /// The receiver must compare this hash once the body has arrived.
+    /// The signed SHA-256 of the body, which the receiver must verify once the body has arrived.
     Sha256([u8; 32]),
     /// The body is aws-chunked.
     Chunked {
@@ -119,7 +120,7 @@ impl Signature {
         }
     }
 
-    /// Whether this header stands in `SignedHeaders`.
+    /// Whether the signature lists `header` in `SignedHeaders`.
     pub(crate) fn lists(&self, header: &str) -> bool {
         matches!(&self.signed, Signed::HeadV4(head) if head.headers.split(';').any(|name| name == header))
     }

@@ -10,8 +10,8 @@ use crate::form::FormFields;
 use crate::request::{S3Endpoint, S3Head};
 
 impl S3Head {
-    /// The signature in the query or in `Authorization`. Refuses a request without one, and one
-    /// that is not valid at this time.
+    /// Reads the request's signature from the query or from `Authorization`. Refuses a request without one, and a
+    /// signature that is not valid at this time.
     pub fn signature(&self, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
         let signature = if self.query.get("Signature").is_some() {
             return v2::of_url(self, endpoint, now_s);
@@ -30,13 +30,14 @@ impl S3Head {
         Ok(signature)
     }
 
-    /// SigV4 covers only the headers that it lists. Without this rule, the holder of a URL for one
-    /// upload could add `x-amz-copy-source`, and read any object with the rights of the signer.
+    /// Refuses `x-amz-` headers that a SigV4 signature does not cover. Otherwise the holder of a URL for one upload
+    /// could add `x-amz-copy-source`, and read any object with the rights of the signer.
     fn refuse_unsigned_headers(&self, signature: &Signature) -> S3Result<()> {
         for (name, value) in &self.head.headers {
             let name = name.as_str();
             let is_covered = !name.starts_with("x-amz-")
-                // The string to sign has the values of these two.
+                // `x-amz-content-sha256` and `x-amz-date` need not be listed, because the string to sign already covers
+                // their values.
                 || matches!(name, CONTENT_SHA256 | "x-amz-date")
                 || signature.lists(name)
                 || self.query.iter().any(|pair| pair.0.eq_ignore_ascii_case(name) && pair.1 == value);
@@ -48,7 +49,7 @@ impl S3Head {
         Ok(())
     }
 
-    /// What a request without a signature says of its body. SDKs frame it as they would a signed one.
+    /// What a request without a signature declares about its body. SDKs frame such a body as they would a signed one.
     pub fn unsigned_payload(&self) -> S3Result<SignedPayload> {
         match self.header(CONTENT_SHA256).filter(|_| !self.head.method.is_safe()).as_deref() {
             None | Some("UNSIGNED-PAYLOAD") => Ok(SignedPayload::Unsigned),
@@ -66,7 +67,7 @@ impl S3Head {
 }
 
 impl FormFields {
-    /// The signature of the policy.
+    /// Reads the signature of a browser form, which covers the form's policy.
     pub fn signature(&self, endpoint: &S3Endpoint) -> S3Result<Signature> {
         if self.get("x-amz-signature").or(self.get("x-amz-credential")).is_some() {
             v4::of_form(self)

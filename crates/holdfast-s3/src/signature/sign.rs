@@ -1,4 +1,4 @@
-//! Makes signatures: for requests of the command line, and for links that a node shares.
+//! Creates SigV4 signatures: for requests of the command line, and for links that a node shares.
 
 use http::Request;
 use http::header::{AUTHORIZATION, HOST};
@@ -11,7 +11,7 @@ use crate::encoding::{headers, time, url};
 use crate::error::ErrorCode::{InvalidArgument, InvalidURI};
 use crate::error::S3Result;
 
-/// Signs with one access key, at one time.
+/// Signs requests with one access key, as of the time `now_s`.
 pub struct RequestSigner<'a> {
     pub key_id: &'a str,
     pub secret: &'a str,
@@ -50,7 +50,7 @@ impl RequestSigner<'_> {
         self.sign(head)
     }
 
-    /// A URL that reads an object for so many seconds. `bucket_url` is `http://host:port/bucket`.
+    /// Creates a presigned URL that reads an object for `expires_s` seconds. `bucket_url` is `http://host:port/bucket`.
     pub fn presign(&self, bucket_url: &str, key: &str, expires_s: u64) -> S3Result<String> {
         self.presign_version(bucket_url, key, None, expires_s)
     }
@@ -75,7 +75,7 @@ impl RequestSigner<'_> {
             .body(())
             .map_err(|_| InvalidURI.because(format!("{bucket_url} is no URL.")))?;
         let (mut head, ()) = request.into_parts();
-        // Clients omit the default port from `Host`.
+        // Signs the host without a default port, because clients omit that port from `Host`.
         if let (Some("http"), Some(80)) | (Some("https"), Some(443)) = (head.uri.scheme_str(), head.uri.port_u16()) {
             headers::set(&mut head.headers, HOST, head.uri.host().unwrap_or_default());
         }

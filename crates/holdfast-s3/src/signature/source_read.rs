@@ -12,7 +12,7 @@ use crate::encoding::url::{encode_component, encode_key};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SourceRead {
     pub is_head: bool,
-    /// Empty for the bucket itself.
+    /// The object key to read. Empty for the bucket itself.
     pub key: String,
     pub query: Vec<(String, String)>,
     pub headers: Vec<(String, String)>,
@@ -32,8 +32,9 @@ impl SourceRead {
         if self.is_head { Method::HEAD } else { Method::GET }
     }
 
-    /// `None` if a store that resolves `..` in paths would leave the bucket. With `virtual_hosts`, a bucket whose name
-    /// is one DNS label becomes part of the host; a wildcard certificate would not cover a name with dots.
+    /// The URL of the read, or `None` if a store that resolves `..` in paths would leave the bucket. With
+    /// `virtual_hosts`, a bucket whose name is one DNS label becomes part of the host; a wildcard certificate would not
+    /// cover a name with dots.
     #[must_use]
     pub fn url(&self, origin: &str, bucket: &str, virtual_hosts: bool) -> Option<String> {
         self.key
@@ -45,7 +46,8 @@ impl SourceRead {
             })?;
         let slash = match self.key.as_str() {
             "" => "",
-            // A URL parser would drop this key, which would turn the read into a listing.
+            // Encodes the slash before the key `.`, because a URL parser would drop that key, which would turn the read
+            // into a listing.
             "." => "%2F",
             _ => "/",
         };
@@ -68,7 +70,8 @@ impl SourceRead {
 }
 
 impl RequestSigner<'_> {
-    /// `None`: the read could address another bucket, or one of its headers is malformed.
+    /// Signs a read of a source bucket. Returns `None` if the read could address another bucket, or if one of its
+    /// headers is malformed.
     #[must_use]
     pub fn sign_read(
         &self,
@@ -85,7 +88,7 @@ impl RequestSigner<'_> {
             request = request.header(name, value);
         }
         let (mut head, ()) = request.body(()).ok()?.into_parts();
-        // A store may take the bucket from the host's name.
+        // Refuses a read that sets its own `Host`, because a store may take the bucket from the host name.
         if head.headers.contains_key(HOST) {
             return None;
         }

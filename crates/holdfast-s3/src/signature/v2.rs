@@ -14,7 +14,7 @@ use crate::limits::EXPIRES_S_MAX;
 use crate::request::parameters::SUB_RESOURCES;
 use crate::request::{S3Endpoint, S3Head};
 
-/// The parameters that the signature covers, as botocore has them.
+/// The query parameters that a SigV2 signature covers, as botocore lists them.
 const SIGNED_PARAMETERS: &str = "accelerate acl analytics cors delete inventory lifecycle location logging metrics \
     notification object-lock partNumber policy replication requestPayment response-* restore select select-type \
     tagging torrent uploadId uploads versionId versioning versions website";
@@ -26,8 +26,8 @@ pub(super) fn unsupported() -> S3Error {
 
 pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
     let S3Head { head, query, .. } = request;
-    // The signature does not cover newer sub-resources. So a URL for `DELETE /bucket?encryption`
-    // would also delete the bucket.
+    // Refuses SigV2 for any DELETE on a bucket. The signature does not cover newer sub-resources, so a URL for `DELETE
+    // /bucket?encryption` would also delete the bucket.
     if !endpoint.accepts_sigv2 || (head.method == Method::DELETE && request.key.is_empty()) {
         return Err(unsupported());
     }
@@ -71,7 +71,8 @@ pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3R
     }
     let mut strings = vec![format!("{text}{resources}")];
     if request.key.is_empty() {
-        // boto3 signs the path of a bucket with a slash at its end, and sends it without.
+        // Also accepts a bucket's path with a trailing slash, because boto3 signs it with the slash and sends it
+        // without.
         strings.push(format!("{text}/{resources}"));
     }
     Ok(Signature {
@@ -83,9 +84,9 @@ pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3R
     })
 }
 
-/// The holder of a URL could add such a sub-resource, and turn a `CreateBucket` into a
-/// `PutPublicAccessBlock`. The parameters of listings are not signed either, but refusing them would
-/// protect nothing: the holder could remove a `prefix` just as well (decision 4).
+/// Refuses sub-resources that SigV2 does not sign, because the holder of a URL could add one, and turn a `CreateBucket`
+/// into a `PutPublicAccessBlock`. The parameters of listings are not signed either, but refusing them would protect
+/// nothing: the holder could remove a `prefix` just as well (decision 4).
 fn refuse_unsigned_sub_resources(request: &S3Head) -> S3Result<()> {
     for (name, value) in request.query.iter() {
         if lists(SUB_RESOURCES, name, value) && !lists(SIGNED_PARAMETERS, name, value) {

@@ -31,18 +31,20 @@ pub(super) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// Largest difference between the clocks of client and server.
 pub(super) const SKEW_S_MAX: u64 = 15 * 60;
-/// How many headers SDKs sign, and how long their canonical requests are. Buffers of this size rarely grow.
+/// The initial capacities for the names of signed headers and for a canonical request. The requests of SDKs rarely
+/// exceed them.
 const USUAL_HEADERS_MAX: usize = 16;
 const USUAL_REQUEST_BYTES_MAX: usize = 768;
 
 /// Reads the signature in `Authorization`.
 pub fn of_header(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<Signature> {
-    // Old versions of curl send no hash, and sign that of an empty body.
+    // Without `x-amz-content-sha256`, assumes the hash of an empty body, which old versions of curl sign without
+    // sending it.
     let payload = headers::value(&head.headers, CONTENT_SHA256).unwrap_or(EMPTY_SHA256.into());
     of_service(head, query, "s3", &payload, now_s)
 }
 
-/// The same for any service, with the hash of the body.
+/// Reads the signature in `Authorization` for any service. `payload` is the signed hash of the body.
 pub(crate) fn of_service(
     head: &Parts,
     query: &Parameters,
@@ -83,7 +85,7 @@ pub(crate) fn of_url(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<S
     of_service_url(head, query, "s3", UNSIGNED_PAYLOAD, now_s)
 }
 
-/// The same for any service, with what was signed for the body.
+/// Reads the signature of a presigned URL for any service. `payload` is what was signed for the body.
 pub(crate) fn of_service_url(
     head: &Parts,
     query: &Parameters,
@@ -111,7 +113,8 @@ pub(crate) fn of_service_url(
     }
     refuse_expired(scope.signed_s + expires_s, now_s)?;
     let mut signed = SignedHead::new(head, query, scope, field("X-Amz-SignedHeaders")?, payload)?;
-    // The URL says nothing of the body, but its holder may.
+    // Honours `x-amz-content-sha256` although the URL does not sign the body, because the URL's holder may declare its
+    // hash or framing.
     if let Some(payload) = headers::value(&head.headers, CONTENT_SHA256) {
         signed.payload = payload.into_owned();
     }
@@ -154,13 +157,13 @@ pub(super) fn refuse_expired(expires_s: u64, now_s: u64) -> S3Result<()> {
     Err(error.with("ServerTime", time::iso_date(now_s * 1000)))
 }
 
-/// When and for what a signature was made.
+/// The time and the credential scope of a SigV4 signature.
 #[derive(Clone)]
 pub(super) struct Scope {
-    /// `20260102T030405Z`.
+    /// The time of signing, such as `20260102T030405Z`.
     date: String,
     pub(super) signed_s: u64,
-    /// `20260102/us-east-1/s3/aws4_request`.
+    /// The credential scope, such as `20260102/us-east-1/s3/aws4_request`.
     pub(super) text: String,
 }
 
@@ -208,7 +211,7 @@ impl Scope {
     }
 }
 
-/// The key of one scope.
+/// The SigV4 signing key of one credential scope.
 pub(super) struct SigningKey([u8; 32]);
 
 impl SigningKey {
@@ -230,13 +233,13 @@ impl SigningKey {
 pub(super) struct SignedHead {
     pub(super) scope: Scope,
     canonical_request: String,
-    /// The same with the path as it was sent, if that differs. Some clients sign `=` or `%2F` as
-    /// they send it. Both forms name the same key.
+    /// The canonical request with the path as it was sent, if that differs. Some clients sign `=` or `%2F` as they send
+    /// it. Both forms name the same key.
     as_sent: Option<String>,
-    /// `host;x-amz-date`.
+    /// The names of the signed headers, such as `host;x-amz-date`.
     pub(super) headers: String,
     payload: String,
-    /// A proxy says that it has cut a sub-path off the path.
+    /// Whether a proxy reports, by `X-Forwarded-Prefix`, that it has cut a sub-path off the path.
     is_under_prefix: bool,
 }
 
@@ -245,7 +248,8 @@ impl SignedHead {
         let listed = listed.to_ascii_lowercase();
         let mut names = Vec::with_capacity(USUAL_HEADERS_MAX);
         names.extend(listed.split(';'));
-        // A long header that is listed many times would make the canonical request huge.
+        // Removes duplicate names, because a long header that is listed many times would make the canonical request
+        // huge.
         names.sort_unstable();
         names.dedup();
         if !names.contains(&"host") {

@@ -5,11 +5,11 @@ use super::{KeyMaterial, Signature, Signed, SignedPayload, mismatch};
 use crate::encoding::binary::{from_base64, from_hex};
 use crate::error::{S3Error, S3Result};
 
-/// A signature that says nothing of a body, so that a yes or no verifies it.
+/// A signature that declares nothing about a body, so that another server can verify it with a plain yes or no.
 pub struct DetachedSignature<'a> {
-    /// The scope of SigV4. Empty for SigV2.
+    /// The credential scope of a SigV4 signature. Empty for SigV2.
     pub scope: &'a str,
-    /// The client has signed one of these.
+    /// The candidate strings, one of which the client has signed.
     pub texts: &'a [String],
     pub mac: Vec<u8>,
 }
@@ -31,7 +31,8 @@ impl Signature {
         self.verify_with(KeyMaterial::DayKey(key))
     }
 
-    /// Signatures of SigV2, and those of forms, whose day may be any.
+    /// The signature in a form that another server can verify. It exists for SigV2, and for browser forms, whose day of
+    /// signing may be any; a SigV4 request gives `None`.
     #[must_use]
     pub fn detached(&self) -> Option<DetachedSignature<'_>> {
         let (scope, texts, mac) = match &self.signed {

@@ -1,19 +1,19 @@
 //! The host names under which the S3 port serves websites instead of S3.
 //!
-//! **Invariant**: only the operator's settings make a name that of a website. Otherwise a team could
-//! name a bucket like the S3 endpoint, and answer the requests of all other teams.
+//! **Invariant**: only the operator's settings make a host name a website's. Otherwise a team could name a bucket like
+//! the S3 endpoint, and answer the requests of all other teams.
 
 use http::Uri;
 use http::request::Parts;
 
 use crate::request::host;
 
-/// All names are in lower case.
+/// The domains and host names under which websites are served, all in lower case.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct WebsiteHosts {
-    /// `bucket.domain` is the website of that bucket.
+    /// The domains under which `bucket.domain` is the website of that bucket.
     pub domains: Vec<String>,
-    /// Each is the website of the bucket with the same name. `*` stands for every host.
+    /// The host names that are each the website of the bucket with the same name. `*` stands for every host.
     pub names: Vec<String>,
 }
 

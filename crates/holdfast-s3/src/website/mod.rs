@@ -19,11 +19,11 @@ use crate::request::{S3Endpoint, host};
 use crate::response::{self, S3Response};
 pub use hosts::WebsiteHosts;
 
-/// A visitor's request. Its query and its signature mean nothing to a website.
+/// A visitor's request for a page of a website. Websites ignore its signature, and its query selects nothing.
 pub struct PageRequest<'a> {
     head: &'a Parts,
     scheme: &'static str,
-    /// Decoded, and without the first slash.
+    /// The requested path, decoded and without its first slash.
     path: String,
 }
 
@@ -46,9 +46,9 @@ impl<'a> PageRequest<'a> {
         self.path.is_empty() || self.path.ends_with('/')
     }
 
-    /// Adds the slash that the path of a folder lacks.
+    /// The redirect that adds the missing trailing slash to the path of a folder.
     pub fn redirect_to_folder(&self) -> S3Response {
-        // Browsers read `//a/` as the host a.
+        // Encodes the slashes of a path that begins with another slash, because browsers read `//a/` as the host `a`.
         let encode = if self.path.starts_with('/') {
             url::encode_component
         } else {
@@ -70,7 +70,7 @@ impl website::Website {
         request.path.clone() + if request.is_folder() { &self.index } else { "" }
     }
 
-    /// The key that exists if the visitor meant a folder, and left out its slash.
+    /// The key of the index document that would exist if the visitor meant a folder, and left out its trailing slash.
     pub fn folder_index(&self, request: &PageRequest<'_>) -> Option<String> {
         (!request.is_folder()).then(|| format!("{}/{}", request.path, self.index))
     }
@@ -79,7 +79,8 @@ impl website::Website {
         self.error_key.as_deref()
     }
 
-    /// The redirect of the first rule that applies: before the read, or after it has failed.
+    /// The redirect of the first routing rule that applies. `error` is `None` before the object is read, and the status
+    /// after the read has failed.
     pub fn route(&self, request: &PageRequest<'_>, error: Option<StatusCode>) -> Option<S3Response> {
         let mut rules = self.rules.iter().filter(|rule| rule.error == error);
         let (rule, rest) = rules.find_map(|rule| Some((rule, request.path.strip_prefix(rule.prefix.as_str())?)))?;
@@ -108,7 +109,7 @@ fn redirect(status: StatusCode, location: &str) -> S3Response {
     response
 }
 
-/// Makes a page the answer for an error.
+/// Turns a page into the answer for an error, by setting the error's status and the `x-amz-error-*` headers.
 pub fn mark_as_error<B>(page: &mut Response<B>, error: &S3Error) {
     *page.status_mut() = error.code.status();
     headers::set(page.headers_mut(), "x-amz-error-code", error.code.name());

@@ -51,7 +51,7 @@ impl RestClient {
         self.ask(Call::new(Method::PUT, &["keys", id, "user"]).json(user)).await
     }
 
-    /// Takes an access key from its user, so that its rights hold in all buckets.
+    /// Detaches an access key from its user, so that the key's rights hold in all buckets.
     pub async fn delete_key_user(&self, id: &str) -> Result<RestAnswer<KeyChanged>, Error> {
         self.ask(Call::new(Method::DELETE, &["keys", id, "user"])).await
     }
@@ -70,7 +70,7 @@ impl RestClient {
             .await
     }
 
-    /// Sets up to how many access keys a user may create itself.
+    /// Sets how many access keys a user may create for itself.
     pub async fn set_user_key_limit(&self, name: &str, limit: &KeyLimit) -> Result<RestAnswer<UserList>, Error> {
         self.ask(Call::new(Method::PUT, &["users", name, "key-limit"]).json(limit))
             .await
@@ -111,12 +111,12 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["secrets", "authority"])).await
     }
 
-    /// Lets an operator compare secrets with the stored ones.
+    /// The fingerprints of the cluster's secrets, with which an operator can compare secrets with the stored ones.
     pub async fn secret_fingerprints(&self) -> Result<RestAnswer<SecretFingerprints>, Error> {
         self.ask(Call::new(Method::GET, &["secrets", "fingerprints"])).await
     }
 
-    /// `name` is one of [`RestClient::secrets`], or the id of an access key.
+    /// Replaces a secret. `name` is one of [`RestClient::secrets`], or the id of an access key.
     pub async fn replace_secret(&self, name: &str, new: &NewSecret) -> Result<RestAnswer<SecretReplaced>, Error> {
         self.ask(Call::new(Method::POST, &["secrets", name, "replace"]).json(new))
             .await

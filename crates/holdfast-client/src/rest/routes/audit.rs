@@ -20,7 +20,8 @@ impl RestClient {
         self.ask(Call::new(Method::DELETE, &["audit"])).await
     }
 
-    /// A page of records, newest first. Its `next` is the `until` of the following page.
+    /// Searches the audit log, and returns a page of records, newest first. The page's `next` is the `until` of the
+    /// following page.
     pub async fn search_audit(&self, search: &AuditSearch) -> Result<RestAnswer<AuditPageJson>, Error> {
         let refused = search.refused.map(|refused| refused.to_string());
         let limit = search.limit.map(|limit| limit.to_string());

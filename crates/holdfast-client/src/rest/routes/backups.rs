@@ -15,7 +15,7 @@ use crate::types::backups::{
 };
 
 impl RestClient {
-    /// All that a backup keeps besides objects, with secrets.
+    /// Everything that a backup stores apart from objects, including secrets.
     pub async fn backup_settings(&self) -> Result<RestAnswer<BackupSettings>, Error> {
         self.ask(Call::new(Method::GET, &["backup", "settings"])).await
     }
@@ -37,7 +37,7 @@ impl RestClient {
         VersionStream::new(response).read_all(version).await
     }
 
-    /// The bodies of up to 1,000 versions, in order.
+    /// Streams the bodies of up to 1,000 versions, in the requested order.
     pub async fn export_bodies(&self, bucket: &str, wanted: Vec<VersionAddress>) -> Result<VersionStream, Error> {
         let (path, mut body) = (["backup", "buckets", bucket, "bodies"], BytesMut::new());
         for frame in wanted.into_iter().map(VersionFrame::Wanted) {
@@ -48,7 +48,8 @@ impl RestClient {
         self.send(&call.repeatable()).await.map(VersionStream::new)
     }
 
-    /// Sends encoded frames to the first endpoint. The client needs [`RestClient::without_timeout`].
+    /// Restores versions into a bucket, by streaming encoded frames to the first endpoint. The client must come from
+    /// [`RestClient::without_timeout`].
     pub async fn restore_versions(
         &self,
         bucket: &str,
@@ -88,7 +89,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["backup", "last"])).await
     }
 
-    /// Tells the cluster of a backup that has ended, for its status and its alert.
+    /// Reports a backup that has ended to the cluster, which uses the report for its status and its backup alert.
     pub async fn report_backup(&self, report: &BackupReport) -> Result<RestAnswer<BackupStatus>, Error> {
         self.ask(Call::new(Method::PUT, &["backup", "last"]).json(report).repeatable())
             .await
@@ -104,7 +105,8 @@ impl RestClient {
         .await
     }
 
-    /// Adds the keys, roles and the like of a backup. Thousands take minutes: see [`RestClient::without_timeout`].
+    /// Restores the access keys, roles and similar entries of a backup. Thousands of them take minutes: see
+    /// [`RestClient::without_timeout`].
     pub async fn restore_access(&self, restore: &RestoreAccess) -> Result<RestAnswer<RestoredAccess>, Error> {
         self.ask(
             Call::new(Method::POST, &["restore", "access"])

@@ -12,7 +12,7 @@ use crate::types::batches::{BatchOutcome, DeletionBatch, MoveBatch};
 pub struct ZipDownload(Response);
 
 impl ZipDownload {
-    /// The next bytes, or `None` once the archive is complete.
+    /// The next bytes of the zip archive, or `None` once it is complete.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.0.chunk().await.map_err(|error| {
             let message = format!("the archive is incomplete: {}", error_chain(&error));
@@ -22,19 +22,19 @@ impl ZipDownload {
 }
 
 impl RestClient {
-    /// The request succeeds even if single objects fail: see [`BatchOutcome::failures`].
+    /// Deletes a batch of objects. The request succeeds even if single objects fail: see [`BatchOutcome::failures`].
     pub async fn delete_objects(&self, bucket: &str, batch: &DeletionBatch) -> Result<RestAnswer<BatchOutcome>, Error> {
         self.ask(Call::new(Method::POST, &["buckets", bucket, "delete"]).json(batch))
             .await
     }
 
-    /// The request succeeds even if single objects fail: see [`BatchOutcome::failures`].
+    /// Moves a batch of objects. The request succeeds even if single objects fail: see [`BatchOutcome::failures`].
     pub async fn move_objects(&self, bucket: &str, batch: &MoveBatch) -> Result<RestAnswer<BatchOutcome>, Error> {
         self.ask(Call::new(Method::POST, &["buckets", bucket, "move"]).json(batch))
             .await
     }
 
-    /// Downloads the files and subfolders of `folder` that `names` selects, or all of them if it is empty.
+    /// Downloads the files and subfolders of `folder` as a zip archive: those in `names`, or all if `names` is empty.
     pub async fn zip(&self, bucket: &str, folder: &str, names: &[&str]) -> Result<ZipDownload, Error> {
         let mut query = vec![("prefix", folder)];
         query.extend(names.iter().map(|name| ("select", *name)));

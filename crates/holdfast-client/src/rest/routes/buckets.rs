@@ -27,7 +27,7 @@ impl RestClient {
             .await
     }
 
-    /// A bucket that exists keeps its settings.
+    /// Creates a bucket with the given settings. A bucket that already exists keeps its own.
     pub async fn create_bucket_with(
         &self,
         bucket: &str,
@@ -69,7 +69,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["buckets", bucket, "policy"])).await
     }
 
-    /// Fails with the code `would_be_public` unless a public policy is confirmed.
+    /// Sets a bucket's policy. A public policy fails with the code `would_be_public` unless the request confirms it.
     pub async fn set_bucket_policy(
         &self,
         bucket: &str,
@@ -107,7 +107,8 @@ impl RestClient {
             .await
     }
 
-    /// Like [`Self::bucket_defaults`], with all defaults. Those that an older server lacks are off.
+    /// Like [`Self::bucket_defaults`], but returns all of the cluster's defaults. Those that an older server lacks read
+    /// as off.
     pub async fn cluster_defaults(&self) -> Result<RestAnswer<DefaultsJson>, Error> {
         self.ask(Call::new(Method::GET, &["cluster", "bucket-defaults"])).await
     }
@@ -117,7 +118,8 @@ impl RestClient {
             .await
     }
 
-    /// Replaces or removes a policy, and leaves the bucket's unsigned writes as they are, whatever the defaults say.
+    /// Replaces or removes a bucket's policy. The bucket's setting for unsigned writes stays unchanged, whatever the
+    /// cluster's defaults say.
     pub async fn set_only_bucket_policy(
         &self,
         bucket: &str,
@@ -131,7 +133,7 @@ impl RestClient {
         self.ask(call.query(&query)).await
     }
 
-    /// What lifecycle rules will delete among the next keys of a bucket. It changes nothing.
+    /// Previews what lifecycle rules will delete in one page of a bucket's keys. Changes nothing.
     pub async fn expirations(&self, bucket: &str, query: &ExpirationQuery) -> Result<RestAnswer<Expirations>, Error> {
         self.ask(Call::new(Method::POST, &["buckets", bucket, "expirations"]).json(query))
             .await
@@ -146,7 +148,7 @@ impl RestClient {
             .await
     }
 
-    /// Makes the node asked send a test event.
+    /// Makes the contacted node send a test event to a webhook.
     pub async fn test_webhook(&self, name: &str) -> Result<RestAnswer<WebhookList>, Error> {
         self.ask(Call::new(Method::POST, &["webhooks", name, "test"]).empty_json())
             .await

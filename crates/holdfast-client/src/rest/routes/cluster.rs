@@ -20,7 +20,7 @@ use crate::types::zones::ChangeWithZones;
 use crate::uri::HfUri;
 
 impl RestClient {
-    /// The health and the members of the cluster, as the node asked sees them.
+    /// The health and the members of the cluster, as the contacted node sees them.
     pub async fn cluster(&self) -> Result<RestAnswer<ClusterJson>, Error> {
         self.ask(Call::new(Method::GET, &["cluster"])).await
     }
@@ -57,7 +57,7 @@ impl RestClient {
             .await
     }
 
-    /// Makes the node asked free the space of deleted objects soon.
+    /// Makes the contacted node free the space of deleted objects soon.
     pub async fn free_space(&self) -> Result<RestAnswer<FreeingSpace>, Error> {
         self.ask(Call::new(Method::POST, &["free-space"]).empty_json()).await
     }
@@ -66,7 +66,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["layout", "status"])).await
     }
 
-    /// Says what a change would do. It changes nothing.
+    /// Previews the effect of a layout change, without applying it.
     pub async fn preview_layout_change(&self, change: &ChangeRequest) -> Result<RestAnswer<ChangePreviewed>, Error> {
         self.ask(Call::new(Method::POST, &["layout", "preview"]).json(change))
             .await
@@ -81,7 +81,7 @@ impl RestClient {
             .await
     }
 
-    /// Applies a change exactly as the server has previewed it, with any fields of a later release.
+    /// Applies a layout change exactly as the server has previewed it, including any fields of a later release.
     pub async fn apply_layout_change(
         &self,
         previewed: &RestAnswer<ChangePreviewed>,
@@ -97,19 +97,19 @@ impl RestClient {
             .await
     }
 
-    /// What broke, and the safest step that the cluster can take. It changes nothing.
+    /// Reports what is broken in the cluster, and proposes the safest recovery step. Changes nothing.
     pub async fn recovery(&self) -> Result<RestAnswer<Recovery>, Error> {
         self.ask(Call::new(Method::GET, &["cluster", "recovery"])).await
     }
 
-    /// Carries out the proposal with this id, unless the cluster has changed since.
+    /// Carries out the recovery proposal with this id, unless the cluster has changed since it was proposed.
     pub async fn recover(&self, id: &str, give_up: bool) -> Result<RestAnswer<ChangeApplied>, Error> {
         let id = id.to_owned();
         self.ask(Call::new(Method::POST, &["cluster", "recovery"]).json(&RecoveryRequest { id, give_up }))
             .await
     }
 
-    /// Carries out a proposal whose step is `admit`, which [`Self::recover`] does not.
+    /// Carries out a recovery proposal whose step is `admit`, which [`Self::recover`] does not do.
     pub async fn admit_returning_nodes(&self, id: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
         let consent = RecoveryConsent {
             id: id.to_owned(),
@@ -120,7 +120,8 @@ impl RestClient {
             .await
     }
 
-    /// Starts a repair of the node asked, or joins the one that runs. Only one node needs to check the objects.
+    /// Starts a repair on the contacted node, or joins its running repair. Only one node of the cluster needs
+    /// `check_objects`.
     pub async fn start_repair(&self, check_objects: bool) -> Result<RestAnswer<RepairStatus>, Error> {
         self.ask(Call::new(Method::POST, &["repair"]).query(&[("check_objects", &check_objects.to_string())]))
             .await
@@ -136,8 +137,8 @@ impl RestClient {
             .await
     }
 
-    /// Checks a page of all objects. `after` is empty, or `next` of the previous page. Large objects take long, so the
-    /// client needs [`RestClient::without_timeout`].
+    /// Checks one page of all objects, and returns the unreadable ones. `after` is empty, or `next` of the previous
+    /// page. Large objects take long, so the client needs [`RestClient::without_timeout`].
     pub async fn check_objects(&self, after: &str) -> Result<RestAnswer<UnreadablePage>, Error> {
         let query = [("after", after)];
         self.ask(
@@ -148,7 +149,8 @@ impl RestClient {
         .await
     }
 
-    /// Sends encoded offers from old disks, and returns their encoded outcomes. Only `holdfast salvage` can make them.
+    /// Offers the cluster encoded data from old disks, and returns the encoded outcome of each offer. Only `holdfast
+    /// salvage` can build such offers.
     #[doc(hidden)]
     pub async fn salvage(&self, offers: Vec<u8>) -> Result<Bytes, Error> {
         let call = Call::new(Method::POST, &["salvage"]).body("application/octet-stream", offers);
@@ -156,7 +158,7 @@ impl RestClient {
         outcomes.map_err(|error| unreadable(&error_chain(&error)))
     }
 
-    /// The deleted buckets of which the node asked holds objects.
+    /// Lists the deleted buckets of which the contacted node still holds objects.
     pub async fn orphan_counts(&self) -> Result<RestAnswer<OrphanCounts>, Error> {
         self.ask(Call::new(Method::GET, &["orphans"])).await
     }
@@ -196,18 +198,18 @@ impl RestClient {
             .await
     }
 
-    /// The Chord routing table of the node asked.
+    /// The Chord routing table of the contacted node.
     pub async fn chord_table(&self) -> Result<RestAnswer<ChordTableJson>, Error> {
         self.ask(Call::new(Method::GET, &["chord"])).await
     }
 
-    /// Looks a key up by Chord, beginning at the node asked.
+    /// Looks a key up in the Chord ring, beginning at the contacted node.
     pub async fn chord_lookup(&self, of: &HfUri) -> Result<RestAnswer<ChordRoute>, Error> {
         self.ask(Call::new(Method::GET, &["chord", "lookup"]).query(&[("bucket", &of.bucket), ("key", &of.key)]))
             .await
     }
 
-    /// Subscribes to the events of the node asked.
+    /// Subscribes to the events of the contacted node.
     pub async fn events(&self) -> Result<EventReader, Error> {
         self.send(&Call::new(Method::GET, &["cluster", "events"]))
             .await

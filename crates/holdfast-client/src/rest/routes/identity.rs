@@ -14,7 +14,7 @@ use crate::types::identity::{
 const ONCE: &[(&str, &str)] = &[("once", "true")];
 
 impl RestClient {
-    /// The named policies, with the built-in ones.
+    /// Lists the named policies, including the built-in ones.
     pub async fn policies(&self) -> Result<RestAnswer<PolicyList>, Error> {
         self.ask(Call::new(Method::GET, &["policies"])).await
     }
@@ -41,7 +41,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["groups", name])).await
     }
 
-    /// Fails with the code `group_exists` if the name is taken.
+    /// Creates a group. Fails with the code `group_exists` if the name is taken.
     pub async fn create_group(&self, name: &str, group: &NewGroup) -> Result<RestAnswer<GroupList>, Error> {
         self.ask(Call::new(Method::PUT, &["groups", name]).json(group)).await
     }
@@ -66,7 +66,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["users", name])).await
     }
 
-    /// Fails with the code `user_exists` if the name is taken.
+    /// Creates a user. Fails with the code `user_exists` if the name is taken.
     pub async fn create_user(&self, name: &str, user: &NewUser) -> Result<RestAnswer<UserDetailsList>, Error> {
         self.ask(Call::new(Method::PUT, &["users", name]).json(user)).await
     }
@@ -80,12 +80,12 @@ impl RestClient {
         self.ask(Call::new(Method::DELETE, &["users", name])).await
     }
 
-    /// The names and ids that the methods ending in `_once` refuse, although nothing has them.
+    /// Lists the deleted names and ids, which the methods ending in `_once` refuse to use again.
     pub async fn deleted_names(&self) -> Result<RestAnswer<DeletedNames>, Error> {
         self.ask(Call::new(Method::GET, &["deleted-names"])).await
     }
 
-    /// Fails with the code `policy_exists` if the cluster has or had a policy of this name.
+    /// Creates a named policy. Fails with the code `policy_exists` if the cluster has or had a policy of this name.
     pub async fn create_policy_once(&self, name: &str, policy: &NewPolicy) -> Result<RestAnswer<PolicyList>, Error> {
         self.ask(Call::new(Method::PUT, &["policies", name]).query(ONCE).json(policy))
             .await
@@ -121,8 +121,8 @@ impl RestClient {
             .await
     }
 
-    /// Like [`RestClient::create_key_once`], with the description that `mc admin` shows. Release 0.4.0 ignores that.
-    /// `is_minio_dialect` tells the dialect of the key's policy.
+    /// Like [`RestClient::create_key_once`], with the description that `mc admin` shows, which release 0.4.0 ignores.
+    /// `is_minio_dialect` says whether the key's policy is in MinIO's dialect.
     pub async fn import_minio_key(
         &self,
         new: &NewKey,
@@ -148,7 +148,8 @@ impl RestClient {
     pub async fn define_role(&self, name: &str, role: &RoleDefinition) -> Result<RestAnswer<RoleDetailsList>, Error> {
         let path = ["roles", name];
         match self.ask(Call::new(Method::PUT, &path).json(role)).await {
-            // Older servers refuse an empty list, so it is sent only to a server that asks for it.
+            // Older servers refuse an empty `policies` list, so it is sent only in a retry, after the server has asked
+            // for it.
             Err(error) if error.has_code("role_has_policies") => {
                 let mut body = json!(role);
                 body["policies"] = json!([]);

@@ -1,4 +1,4 @@
-//! The routes for imports from other S3 stores. A method that changes an import answers with that one.
+//! The routes for imports from other S3 stores. A method that changes an import returns a list with only that import.
 
 use reqwest::Method;
 
@@ -11,7 +11,8 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["imports"])).await
     }
 
-    /// Creates a bucket with the versioning and object lock of its source, and no other configuration.
+    /// Starts an import. It creates the bucket with the versioning and object lock of its source, and no other
+    /// configuration.
     pub async fn start_import(&self, bucket: &str, start: &StartImport) -> Result<RestAnswer<ImportList>, Error> {
         self.ask(Call::new(Method::PUT, &["imports", bucket]).json(start)).await
     }
@@ -21,13 +22,14 @@ impl RestClient {
             .await
     }
 
-    /// Copies keys now. It takes as long as their copies: see [`RestClient::without_timeout`].
+    /// Imports the given keys immediately. The request lasts as long as the copying: see
+    /// [`RestClient::without_timeout`].
     pub async fn import_keys(&self, bucket: &str, keys: &ImportKeys) -> Result<RestAnswer<ImportedKeys>, Error> {
         self.ask(Call::new(Method::POST, &["imports", bucket, "keys"]).json(keys))
             .await
     }
 
-    /// Detaches a bucket from its source for good.
+    /// Finishes an import, which detaches the bucket from its source for good.
     pub async fn finish_import(&self, bucket: &str, finish: &FinishImport) -> Result<RestAnswer<ImportList>, Error> {
         self.ask(Call::new(Method::POST, &["imports", bucket, "finish"]).json(finish))
             .await

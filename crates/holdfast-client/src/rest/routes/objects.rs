@@ -1,4 +1,4 @@
-//! The routes for objects: where they are, what their replicas know, and grants to move them.
+//! The routes for objects: their locations, the state of their replicas, and the grants for direct transfers.
 
 use std::ops::RangeInclusive;
 
@@ -22,7 +22,7 @@ impl RestClient {
         .await
     }
 
-    /// Stores a body. Unlike S3, the answer names the replicas that have it.
+    /// Stores an object. Unlike in S3, the answer names the replicas that have stored it.
     pub async fn put_object(
         &self,
         to: &HfUri,
@@ -45,7 +45,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["locate"]).query(&query)).await
     }
 
-    /// Like [`RestClient::locate`], by the route below the bucket.
+    /// Like [`RestClient::locate`], but uses the route `buckets/BUCKET/locate`.
     pub async fn locate_in_bucket(&self, of: &HfUri) -> Result<RestAnswer<KeyLocation>, Error> {
         self.ask(Call::new(Method::GET, &["buckets", &of.bucket, "locate"]).query(&[("key", &of.key)]))
             .await
@@ -64,7 +64,7 @@ impl RestClient {
         .await
     }
 
-    /// Where the parts of an object are that begin at byte `from` or later.
+    /// Plans a direct download: the locations of the object's parts that begin at byte `from` or later.
     pub async fn read_plan(&self, of: &HfUri, from: u64) -> Result<RestAnswer<ReadPlan>, Error> {
         let from = from.to_string();
         let mut query = version_query(of, false);
@@ -73,7 +73,7 @@ impl RestClient {
             .await
     }
 
-    /// Where the copies or fragments of an object's chunks are, from the chunk with this number on.
+    /// Lists the locations of the copies or fragments of an object's chunks, beginning with chunk number `from`.
     pub async fn chunk_locations(&self, of: &HfUri, from: u64) -> Result<RestAnswer<ChunkLocations>, Error> {
         let from = from.to_string();
         let mut query = version_query(of, false);
@@ -98,8 +98,8 @@ impl RestClient {
         .await
     }
 
-    /// What `r` replicas know about a key, even about one that does not exist. The default is the
-    /// bucket's `r`.
+    /// Reads what `r` replicas know about a key, even if no such object exists. `r` defaults to the bucket's read
+    /// quorum.
     pub async fn key_info(&self, of: &HfUri, r: Option<u8>) -> Result<RestAnswer<KeyInfo>, Error> {
         let r = r.map(|r| r.to_string());
         let mut query = version_query(of, false);
@@ -108,7 +108,8 @@ impl RestClient {
             .await
     }
 
-    /// Which nodes should take these parts of an upload. No part may be longer than `part_bytes`.
+    /// Plans a direct upload: which node should receive each of the parts `numbers`. No part may be longer than
+    /// `part_bytes`.
     pub async fn write_plan(
         &self,
         to: &HfUri,

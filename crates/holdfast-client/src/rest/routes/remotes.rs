@@ -8,11 +8,11 @@ use crate::rest::{Call, RestAnswer, RestClient, read_json};
 use crate::types::imports::{RemoteJson, RemoteKey, RemoteList};
 use crate::types::remotes::{ListedRemotes, RemoteDefinition, RemoteWithKey};
 
-/// A server's definite answer to the question for a remote.
+/// A server's definite answer to the lookup of a remote by name.
 #[doc(hidden)]
 pub enum RemoteLookup {
     Found(Box<RemoteWithKey>),
-    /// The client has no such remote, for the reason in this refusal.
+    /// No remote of this name is available to the client. The error is the server's refusal, which says why.
     Absent(Error),
 }
 
@@ -21,7 +21,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["remotes"])).await
     }
 
-    /// Adds or replaces a remote. The node does not try its key.
+    /// Adds or replaces a remote. The node does not test the remote's access key.
     pub async fn set_remote(&self, name: &str, remote: &RemoteJson) -> Result<RestAnswer<RemoteList>, Error> {
         self.ask(Call::new(Method::PUT, &["remotes", name]).json(remote)).await
     }
@@ -30,17 +30,17 @@ impl RestClient {
         self.ask(Call::new(Method::DELETE, &["remotes", name])).await
     }
 
-    /// A remote with its secret.
+    /// Reads a remote's definition, including its secret key.
     pub async fn remote_key(&self, name: &str) -> Result<RestAnswer<RemoteKey>, Error> {
         self.ask(Call::new(Method::GET, &["remotes", name, "key"])).await
     }
 
-    /// Like [`Self::remotes`], with their options.
+    /// Like [`Self::remotes`], but also returns each remote's options.
     pub async fn list_remotes(&self) -> Result<RestAnswer<ListedRemotes>, Error> {
         self.ask(Call::new(Method::GET, &["remotes"])).await
     }
 
-    /// Like [`Self::set_remote`], with options.
+    /// Like [`Self::set_remote`], but also sets the remote's options.
     pub async fn define_remote(
         &self,
         name: &str,
@@ -49,12 +49,13 @@ impl RestClient {
         self.ask(Call::new(Method::PUT, &["remotes", name]).json(remote)).await
     }
 
-    /// Like [`Self::remote_key`], with its options.
+    /// Like [`Self::remote_key`], but also returns the remote's options.
     pub async fn remote_definition(&self, name: &str) -> Result<RestAnswer<RemoteWithKey>, Error> {
         self.ask(Call::new(Method::GET, &["remotes", name, "key"])).await
     }
 
-    /// For the command line. Like [`Self::remote_definition`], but it fails only if the remote may exist.
+    /// Like [`Self::remote_definition`], but returns [`RemoteLookup::Absent`] instead of an error if the remote is
+    /// certainly not available. For the command line.
     #[doc(hidden)]
     pub async fn find_remote(&self, name: &str) -> Result<RemoteLookup, Error> {
         let path = ["remotes", name, "key"];
@@ -71,8 +72,8 @@ impl RestClient {
     }
 }
 
-/// Whether the server has said that there is no such remote, that it lacks the route, as a gateway does, or that the key is
-/// no operator.
+/// Whether an error proves that the client has no such remote: the remote does not exist, the server lacks the route
+/// (as a gateway does), or the access key is not an operator's.
 fn proves_absence(error: &Error, reason: Option<ErrorReason>) -> bool {
     error.has_code("no_such_remote")
         || error.has_code("no_such_resource")

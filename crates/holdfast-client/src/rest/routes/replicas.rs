@@ -23,7 +23,8 @@ impl RestClient {
             .await
     }
 
-    /// Closes a bucket to clients' writes, and opens it to this origin. It keeps its objects and settings.
+    /// Demotes a bucket to a replica: closes it to clients' writes, and opens it to the given origin. The bucket keeps
+    /// its objects and settings.
     pub async fn demote_bucket(&self, bucket: &str, to: &DemoteBucket) -> Result<RestAnswer<ReplicationList>, Error> {
         self.ask(
             Call::new(Method::POST, &["replicas", bucket, "demote"])
@@ -33,7 +34,7 @@ impl RestClient {
         .await
     }
 
-    /// Gives a replica the settings of its origin, and copies of access keys that work only in it.
+    /// Gives a replica bucket the settings of its origin, and copies of access keys that work only in that bucket.
     pub async fn copy_replica_settings(
         &self,
         bucket: &str,

@@ -12,13 +12,15 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["replication"])).await
     }
 
-    /// One bucket, with a page of the writes that wait for its target. `after` is empty, or the `next` of the previous page.
+    /// The replication state of one bucket, with a page of the writes that wait to be sent to its target. `after` is
+    /// empty, or the `next` of the previous page.
     pub async fn replication_end(&self, bucket: &str, after: &str) -> Result<RestAnswer<ReplicationEnd>, Error> {
         self.ask(Call::new(Method::GET, &["replication", bucket]).query(&[("after", after)]))
             .await
     }
 
-    /// Like [`Self::replication_end`], but the ledger says what the bucket with this `id` may lack.
+    /// Like [`Self::replication_end`], but the answer's ledger says which writes the bucket with the id `target_id` may
+    /// lack.
     pub async fn replication_end_towards(
         &self,
         bucket: &str,
@@ -30,7 +32,7 @@ impl RestClient {
             .await
     }
 
-    /// Begins a comparison of a bucket with its target, and returns at once.
+    /// Starts a replication pass, which compares a bucket with its target. Returns without waiting for the pass.
     pub async fn order_pass(&self, bucket: &str, order: &OrderPass) -> Result<RestAnswer<OrderedPass>, Error> {
         self.ask(Call::new(Method::POST, &["replication", bucket, "passes"]).json(order))
             .await

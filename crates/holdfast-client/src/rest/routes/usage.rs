@@ -7,7 +7,7 @@ use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::usage::{Overview, TopLoad};
 
 impl RestClient {
-    /// The current load by bucket, access key, operation and object. The first call takes two seconds to measure.
+    /// The current load by bucket, access key, operation and object. The first call takes two seconds to measure it.
     pub async fn top(&self) -> Result<RestAnswer<TopLoad>, Error> {
         self.ask(Call::new(Method::GET, &["top"])).await
     }

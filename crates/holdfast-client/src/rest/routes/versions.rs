@@ -1,4 +1,5 @@
-//! The routes for versions, and for their locks and tags. A method about one version takes it from [`HfUri::version`].
+//! The routes for versions, and for their locks and tags. Methods that act on one version read its id from
+//! [`HfUri::version`].
 
 use reqwest::Method;
 
@@ -13,9 +14,9 @@ use crate::uri::HfUri;
 /// The keys of a bucket that a request is about.
 #[derive(Clone, Copy, Debug)]
 pub enum KeySelection<'a> {
-    /// Exactly this key.
+    /// Selects exactly one key.
     Key(&'a str),
-    /// All keys that begin with this text.
+    /// Selects all keys with the given prefix.
     Prefix(&'a str),
     /// Like `Prefix`, but keys are grouped at the next slash.
     Folder(&'a str),
@@ -60,7 +61,7 @@ impl RestClient {
             .await
     }
 
-    /// A page of the objects that existed at a time, in the form of RFC 3339. It may be empty and have a `next`.
+    /// A page of the objects that existed at the time `at` (RFC 3339). A page may be empty and still have a `next`.
     pub async fn objects_at(
         &self,
         bucket: &str,
@@ -75,7 +76,7 @@ impl RestClient {
             .await
     }
 
-    /// A page of the keys that differ from what they were at a time. It changes nothing.
+    /// Previews a rewind: a page of the keys that differ from their state at the time `to`. Changes nothing.
     pub async fn rewind_plan(
         &self,
         bucket: &str,
@@ -86,7 +87,7 @@ impl RestClient {
         RestAnswer::from_json(self.rewind_page(bucket, keys, to, after).await?.into_json())
     }
 
-    /// Like [`Self::rewind_plan`], and it names the objects whose version of that time may have expired.
+    /// Like [`Self::rewind_plan`], but also names the objects whose version of the time `to` may have expired.
     pub async fn rewind_page(
         &self,
         bucket: &str,
@@ -162,7 +163,8 @@ impl RestClient {
     }
 }
 
-/// A listing may bring the keys `.` and `..`, which a URL cannot carry even as one encoded segment.
+/// The object's key as a segment of a URL's path. Refuses the keys `.` and `..`, which a listing may return but a URL
+/// cannot carry, even encoded.
 fn key_segment(uri: &HfUri) -> Result<&str, Error> {
     if matches!(uri.key.as_str(), "." | "..") {
         return Err(Error::new(

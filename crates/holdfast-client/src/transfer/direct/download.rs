@@ -1,10 +1,9 @@
-//! Downloads an object in pieces from the nodes that hold it.
+//! Downloads an object in pieces (byte ranges) from the nodes that hold it.
 //!
-//! Several pieces are fetched at a time, each from the best home. If a home fails or stalls, the
-//! next one delivers the rest of the piece. The journal records each piece that is in the file.
-//! Parts with a checksum are checked one by one, so that damage costs one part and not the whole
-//! download. In the end the whole file is checked, and gets its name. Memory is limited to
-//! `parallel` pieces of 4 MiB.
+//! Several pieces are fetched concurrently, each from its best home. If a home fails or stalls, the next one delivers
+//! the rest of the piece. The journal records each piece that is in the file. Parts with a checksum are checked one by
+//! one, so that damage costs one part and not the whole download. In the end the whole file is checked, and renamed to
+//! the target. Memory is limited to `parallel` pieces of 4 MiB.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -28,25 +27,26 @@ use crate::uri::HfUri;
 
 /// How many times a piece is tried on every node before the download fails.
 const ATTEMPTS: u32 = 6;
-/// Pause before the second attempt, doubled each time.
+/// The pause before the second attempt to fetch a piece. It doubles with each further attempt.
 const BACKOFF: Duration = Duration::from_millis(500);
-/// How often a damaged part is fetched again.
+/// How many times a damaged part is fetched again before the download fails.
 const DAMAGED_MAX: u32 = 2;
 
-/// How often grants are renewed without any piece arriving.
+/// How many times expired grants are renewed without any piece arriving, before the download fails.
 const RENEWALS_WITHOUT_PROGRESS_MAX: u32 = 3;
-/// A failed piece uses grants that were renewed this recently, instead of renewing them again.
+/// If the grants were renewed within this time, a piece whose grant had expired retries with them instead of renewing
+/// them again.
 const RENEWAL_VALID_FOR: Duration = Duration::from_secs(1);
 
-/// The object as S3 describes it.
+/// The size and ETag that S3 has reported for the object to download.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpectedObject {
     pub size: u64,
-    /// Without quotes.
+    /// The object's ETag, without quotes.
     pub etag: String,
 }
 
-/// A piece that was written into the file.
+/// A byte range of a download that has been written into the partial file.
 struct FetchedPiece {
     piece: PlannedRange,
     crc: u64,
@@ -62,7 +62,7 @@ struct Download {
     journal: DownloadJournal,
     moved: TransferStats,
     combined: CombinedCrc,
-    /// The lengths of all parts so far.
+    /// The lengths of the parts downloaded so far, which are needed to verify a multipart ETag.
     parts: Vec<u64>,
     turn: usize,
 }
@@ -92,7 +92,7 @@ pub async fn to_file(
             .map_err(|error| Error::io(format!("{} cannot be created", parent.display()), &error))?;
     }
     let (target, name, dot, size) = (path.to_owned(), from.to_string(), plan.dot.clone(), plan.size);
-    // Opening the journal rereads the pieces of an earlier attempt.
+    // Opens the journal on a blocking thread, because that rereads the pieces of an earlier attempt.
     let journal = tokio::task::spawn_blocking(move || DownloadJournal::open(&target, &name, &dot, size)).await;
     let mut download = Download {
         direct,
@@ -130,7 +130,7 @@ pub async fn to_file(
     }
 }
 
-/// Renewals of expired grants.
+/// Tracks how often and when a download has renewed expired grants.
 #[derive(Default)]
 struct Renewals {
     without_progress: u32,
@@ -138,7 +138,7 @@ struct Renewals {
 }
 
 enum Verification {
-    /// The checksum that matched.
+    /// The downloaded file passed the check that the text names: `crc64nvme`, `etag` or `length`.
     Intact(&'static str),
     Damaged(Error),
 }
@@ -158,7 +158,7 @@ impl Download {
         self.check(&plan).await
     }
 
-    /// Fetches all pieces of one page of the plan.
+    /// Fetches all pieces of one page of the download's plan.
     async fn fetch_page(&mut self, plan: &mut TransferPlan) -> Result<(), Error> {
         let pieces: Vec<Vec<PlannedRange>> = (0..plan.parts.len()).map(|part| plan.pieces(part)).collect();
         let mut crcs: Vec<Vec<Option<u64>>> = pieces.iter().map(|pieces| vec![None; pieces.len()]).collect();
@@ -187,7 +187,7 @@ impl Download {
                 let combined = combine(&pieces[part], crcs);
                 let expected = plan.parts[part].crc.as_deref();
                 if expected.is_some_and(|expected| expected != crc_base64(combined.crc())) {
-                    // Any of the pieces may be the damaged one.
+                    // Fetches the whole part again, because its checksum does not show which piece is damaged.
                     crcs.fill(None);
                     self.progress.retreat(plan.parts[part].size);
                     missing.extend(&pieces[part]);
@@ -210,7 +210,7 @@ impl Download {
         Ok(())
     }
 
-    /// Fetches several pieces at a time.
+    /// Fetches the missing pieces of a download, up to `parallel` of them concurrently.
     async fn fetch_pieces(
         &mut self,
         plan: &mut TransferPlan,
@@ -251,8 +251,8 @@ impl Download {
                     all_fetched.push(fetched);
                 }
                 Err((piece, PartError::Expired)) if renewals.without_progress < RENEWALS_WITHOUT_PROGRESS_MAX => {
-                    // Pieces with grants from the same answer fail together. One renewal is enough
-                    // for all.
+                    // Grants from the same plan expire together, so one renewal serves all pieces that fail at that
+                    // time.
                     if renewals.last.is_none_or(|last| last.elapsed() > RENEWAL_VALID_FOR) {
                         renewals.without_progress += 1;
                         renewals.last = Some(Instant::now());
@@ -271,7 +271,7 @@ impl Download {
         Ok(all_fetched)
     }
 
-    /// Compares the file with the object's checksum.
+    /// Verifies the downloaded file against the object's CRC64-NVME, or its ETag if it has none.
     async fn check(&self, plan: &TransferPlan) -> Result<Verification, Error> {
         let differs = |by: &str| {
             Verification::Damaged(Error::new(
@@ -327,7 +327,7 @@ impl PieceFetch {
         }
     }
 
-    /// The bytes of the piece, and how many came from each node.
+    /// Fetches one piece, failing over between nodes. Returns its bytes, and how many came from each node.
     async fn fetch(&self) -> Result<(Vec<u8>, Vec<(String, u64)>), PartError> {
         let wanted = usize::try_from(self.piece.length).unwrap_or(usize::MAX);
         let mut buffer = PieceBuffer {

@@ -1,10 +1,9 @@
-//! Records which parts of a download are already on disk, so that an interrupted download can
-//! continue.
+//! Records which parts of a download are already on disk, so that an interrupted download can resume.
 //!
-//! The partial file and its journal lie beside the target. The journal names the version of the
-//! object, and has the CRC64-NVME of each range. A resumed download reads every range again and
-//! compares it. So the journal need not be synced, and a power cut costs only what had not reached
-//! the disk. A lock keeps two downloads apart.
+//! The partial file and its journal lie in the target's directory. The journal names the version of the object, and has
+//! the CRC64-NVME of each range. A resumed download reads every range again and compares it. So the journal need not be
+//! synced, and a power cut costs only what had not reached the disk. A file lock excludes a second download to the same
+//! target.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -21,9 +20,10 @@ use crate::transfer::output_target;
 
 const ENDING: &str = "hfpart";
 const JOURNAL_ENDING: &str = "hfpart.journal";
-/// Limits the length of a line, in case the file is not a journal.
+/// The longest first line that a download's journal may have, in case the file is not a journal.
 const LINE_BYTES_MAX: usize = 8 << 10;
-/// Longer names could exceed the limit of the file system, once the ending is added.
+/// The longest target name that is used in full for the partial file and its journal. Longer names could exceed the
+/// file system's limit once the suffix is added.
 const NAME_BYTES_MAX: usize = 200;
 
 pub struct DownloadJournal {
@@ -32,7 +32,7 @@ pub struct DownloadJournal {
     log_path: PathBuf,
     file: File,
     log: File,
-    /// Complete ranges: offset, length and CRC.
+    /// The ranges that are completely in the partial file: their length and CRC, by offset.
     done: BTreeMap<u64, (u64, u64)>,
 }
 
@@ -49,8 +49,8 @@ impl DownloadJournal {
                 .write(true)
                 .create(true)
                 .truncate(false)
-                // The name is predictable, so another user could plant a symbolic link to one of our files
-                // there.
+                // Does not follow symbolic links: the file's name is predictable, so another user could plant a link to
+                // one of our files there.
                 .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
                 .open(path)
                 .map_err(|error| {
@@ -103,7 +103,8 @@ impl DownloadJournal {
         writeln!(self.log, "{head}")
     }
 
-    /// Returns false if there is no journal, or one of another version.
+    /// Loads the journal's ranges that still match their CRC. Returns false if there is no journal, or if it belongs to
+    /// another version.
     fn read(&mut self, head: &Value, size: u64) -> bool {
         let mut lines = BufReader::new(&self.log).lines();
         let first = lines
@@ -115,7 +116,7 @@ impl DownloadJournal {
             return false;
         }
         for line in lines.map_while(Result::ok) {
-            // The last line may be incomplete. Its range is fetched again.
+            // Skips a line that does not parse, because the last one may be incomplete. Its range is fetched again.
             if let Some((offset, length, crc)) = parse(&line)
                 && offset.checked_add(length).is_some_and(|end| end <= size)
             {
@@ -128,27 +129,28 @@ impl DownloadJournal {
         true
     }
 
-    /// `None` if the range is not complete.
+    /// The CRC of a range that an earlier attempt has downloaded, or `None` if the range is not complete.
     pub fn crc_of_range_done(&self, offset: u64, length: u64) -> Option<u64> {
         let (known, crc) = self.done.get(&offset)?;
         (*known == length).then_some(*crc)
     }
 
-    /// Another handle to the file, for writing ranges.
+    /// A new handle to the partial file, for writing ranges.
     pub fn file(&self) -> Result<File, Error> {
         let clone = self.file.try_clone();
         clone.map_err(|error| Error::io(format!("{} cannot be written", self.partial.display()), &error))
     }
 
     pub fn record(&mut self, offset: u64, length: u64, crc: u64) -> Result<(), Error> {
-        // With a single write, a kill can only leave the last line incomplete.
+        // Appends the line with a single write, so that a kill can leave only the journal's last line incomplete.
         let line = format!("{offset} {length} {crc:016x}\n");
         self.log
             .write_all(line.as_bytes())
             .map_err(|error| Error::io(format!("{} cannot be written", self.log_path.display()), &error))
     }
 
-    /// Gives the checked file its name.
+    /// Syncs the verified partial file, and renames it to the target. If `check_target` fails, the download is
+    /// discarded.
     pub fn finish(self, check_target: impl Fn() -> Result<(), Error>) -> Result<(), Error> {
         let write_failed =
             |error: &std::io::Error| Error::io(format!("{} cannot be written", self.target.display()), error);
@@ -158,12 +160,12 @@ impl DownloadJournal {
             return Err(error);
         }
         std::fs::rename(&self.partial, &self.target).map_err(|error| write_failed(&error))?;
-        // Without its file the journal is ignored.
+        // A failure to remove the journal is harmless, because a journal without its partial file is ignored.
         let _ = std::fs::remove_file(&self.log_path);
         Ok(())
     }
 
-    /// Removes a damaged download.
+    /// Removes the partial file and the journal of a damaged download.
     pub fn discard(self) {
         let _ = std::fs::remove_file(&self.log_path);
         let _ = std::fs::remove_file(&self.partial);
@@ -178,7 +180,7 @@ fn parse(line: &str) -> Option<(u64, u64, u64)> {
     fields.next().is_none().then_some((offset, length, crc))
 }
 
-/// A hidden path beside the target, the same for each attempt.
+/// The path of a hidden file in the target's directory. It is the same for each attempt to download that target.
 fn sibling_path(target: &Path, ending: &str) -> PathBuf {
     let name = target.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let name = if name.len() <= NAME_BYTES_MAX {

@@ -1,8 +1,7 @@
-//! Chooses the node for the next piece or part.
+//! Chooses the node for the next request of a direct transfer.
 //!
-//! Nodes are ranked by expected completion time, from their requests in flight and their speed so far.
-//! A node that failed is skipped for a while, and for longer after each failure, unless all others
-//! have failed, too.
+//! Nodes are ranked by expected completion time, from their requests in flight and their speed so far. A node that
+//! failed is skipped for a while, and for longer after each failure, unless all other nodes have failed, too.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,13 +12,13 @@ use reqwest::{Client, Url};
 /// How long a node is skipped after its first failure. The time doubles with each further one.
 const SKIP_FOR: Duration = Duration::from_secs(5);
 const SKIP_DOUBLINGS_MAX: u32 = 4;
-/// How much the former speed of a node counts, compared with that of the last request.
+/// The weight of a node's previous average in the moving average of its speed. The latest request gets the remainder.
 const SPEED_WEIGHT_BEFORE: f64 = 0.7;
 
 pub struct NodeRanking {
     http: Client,
-    /// The endpoints that the user named. They work even if the addresses that nodes advertise do
-    /// not work from here.
+    /// The endpoints that the user named. They are a fallback in case this client cannot reach the addresses that nodes
+    /// advertise.
     named: Vec<DataNode>,
     stats: Mutex<BTreeMap<String, NodeStats>>,
 }
@@ -35,11 +34,11 @@ struct NodeStats {
     in_flight: u32,
     failures: u32,
     skipped_until: Option<Instant>,
-    /// 0 until the speed is known.
+    /// The moving average of the node's transfer time per MiB, or 0 until it has been measured.
     seconds_per_mib: f64,
 }
 
-/// Counts as a request in flight until it is dropped.
+/// A guard that counts one request to a node as in flight until it is dropped.
 pub struct RequestInFlight<'a> {
     peers: &'a NodeRanking,
     rest: String,
@@ -79,7 +78,7 @@ impl NodeRanking {
             seen.push(peer.rest.clone());
             is_new
         });
-        // Nodes that failed recently come last.
+        // Moves nodes that failed recently to the end of the ranking.
         let stats = self.stats.lock();
         let now = Instant::now();
         ranked_nodes.sort_by_key(|peer| stats.get(&peer.rest).is_some_and(|stats| stats.is_skipped(now)));
@@ -126,7 +125,8 @@ impl NodeStats {
 }
 
 impl RequestInFlight<'_> {
-    /// The request moved this many bytes.
+    /// Records that the request succeeded and transferred `bytes`, which updates the node's speed and clears its
+    /// failures.
     pub fn succeeded(self, bytes: u64) {
         let seconds = self.started.elapsed().as_secs_f64() / (bytes.max(1) as f64 / f64::from(1 << 20));
         let mut all = self.peers.stats.lock();

@@ -1,7 +1,7 @@
-//! Reads a piece from a node, or sends a part to one, with a grant.
+//! Reads a byte range from a node, or sends a part to one, authorised by a grant.
 //!
-//! A node that makes no progress for some seconds is given up. Another node then delivers the rest
-//! of a piece.
+//! A request that makes no progress for some seconds is abandoned. In a download, another node then delivers the rest
+//! of the range.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,37 +22,37 @@ use crate::types::transfers::PartTaken;
 
 /// The timeout for a read without progress. It is generous, since a replica only reads its disk.
 const READ_STALL: Duration = Duration::from_secs(5);
-/// A node takes bytes as fast as it can store them. After the last byte it must sync them to disk,
-/// and gives up by itself after 30 s.
+/// The stall timeouts for sending a part. A node reads bytes as fast as it can store them. After the last byte it must
+/// sync them to disk, and it times out by itself after 30 s.
 const SEND_TIMEOUTS: StallTimeouts = StallTimeouts {
     sending: Duration::from_secs(12),
     storing: Duration::from_secs(40),
 };
 const READ_BYTES: usize = 256 << 10;
 
-/// Why a node did not do what it was asked.
+/// Why a node failed to deliver or store a part of a direct transfer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PartError {
-    /// This node failed, but another may succeed.
+    /// The contacted node failed, but another node may succeed.
     ThisNode(String),
     Expired,
-    /// The received bytes have another checksum.
+    /// The bytes that the node received do not match their checksum.
     Damaged(String),
     /// The upload or object does not exist.
     Gone(String),
     /// A quota has no room for the part.
     OverQuota(String),
-    /// All nodes would give the same answer.
+    /// The request failed for a reason that would be the same on every node, so failover is pointless.
     AllNodes(String),
 }
 
 pub struct PieceBuffer {
     pub bytes: Vec<u8>,
-    /// The length of the piece.
+    /// The full length of the range that is being fetched.
     pub wanted: usize,
 }
 
-/// Reads the missing bytes of a piece. `at`: where the piece begins in its part.
+/// Reads from a node the bytes of a range that `to` still lacks. `at` is the range's offset in its part.
 pub async fn get(http: &Client, peer: &DataNode, grant: &str, at: u64, to: &mut PieceBuffer) -> Result<(), PartError> {
     let (from, until) = (at + to.bytes.len() as u64, at + to.wanted as u64);
     let request = http
@@ -65,7 +65,7 @@ pub async fn get(http: &Client, peer: &DataNode, grant: &str, at: u64, to: &mut 
         Ok(Err(error)) => return Err(PartError::ThisNode(error_chain(&error.without_url()))),
         Err(_) => return Err(PartError::ThisNode("it did not answer".to_owned())),
     };
-    // A node that ignores the range would send bytes for another place.
+    // Requires status 206, because a node that ignores the range would send bytes from another offset.
     if response.status().as_u16() != 206 {
         return Err(PartError::ThisNode(
             "it did not answer with the requested range".to_owned(),
@@ -83,13 +83,13 @@ pub async fn get(http: &Client, peer: &DataNode, grant: &str, at: u64, to: &mut 
     Ok(())
 }
 
-/// A part of a file.
+/// The range of a local file that is uploaded as one part.
 #[derive(Debug, Clone)]
 pub struct PartSource {
     pub path: PathBuf,
     pub offset: u64,
     pub length: u64,
-    /// Base64 of the CRC64-NVME.
+    /// The part's CRC64-NVME, in Base64.
     pub crc: String,
 }
 
@@ -163,7 +163,7 @@ async fn error_of(response: Response) -> PartError {
 }
 
 impl PartError {
-    /// The failure to report if no node is left to try.
+    /// Converts the last node's error into the [`Error`] to report when no node is left to try.
     pub fn failure(self, what: &str) -> Error {
         let advice =
             "check with `holdfast cluster status` which nodes are down, and run the same command again to continue";

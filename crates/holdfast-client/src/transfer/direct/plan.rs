@@ -11,27 +11,28 @@ use crate::transfer::mtime;
 use crate::types::transfers::{PartToRead, ReadPlan, TransferNode};
 use crate::uri::HfUri;
 
-/// Limits the size of a piece, which stays in memory until it is complete.
+/// The longest range that a download fetches with one request. It bounds memory, because a range is buffered until it
+/// is complete.
 pub const PIECE_BYTES_MAX: u64 = 4 << 20;
 pub const GRANTS_PER_REQUEST: u64 = 32;
 
 /// A version of an object, and the location of some of its parts.
 #[derive(Debug, Clone, Default)]
 pub struct TransferPlan {
-    /// Names the version.
+    /// The dot that identifies the object's version.
     pub dot: String,
-    /// Without quotes.
+    /// The object's ETag, without quotes.
     pub etag: String,
     pub size: u64,
-    /// Over all bytes.
+    /// The CRC64-NVME of the whole object in Base64, if it has one.
     pub crc: Option<String>,
-    /// When the source was last changed.
+    /// The modification time of the file from which the object was uploaded, if its metadata has one.
     pub mtime: Option<String>,
-    /// Whether the client may go to the nodes directly.
+    /// Whether the client may fetch the object directly from its nodes.
     pub is_direct: bool,
-    /// In order.
+    /// The parts in this page of the plan, ordered by offset.
     pub parts: Vec<PlannedPart>,
-    /// Where the next page begins.
+    /// The byte offset at which the next page of the plan begins, or `None` on the last page.
     pub next: Option<u64>,
     nodes: Vec<DataNode>,
 }
@@ -51,15 +52,15 @@ pub struct PlannedPart {
 /// A range that is fetched with one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PlannedRange {
-    /// Index of the part in its page.
+    /// The index of the range's part in its page of the plan.
     pub part: usize,
-    /// Where the piece begins in the object.
+    /// The range's offset in the object.
     pub offset: u64,
     pub length: u64,
 }
 
 impl TransferPlan {
-    /// Asks for the parts that begin at byte `at` or later.
+    /// Requests the download plan for the object's parts that begin at byte `at` or later.
     pub async fn request(rest: &RestClient, from: &HfUri, at: u64) -> Result<Self, Error> {
         Self::new(rest.read_plan(from, at).await?.into_typed()).ok_or_else(unusable_plan)
     }
@@ -90,7 +91,7 @@ impl TransferPlan {
         follow && self.next.is_none_or(|next| next == at && !self.parts.is_empty())
     }
 
-    /// Cuts a part into pieces, none of them across the border of two chunks.
+    /// Splits a part into ranges to fetch, none of which crosses a chunk boundary.
     pub fn pieces(&self, part: usize) -> Vec<PlannedRange> {
         let Some(found) = self.parts.get(part) else {
             return Vec::new();
@@ -110,7 +111,7 @@ impl TransferPlan {
         pieces
     }
 
-    /// The nodes that hold a piece, and all others.
+    /// Returns the nodes that hold a range's chunk, and the remaining nodes of the plan.
     pub fn peers(&self, piece: &PlannedRange) -> (Vec<&DataNode>, Vec<&DataNode>) {
         let homes = self.parts.get(piece.part).and_then(|part| {
             let index = (piece.offset - part.offset) / part.chunk_bytes;
@@ -129,13 +130,14 @@ impl TransferPlan {
         )
     }
 
-    /// The grant for a piece, and where the piece begins in its part.
+    /// The grant that authorises reading a range, and the range's offset in its part.
     pub fn grant(&self, piece: &PlannedRange) -> Option<(&str, u64)> {
         let part = self.parts.get(piece.part)?;
         Some((&part.grant, piece.offset - part.offset))
     }
 
-    /// Takes the grants of a newer answer. Returns false if it is about another version.
+    /// Adopts the grants and nodes of a newer plan. Returns false if that plan describes another version or other
+    /// parts.
     pub fn renew(&mut self, later: Self) -> bool {
         let same = self.dot == later.dot
             && self.parts.len() == later.parts.len()
@@ -155,17 +157,17 @@ impl TransferPlan {
 /// Where to send a part of an upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadGrant {
-    /// Number of the part.
+    /// The part's number in the multipart upload.
     pub number: u64,
     pub grant: String,
     /// The node that should hold the part.
     pub preferred: DataNode,
-    /// Nodes that can also take the part.
+    /// Nodes that also accept the part, if the preferred node fails.
     pub other_nodes: Vec<DataNode>,
 }
 
 impl UploadGrant {
-    /// Asks which nodes should take some parts of an upload. No part is longer than `part_bytes`.
+    /// Asks which nodes should receive the parts `numbers` of an upload. No part is longer than `part_bytes`.
     pub async fn request(
         rest: &RestClient,
         to: &HfUri,
@@ -188,7 +190,7 @@ impl UploadGrant {
 }
 
 fn peer(node: &TransferNode) -> DataNode {
-    // A node that is down keeps its index, but gets no requests.
+    // A node that is down gets an empty address, so that it keeps its index in the plan but receives no requests.
     let rest = if node.up { node.rest.as_str() } else { "" };
     DataNode {
         rest: rest.trim_end_matches('/').to_owned(),

@@ -27,11 +27,11 @@ use crate::uri::HfUri;
 
 /// How many times a part is tried on every node before the upload fails.
 const ATTEMPTS: u32 = 6;
-/// Pause before the second attempt, doubled each time.
+/// The pause before the second attempt to send a part. It doubles with each further attempt.
 const BACKOFF: Duration = Duration::from_millis(500);
 /// How often a part that arrived damaged is sent again.
 const DAMAGED_MAX: u32 = 2;
-/// How often the grant for a part is renewed.
+/// How many times the expired grant for one part is renewed before the upload fails.
 const RENEWALS_MAX: u32 = 3;
 
 /// A part that the cluster has stored.
@@ -54,7 +54,7 @@ struct Upload<'a> {
 }
 
 enum Stopped {
-    /// Everything has to go through one node.
+    /// A direct upload is not possible, so the whole file must go through one node.
     NotDirect,
     Failed(Error),
 }
@@ -65,8 +65,8 @@ impl From<Error> for Stopped {
     }
 }
 
-/// Stores a file as `to`. Returns [`DirectOutcome::NotDirect`] if the cluster cannot say which
-/// nodes should take the parts. Then nothing was changed.
+/// Uploads a file to `to`, directly to its nodes. Returns [`DirectOutcome::NotDirect`], with nothing changed, if the
+/// cluster cannot say which nodes should receive the parts.
 pub async fn from_file(
     direct: Arc<DirectTransfer>,
     uploader: &Uploader,
@@ -119,7 +119,8 @@ pub async fn from_file(
             Ok(DirectOutcome::Done(upload.moved))
         }
         Err(Stopped::NotDirect) => {
-            // The fallback through one node starts from the first byte.
+            // Takes back the progress of resumed parts, because the fallback through one node starts from the first
+            // byte.
             uploader.progress.retreat(upload.moved.resumed);
             upload.abort(&upload.id).await;
             if let Some(note) = note {
@@ -136,7 +137,7 @@ impl Upload<'_> {
         usize::try_from(self.source.size.div_ceil(self.part_bytes)).unwrap_or(usize::MAX)
     }
 
-    /// Offset and length of a part, counted from 0.
+    /// The offset and length of the part with this zero-based index.
     fn range(&self, index: usize) -> (u64, u64) {
         let offset = index as u64 * self.part_bytes;
         (offset, self.part_bytes.min(self.source.size - offset))
@@ -153,7 +154,7 @@ impl Upload<'_> {
                 )),
             };
         }
-        // If the completion may have worked, there is nothing to abort.
+        // Does not abort an upload whose completion may have succeeded.
         if failure.changes != Changes::Unknown {
             self.abort(&self.id).await;
         }
@@ -164,7 +165,7 @@ impl Upload<'_> {
     }
 
     async fn abort(&self, id: &str) {
-        // The cluster aborts an open upload after a week.
+        // A failed abort is ignored, because the cluster aborts an open upload after a week anyway.
         let _ = self.uploader.s3.abort_upload(self.to, id).await;
     }
 
@@ -267,7 +268,7 @@ impl Upload<'_> {
     async fn grants(&self, first: u64) -> Result<Vec<UploadGrant>, Stopped> {
         let last = (first + GRANTS_PER_REQUEST - 1).min(self.stored.len() as u64);
         let answer = UploadGrant::request(&self.direct.rest, self.to, &self.id, first..=last, self.part_bytes).await;
-        // Nothing was sent yet, so everything can go through one node.
+        // If no grants can be had before any part was sent, the whole upload falls back to one node.
         answer.map_err(|failure| {
             if self.moved.moved == 0 {
                 Stopped::NotDirect
@@ -328,7 +329,7 @@ impl PartUpload {
         }
     }
 
-    /// The part as it is in the file now, and its CRC.
+    /// Reads the part from the file to compute its current CRC, and returns the part's description with that CRC.
     async fn source(&self) -> Result<(PartSource, u64), PartError> {
         let (path, offset, length) = (self.path.clone(), self.offset, self.length);
         let crc = tokio::task::spawn_blocking(move || crc_of_range(&File::open(path)?, offset, length)).await;
@@ -364,7 +365,7 @@ impl PartUpload {
         Ok(())
     }
 
-    /// Tries the preferred node first. Any other node also takes the part, and passes it on.
+    /// Sends the part to the preferred node, and fails over to other nodes, which accept the part and forward it.
     async fn send_to_any(&self, source: &PartSource) -> Result<AcceptedPart, PartError> {
         let mut last = PartError::ThisNode("no node is known".to_owned());
         let mut backoff = BACKOFF;
@@ -401,7 +402,7 @@ struct ListedPart {
     crc: String,
 }
 
-/// `None` if the upload does not exist any more.
+/// Lists the parts of an open upload, or returns `None` if the upload does not exist any more.
 async fn list_parts(uploader: &Uploader, to: &HfUri, id: &str) -> Result<Option<Vec<ListedPart>>, Error> {
     let mut listed = Vec::new();
     let mut marker = String::new();

@@ -1,9 +1,8 @@
-//! Remembers the upload of a file, so that an interrupted upload can continue.
+//! Remembers the upload of a file, so that an interrupted upload can resume.
 //!
-//! The cluster knows the parts, but not which file they came from. So each upload has a small file
-//! here with its id, and with the length and time of change of the source. Before an upload
-//! continues, the checksum of each part is compared with the file. If the notes cannot be written,
-//! uploads work, but cannot continue.
+//! The cluster knows the parts, but not which file they came from. So each upload has a small local file, its note,
+//! with the upload's id and the source's length and modification time. Before an upload resumes, the checksum of each
+//! part is compared with the file. If the notes cannot be written, uploads work, but cannot resume.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -17,7 +16,7 @@ use crate::error::{Changes, Error};
 use crate::transfer::mtime;
 use crate::uri::HfUri;
 
-/// Limits how much is read, in case the file is not an upload note.
+/// Limits how much of an upload note is read, in case the file is something else.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const FORMAT_VERSION: u64 = 1;
 
@@ -26,7 +25,7 @@ const FORMAT_VERSION: u64 = 1;
 pub struct SourceFile {
     pub path: PathBuf,
     pub size: u64,
-    /// When it was last changed, as `mtime.rs` writes it.
+    /// The file's modification time, in the format of `mtime.rs`.
     pub mtime: String,
 }
 
@@ -48,10 +47,11 @@ impl SourceFile {
         })
     }
 
-    /// Fails unless the file still begins with the bytes that were read, which have this CRC.
+    /// Checks that the file was not rewritten during its upload. A file that has grown passes if its first `read_bytes`
+    /// still have the CRC `crc`.
     pub async fn check(self, read_bytes: u64, crc: u64) -> Result<FileGrowth, Error> {
         let now = Self::of(&self.path)?;
-        // The time of a pipe changes with each write.
+        // Only regular files are checked for changes, because the modification time of a pipe changes with each write.
         if now == self || !self.path.is_file() {
             return Ok(FileGrowth::None);
         }
@@ -67,7 +67,8 @@ impl SourceFile {
         ))
     }
 
-    /// The end of an upload that has stored `bytes`. It counts as a failure if the object lacks the end of the file.
+    /// Fails if the file grew during an upload that has stored `bytes`, because the object then lacks the end of the
+    /// file.
     pub fn require_whole(&self, growth: FileGrowth, bytes: u64) -> Result<(), Error> {
         let path = self.path.display();
         match growth {
@@ -81,7 +82,7 @@ impl SourceFile {
     }
 }
 
-/// The content of a note.
+/// The JSON content of an upload note.
 #[derive(Serialize, Deserialize)]
 struct NoteFields {
     from: String,
@@ -93,7 +94,7 @@ struct NoteFields {
     version: u64,
 }
 
-/// Locked as long as the value lives.
+/// The local file that remembers an open upload. It stays locked as long as this value lives.
 pub struct UploadNote {
     path: PathBuf,
     file: File,
@@ -105,12 +106,13 @@ pub struct UploadNote {
 pub struct OpenUpload {
     pub upload: String,
     pub part_bytes: u64,
-    /// Whether the source has not changed since.
+    /// Whether the source file still has the size and modification time that it had when the upload began.
     pub is_same_source: bool,
 }
 
 impl UploadNote {
-    /// `None` if the note cannot be written, or another process has locked it.
+    /// Opens and locks the note for uploading `source` to `to`. Returns `None` if the note cannot be written, or
+    /// another process has locked it.
     pub fn open(source: &SourceFile, to: &HfUri) -> Option<Self> {
         Self::open_in(&state_directory()?.join("uploads"), source, to)
     }
@@ -132,14 +134,14 @@ impl UploadNote {
         Some(Self { path, file, from, to })
     }
 
-    /// The upload that was begun earlier, if any.
+    /// Reads from the note the upload that an earlier attempt began, if any.
     pub fn read(&mut self, source: &SourceFile) -> Option<OpenUpload> {
         let mut fields = String::new();
         self.file.seek(SeekFrom::Start(0)).ok()?;
         (&self.file).take(FILE_BYTES_MAX).read_to_string(&mut fields).ok()?;
         let fields: NoteFields = serde_json::from_str(&fields).ok()?;
-        // Two uploads may share the name of a note. The later one then overwrites it, and the other
-        // one cannot continue.
+        // Compares source and target, because the names of two uploads' notes may collide. The later upload then
+        // overwrites the note, and the earlier one cannot resume.
         let is_same_transfer = fields.version == FORMAT_VERSION && fields.from == self.from && fields.to == self.to;
         if !is_same_transfer || fields.part_bytes == 0 {
             return None;
@@ -151,7 +153,7 @@ impl UploadNote {
         })
     }
 
-    /// A failure is ignored: the upload then cannot continue later.
+    /// Records an upload in the note. A write error is ignored: it only means that the upload cannot resume later.
     pub fn write(&mut self, source: &SourceFile, upload: &str, part_bytes: u64) {
         let fields = NoteFields {
             from: self.from.clone(),

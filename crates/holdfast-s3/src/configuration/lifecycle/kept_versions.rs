@@ -11,9 +11,10 @@ fn rule_id(prefix: &str) -> String {
     }
 }
 
-/// Sets the rule for the keys with this prefix, or removes it. A null configuration is one without rules.
+/// Sets the lifecycle rule that keeps old versions under `prefix` for `days`, or removes it if `days` is `None`. A null
+/// configuration is one without rules.
 ///
-/// The rule also removes a key's last marker. Otherwise every deleted key would leave one for ever.
+/// The rule also removes a key's last delete marker, because every deleted key would otherwise leave one forever.
 pub fn keep_versions(configuration: &mut Value, prefix: &str, days: Option<u64>) {
     let id = rule_id(prefix);
     let rule = days.map(|days| {

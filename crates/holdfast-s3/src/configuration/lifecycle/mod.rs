@@ -20,7 +20,7 @@ pub use kept_versions::{keep_versions, kept_versions_days};
 pub(crate) use parse::{mistakes, warnings};
 
 pub const DAY_MS: u64 = 86_400_000;
-/// The last day of the year 9999 that every date format here can write.
+/// The latest expiration date: the last day of the year 9999 that all date formats of this crate can write.
 const LAST_DAY_MS: u64 = 2_932_890 * DAY_MS;
 
 pub const LIFECYCLE: &ConfigurationKind = &ConfigurationKind {
@@ -52,14 +52,15 @@ pub const LIFECYCLE: &ConfigurationKind = &ConfigurationKind {
         ..JsonForm::PLAIN
     },
     complete: |root| {
-        // The aws cli prints this header among the rules.
+        // Drops `TransitionDefaultMinimumObjectSize`, which is a header in S3 but which the aws cli prints next to the
+        // rules.
         root.take_all("TransitionDefaultMinimumObjectSize");
         root.name_children("ID");
     },
     parser: |root| Ok(Arc::new(parse::rules(root)?)),
 };
 
-/// The rules that are enabled.
+/// The enabled lifecycle rules of a bucket.
 pub struct LifecycleRules(Vec<LifecycleRule>);
 
 impl BucketConfiguration for LifecycleRules {
@@ -71,7 +72,7 @@ struct LifecycleRule {
     is_enabled: bool,
     filter: RuleFilter,
     expires: Option<Expires>,
-    /// `ExpiredObjectDeleteMarker`.
+    /// Whether the rule has `ExpiredObjectDeleteMarker`, and so removes a delete marker that is its key's last version.
     removes_markers: bool,
     noncurrent: Option<NoncurrentExpiry>,
     abort_days: Option<u64>,
@@ -80,7 +81,7 @@ struct LifecycleRule {
 #[derive(Clone, Copy)]
 struct NoncurrentExpiry {
     days: u64,
-    /// This many of the newest noncurrent versions stay, whatever their age.
+    /// How many of the newest noncurrent versions are kept, whatever their age.
     newer_kept: u64,
 }
 
@@ -98,24 +99,25 @@ enum Expires {
     AtMs(u64),
 }
 
-/// An object, or one of its versions, as the rules see it.
+/// The attributes of an object, or of one of its versions, that lifecycle rules depend on.
 #[derive(Clone, Copy)]
 pub struct AgingObject<'a> {
     pub key: &'a str,
     pub size: u64,
     pub modified_ms: u64,
-    /// `None`: not read yet, so any rule on tags may apply.
+    /// The object's tags, or `None` if they were not read yet, in which case any rule on tags may apply.
     pub tags: Option<&'a Tags>,
-    /// A current marker expires only once it is the last version of its key. The caller must check that.
+    /// Whether the version is a delete marker. A current marker expires only once it is the last version of its key,
+    /// which the caller must check.
     pub is_marker: bool,
-    /// `None`: the current version.
+    /// The age and position of a noncurrent version, or `None` for the current version.
     pub noncurrent: Option<Noncurrent>,
 }
 
 /// The age and position of a noncurrent version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Noncurrent {
-    /// The date of its successor.
+    /// When the version became noncurrent, which is the date of its successor.
     pub since_ms: u64,
     /// How many noncurrent versions of the key are newer. Markers count, too.
     pub newer: u64,
@@ -132,7 +134,7 @@ pub struct Expiration<'a> {
 }
 
 impl LifecycleRules {
-    /// The earliest expiration. `day_ms` is [`DAY_MS`] except in tests.
+    /// The earliest expiration that any rule gives the object. `day_ms` is [`DAY_MS`] except in tests.
     pub fn of_object(&self, object: AgingObject<'_>, day_ms: u64) -> Option<Expiration<'_>> {
         let rules = self.0.iter().filter(|rule| rule.filter.selects(object));
         rules.filter_map(|rule| rule.of_object(object, day_ms)).min()
@@ -145,8 +147,8 @@ impl LifecycleRules {
             .min()
     }
 
-    /// The prefixes under which something expires in a bucket with or without versions, in order. None lies
-    /// within another.
+    /// The sorted key prefixes under which the rules expire anything, which depends on whether the bucket has versions.
+    /// No prefix lies within another.
     pub fn prefixes(&self, has_versions: bool) -> Vec<&str> {
         let expiring = self.0.iter().filter(|rule| {
             rule.expires.is_some() || (has_versions && (rule.removes_markers || rule.noncurrent.is_some()))
@@ -157,8 +159,8 @@ impl LifecycleRules {
         prefixes
     }
 
-    /// The time since which the rules have removed no version that was current. Only rules whose prefix passes
-    /// `applies` count. `None`: they remove no old versions.
+    /// The time since which the lifecycle rules have kept every version that was current. Only rules whose prefix
+    /// passes `applies` count. Returns `None` if they remove no old versions.
     pub fn versions_kept_since_ms(&self, applies: impl Fn(&str) -> bool, now_ms: u64, day_ms: u64) -> Option<u64> {
         let rules = self.0.iter().filter(|rule| applies(&rule.filter.prefix));
         let days = rules.filter_map(|rule| Some(rule.noncurrent?.days)).min()?;
@@ -180,7 +182,8 @@ impl RuleFilter {
         self.tags.0.is_empty() && self.bytes_above.or(self.bytes_below).is_none()
     }
 
-    /// A marker has neither tags nor a size, so a filter on those never selects one.
+    /// Whether the filter matches an object. A delete marker has neither tags nor a size, so a filter on those never
+    /// matches one.
     fn selects(&self, object: AgingObject<'_>) -> bool {
         object.key.starts_with(&self.prefix)
             && (!object.is_marker || self.has_only_prefix())
@@ -201,7 +204,8 @@ impl LifecycleRule {
         }
         let expires = match self.expires {
             _ if object.is_marker && self.removes_markers => Expires::AtMs(object.modified_ms),
-            // In AWS, `Days` also removes a last marker that has this age. Its guide says no such thing of `Date`.
+            // A rule with a `Date` removes no delete markers. In AWS, `Days` also removes a last marker of that age,
+            // but its guide says no such thing of `Date`.
             Some(Expires::AtMs(_)) if object.is_marker => return None,
             expires => expires?,
         };

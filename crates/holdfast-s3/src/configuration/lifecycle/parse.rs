@@ -38,10 +38,11 @@ pub(super) fn rules(mut root: Element) -> S3Result<LifecycleRules> {
     Ok(LifecycleRules(rules))
 }
 
-/// The rules of a valid document that are refused unless they are stored already.
+/// The errors for lifecycle rules that parse but would delete too much. Such a rule is refused unless it is stored
+/// already.
 pub(crate) fn mistakes(root: &Element) -> Vec<S3Error> {
     let mistake = |element: &Element| {
-        // A template whose conditions came out empty would delete the whole bucket.
+        // Flags an empty `And`, because a template whose conditions came out empty would delete the whole bucket.
         element.child("Filter")?.child("And").filter(|and| and.is_empty())?;
         let rule = rule(element.clone()).ok()?;
         (rule.is_enabled && (rule.expires.is_some() || rule.noncurrent.is_some())).then(|| {
@@ -54,7 +55,7 @@ pub(crate) fn mistakes(root: &Element) -> Vec<S3Error> {
     root.children.iter().filter_map(mistake).collect()
 }
 
-/// The [`mistakes`] of a valid document, and its actions that never remove anything.
+/// The warnings for a valid lifecycle document: its [`mistakes`], and its actions that never remove anything.
 pub(crate) fn warnings(root: &Element) -> Vec<String> {
     let mut warnings: Vec<String> = mistakes(root).into_iter().map(|error| error.message).collect();
     for rule in root.children.iter().cloned().flat_map(rule) {
@@ -65,7 +66,8 @@ pub(crate) fn warnings(root: &Element) -> Vec<String> {
                  Use only a prefix."
             ));
         }
-        // An expiry counts the newer versions on one page of a listing.
+        // Warns if a rule keeps a whole page of versions or more, because the expiry job counts newer versions on only
+        // one page of a listing.
         if rule
             .noncurrent
             .is_some_and(|expiry| expiry.newer_kept >= u64::from(PAGE_ENTRIES_MAX))
@@ -148,7 +150,7 @@ fn refuse_minio_actions(rule: &Element) -> S3Result<()> {
 }
 
 fn filter(element: &mut Element) -> S3Result<RuleFilter> {
-    // Some clients send an empty prefix in addition to their condition.
+    // Drops an empty `Prefix`, which some clients send in addition to their condition.
     element
         .children
         .retain(|child| child.name != "Prefix" || !child.text.is_empty() || !child.children.is_empty());
@@ -177,7 +179,8 @@ fn conditions(element: &mut Element) -> S3Result<RuleFilter> {
     Ok(filter)
 }
 
-/// When objects expire, and whether the rule removes last markers. A rule does at most one of the two.
+/// Parses `Expiration`: when objects expire, and whether the rule removes last delete markers. A rule does at most one
+/// of the two.
 fn expiration(element: &mut Element) -> S3Result<(Option<Expires>, bool)> {
     match (element.take_truth("ExpiredObjectDeleteMarker")?, element.children.len()) {
         (Some(removes_markers), 0) => return Ok((None, removes_markers)),

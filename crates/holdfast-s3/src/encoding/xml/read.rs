@@ -1,7 +1,7 @@
-//! Reads a document into a tree of bounded size. There are no document types, so no entity grows.
+//! Reads an XML document into a tree of bounded size. Document types are refused, so entities cannot expand.
 //!
-//! Text stays as it was sent. XML 1.0 would make a line feed of a carriage return and refuse other
-//! control characters. But keys may hold them, and a changed key names another object.
+//! Text stays as it was sent. XML 1.0 would turn a carriage return into a line feed and refuse other control
+//! characters. But keys may hold them, and a changed key names another object.
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,18 @@ use crate::error::ErrorCode::{MalformedXML, MissingRequestBodyError};
 use crate::error::{S3Error, S3Result};
 
 const DEPTH_MAX: usize = 16;
-/// Enough for 10,000 parts, each with all thirteen elements that it can have.
+/// The most elements in an XML document: enough for 10,000 parts, each with all thirteen elements that it can have.
 const ELEMENTS_MAX: usize = 140_000;
 
 #[derive(Clone, Default, Debug)]
 pub struct Element {
-    /// Without a namespace.
+    /// The XML element's name, without a namespace prefix.
     pub name: String,
     pub text: String,
     pub children: Vec<Self>,
 }
 
-/// Reads a document whose root has this name.
+/// Parses an XML document whose root element must be named `root`.
 pub fn parse(document: &[u8], root: &str) -> S3Result<Element> {
     if document.is_empty() {
         return Err(MissingRequestBodyError.because(format!("The request needs the XML document {root}.")));
@@ -34,7 +34,7 @@ pub fn parse(document: &[u8], root: &str) -> S3Result<Element> {
     element.ok_or_else(|| malformed(format!("it is not one complete element {root}")))
 }
 
-/// Reads a document whatever its root.
+/// Parses an XML document with any root element.
 #[must_use]
 pub fn parse_any(document: &[u8]) -> Option<Element> {
     only_element(document).ok()?
@@ -59,8 +59,8 @@ fn only_element(document: &[u8]) -> S3Result<Option<Element>> {
                     .pop()
                     .ok_or_else(|| malformed("an element ends that never began"))?;
                 let child = std::mem::replace(&mut current, parent);
-                // A `Vec` first grows to four items, which would quadruple the memory of deeply nested
-                // elements.
+                // Reserves room for exactly one first child, because a `Vec` would grow to four items and quadruple the
+                // memory of deeply nested elements.
                 current.children.reserve_exact(current.children.is_empty().into());
                 current.children.push(child);
             }
@@ -85,12 +85,12 @@ fn only_element(document: &[u8]) -> S3Result<Option<Element>> {
 }
 
 impl Element {
-    /// The first child of this name.
+    /// The first child element named `name`.
     pub fn child(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name == name)
     }
 
-    /// The text of the first child of this name.
+    /// The text of the first child element named `name`.
     pub fn child_text(&self, name: &str) -> Option<&str> {
         self.child(name).map(|child| child.text.as_str())
     }
@@ -99,7 +99,7 @@ impl Element {
         self.children.is_empty() && self.text.trim().is_empty()
     }
 
-    /// Takes out all children of this name.
+    /// Removes and returns all child elements named `name`.
     pub fn take_all(&mut self, name: &str) -> Vec<Self> {
         self.children.extract_if(.., |child| child.name == name).collect()
     }
@@ -118,7 +118,8 @@ impl Element {
             .ok_or_else(|| malformed(format!("{} lacks {name}", self.name)))
     }
 
-    /// Removes a child that may occur at most once. `read` must consume all of its children.
+    /// Removes a child element that may occur at most once, and parses it with `read`, which must consume all of its
+    /// children.
     pub(crate) fn take_with<T>(
         &mut self,
         name: &str,
@@ -145,7 +146,7 @@ impl Element {
         self.take_text(name)?.map(read).transpose()
     }
 
-    /// Gives each child that lacks one an id of its own, as AWS does with rules.
+    /// Gives each child that lacks the element `id` a unique one of the form `rule-N`, as AWS does with rules.
     pub(crate) fn name_children(&mut self, id: &str) {
         let given = self
             .children
@@ -171,7 +172,8 @@ impl Element {
         }
     }
 
-    /// For an element that also means something when it is empty.
+    /// Like [`Self::finish`], but also refuses text. For an element that is valid when empty, whose stray text would
+    /// otherwise be ignored.
     pub(crate) fn finish_without_text(self) -> S3Result<()> {
         if !self.text.trim().is_empty() {
             return Err(malformed(format!("{} must hold elements, not text", self.name)));
@@ -179,7 +181,7 @@ impl Element {
         self.finish()
     }
 
-    /// Refuses children that were not taken out, so that none is dropped.
+    /// Fails if the element still has children that the parser has not consumed, so that none is silently ignored.
     pub(crate) fn finish(self) -> S3Result<()> {
         self.children.first().map_or(Ok(()), |child| {
             Err(malformed(format!("{} has no element {}", self.name, child.name)))

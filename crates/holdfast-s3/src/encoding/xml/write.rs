@@ -1,4 +1,4 @@
-//! Writes a document in one pass into one buffer. All text is escaped.
+//! Writes an XML document sequentially into one buffer. All text is escaped.
 
 use std::fmt::{Display, Write};
 
@@ -12,7 +12,7 @@ pub(crate) struct XmlWriter(String);
 
 impl XmlWriter {
     pub(crate) fn document(root: &str, content: impl FnOnce(&mut Self)) -> Bytes {
-        // S3's errors have no namespace, and botocore relies on that.
+        // Omits the namespace for errors and `PostResponse`. S3's errors have none, and botocore relies on that.
         let namespace = if matches!(root, "Error" | "PostResponse") {
             ""
         } else {
@@ -49,7 +49,7 @@ impl XmlWriter {
         self.0.push_str(markup);
     }
 
-    /// An element with a number or a truth value.
+    /// Writes an element whose content is a number or a boolean.
     pub(crate) fn value(&mut self, name: &str, value: impl Display + Into<u64>) {
         self.element(name, |xml| write!(xml.0, "{value}").expect("a string takes any text"));
     }
@@ -68,14 +68,14 @@ impl XmlWriter {
         }
     }
 
-    /// Characters that XML 1.0 cannot hold become U+FFFD, so that every parser reads the answer.
+    /// Appends escaped text. Characters that XML 1.0 cannot hold become U+FFFD, so that every parser reads the answer.
     pub(crate) fn characters(&mut self, text: &str) {
         self.escape(text, false);
     }
 
-    /// A key or prefix in a listing. It is never changed, because a client would then act on
-    /// another object. Control characters become references, as in S3. A client whose parser
-    /// refuses those asks for `encoding-type=url`.
+    /// Writes a key or prefix of a listing. No character is replaced, because a client would then act on another
+    /// object. Control characters become references, as in S3. A client whose parser refuses those asks for
+    /// `encoding-type=url`.
     pub(crate) fn listed(&mut self, name: &str, key: &str, is_url_encoded: bool) {
         self.element(name, |xml| {
             if is_url_encoded {
@@ -87,7 +87,8 @@ impl XmlWriter {
     }
 
     fn escape(&mut self, text: &str, is_exact: bool) {
-        // The scan has no early exit, so that the compiler can vectorize it. U+FFFE begins with 0xEF.
+        // Checks whether any byte needs escaping, without an early exit so that the compiler can vectorize the scan.
+        // 0xEF is the first byte of U+FFFE and U+FFFF.
         if !text.bytes().fold(false, |found, byte| {
             found | matches!(byte, b'&' | b'<' | b'>' | b'"' | ..0x20 | 0xEF)
         }) {

@@ -1,7 +1,7 @@
-//! Access control lists and object ownership ("Access control list (ACL) overview" in the S3 user
-//! guide). A user stands for an AWS account, and its name is its canonical id.
+//! Access control lists and object ownership ("Access control list (ACL) overview" in the S3 user guide). A user stands
+//! for an AWS account, and its name is its canonical id.
 //!
-//! **Invariant**: an ACL never has the bucket's owner by name, so a bucket can change hands.
+//! **Invariant**: an ACL never refers to the bucket's owner by name, so a bucket can get a new owner.
 
 mod request;
 
@@ -14,14 +14,14 @@ pub use request::{RequestedAcl, is_acl_header};
 /// The stored header with the ACL that an object was written with. Without it, the object is private.
 pub const STORED_HEADER: &str = "holdfast-acl";
 
-/// Ends the stored ACL of a bucket. In one without it, which release 0.2.0 has stored, `WRITE` also lets
-/// a key replace and delete the objects of others.
+/// The suffix of a bucket's stored ACL that limits the grant `WRITE` to a client's own objects. In an ACL without it,
+/// which release 0.2.0 has stored, `WRITE` also lets a client replace and delete the objects of others.
 const OWN_OBJECTS_MARK: &str = " OWN";
 
 pub(crate) const GROUP_URI: &str = "http://acs.amazonaws.com/groups";
 const ALL_USERS: &str = "/global/AllUsers";
 const AUTHENTICATED_USERS: &str = "/global/AuthenticatedUsers";
-/// No client is in this group.
+/// The URI path of S3's log delivery group. No client is in this group.
 const LOG_DELIVERY: &str = "/s3/LogDelivery";
 
 /// Whether a bucket has ACLs, and who owns what another user writes into it. The numbers are stored.
@@ -87,7 +87,7 @@ impl AclPermission {
         Self::FullControl,
     ];
 
-    /// What the bucket's ACL must grant for an action of policies.
+    /// The permission that a bucket's ACL must grant for a policy action, or `None` if no such permission allows it.
     pub fn on_bucket(action: &str) -> Option<Self> {
         match action {
             "ListBucket" | "ListBucketVersions" | "ListBucketMultipartUploads" => Some(Self::Read),
@@ -98,7 +98,7 @@ impl AclPermission {
         }
     }
 
-    /// What the object's ACL must grant for an action of policies.
+    /// The permission that an object's ACL must grant for a policy action, or `None` if no such permission allows it.
     pub fn on_object(action: &str) -> Option<Self> {
         match action {
             "GetObject" | "GetObjectVersion" => Some(Self::Read),
@@ -121,7 +121,7 @@ impl AclPermission {
 pub enum Grantee {
     BucketOwner,
     Id(String),
-    /// A group, named by the last segment of its URI.
+    /// A group, named by the path that follows `GROUP_URI` in its URI, such as `/global/AllUsers`.
     Group(&'static str),
 }
 
@@ -163,7 +163,7 @@ fn group_name(path: &str) -> String {
 pub struct AclClient<'a> {
     pub user: Option<&'a str>,
     pub is_signed: bool,
-    /// The bucket has `IgnorePublicAcls`.
+    /// Whether grants to groups are ignored, because the bucket has `IgnorePublicAcls`.
     pub ignores_groups: bool,
 }
 
@@ -171,7 +171,7 @@ pub struct AclClient<'a> {
 /// groups as in `group:AllUsers`. The owner has full control, and is not listed.
 pub type NamedGrants = BTreeMap<String, Vec<String>>;
 
-/// The owner of a bucket or object, and what it grants. `Display` writes the stored form.
+/// An ACL: the owner of a bucket or object, and its grants. `Display` writes the stored form.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acl {
     pub owner: Grantee,
@@ -179,14 +179,14 @@ pub struct Acl {
 }
 
 impl Acl {
-    /// Whether somebody other than the owner has a grant here that `other` lacks.
+    /// Whether this ACL gives somebody other than its owner a grant that `other` lacks.
     pub fn grants_more_than(&self, other: &Self) -> bool {
         self.grants
             .iter()
             .any(|grant| grant.1 != self.owner && !other.grants.contains(grant))
     }
 
-    /// `None` is the private ACL. A grant of a newer release grants nothing here.
+    /// Parses a stored ACL, where `None` is the private ACL. An unknown grant from a newer release grants nothing.
     pub fn stored(text: Option<&str>) -> Self {
         let mut words = text.unwrap_or("~ FULL_CONTROL=~").split(' ');
         let grant = |word: &str| {
@@ -199,12 +199,12 @@ impl Acl {
         }
     }
 
-    /// The owner in a stored ACL, unless that is the bucket's.
+    /// The owner named in a stored ACL, or `None` if that is the bucket's owner.
     pub fn stored_owner(text: &str) -> Option<&str> {
         text.split(' ').next().filter(|owner| *owner != "~")
     }
 
-    /// The stored form of a bucket's ACL. `None`: it is private.
+    /// The stored form of a bucket's ACL, or `None` if the ACL is private.
     pub fn stored_for_bucket(&self) -> Option<String> {
         (!self.is_private()).then(|| format!("{self}{OWN_OBJECTS_MARK}"))
     }
@@ -223,12 +223,12 @@ impl Acl {
         self.grants.retain(|(_, grantee)| !grantee.is_public());
     }
 
-    /// Whether it says only that the bucket's owner has full control.
+    /// Whether the ACL says only that the bucket's owner has full control.
     pub fn is_private(&self) -> bool {
         *self == Self::stored(None)
     }
 
-    /// Whether it grants something to anybody but its owner and the bucket's.
+    /// Whether the ACL grants something to anybody but its owner and the bucket's owner.
     pub fn is_shared(&self) -> bool {
         self.grants
             .iter()
@@ -239,7 +239,7 @@ impl Acl {
         self.grants.iter().any(|(_, grantee)| grantee.is_public())
     }
 
-    /// Each list is sorted.
+    /// The ACL's grants in the form that REST uses. Each list of grantees is sorted.
     pub fn named_grants(&self) -> NamedGrants {
         let mut named = NamedGrants::new();
         for (permission, grantee) in &self.grants {
@@ -256,7 +256,7 @@ impl Acl {
         named
     }
 
-    /// The ids of its grantees, without the owners.
+    /// The ids of the users that the ACL names as grantees, without its owner and the bucket's owner.
     pub fn named_ids(&self) -> Vec<&str> {
         let grantees = self.grants.iter().map(|(_, grantee)| grantee);
         grantees
@@ -265,7 +265,7 @@ impl Acl {
             .collect()
     }
 
-    /// An owner may always read and change the ACL itself.
+    /// Whether the ACL grants `client` the permission `wanted`. An owner may always read and change the ACL itself.
     pub fn allows(&self, client: AclClient<'_>, wanted: AclPermission) -> bool {
         let is_client = |grantee: &Grantee| match grantee {
             Grantee::Id(id) => client.user == Some(id),

@@ -16,7 +16,7 @@ use crate::limits::GRANTS_MAX;
 use crate::model::names;
 
 const CANNED_HEADER: &str = "x-amz-acl";
-/// In the order of [`AclPermission::ALL`].
+/// The request header that grants each permission, in the order of [`AclPermission::ALL`].
 const GRANT_HEADERS: [&str; 5] = [
     "x-amz-grant-read",
     "x-amz-grant-write",
@@ -30,17 +30,17 @@ pub fn is_acl_header(name: &str) -> bool {
     name == CANNED_HEADER || GRANT_HEADERS.contains(&name)
 }
 
-/// An ACL whose owner is not yet known. The default is the canned ACL `private`.
+/// The ACL that a request asks for, before its owner is known. The default is the canned ACL `private`.
 #[derive(Clone, Default, Debug)]
 pub struct RequestedAcl {
     grants: Vec<(AclPermission, Grantee)>,
-    /// The grants are complete, whereas a canned ACL also gives the owner full control.
+    /// Whether `grants` is complete. It is false for a canned ACL, which also gives the owner full control.
     is_explicit: bool,
     stated_owner: Option<String>,
 }
 
 impl RequestedAcl {
-    /// `None` if the headers say nothing of an ACL.
+    /// Reads a canned ACL or explicit grants from a request's headers. Returns `None` if they have neither.
     pub fn from_headers(request: &HeaderMap) -> S3Result<Option<Self>> {
         if !request.keys().any(|name| is_acl_header(name.as_str())) {
             return Ok(None);
@@ -63,7 +63,7 @@ impl RequestedAcl {
         }
     }
 
-    /// The owner keeps full control, as with a canned ACL.
+    /// Builds an ACL from grants in REST's form. The owner keeps full control, as with a canned ACL.
     pub fn from_named_grants(named: &NamedGrants) -> S3Result<Self> {
         let mut grants = vec![(FullControl, Grantee::BucketOwner)];
         for (permission, names) in named {
@@ -139,24 +139,25 @@ impl RequestedAcl {
         })
     }
 
-    /// Its grants, without those that a document repeats for the owner.
+    /// The requested grants, without those to the owner that the ACL document itself names.
     pub(crate) fn stated_grants(&self) -> Vec<(AclPermission, Grantee)> {
         let is_owner = |grantee: &Grantee| matches!(grantee, Grantee::Id(id) if Some(id) == self.stated_owner.as_ref());
         let grants = self.grants.iter().filter(|(_, grantee)| !is_owner(grantee));
         grants.cloned().collect()
     }
 
-    /// Whether this is a canned ACL that gives nothing to anybody but the owners of the object and the bucket.
+    /// Whether the request is for a canned ACL that grants nothing to anybody but the owners of the object and the
+    /// bucket.
     pub fn is_only_for_owners(&self) -> bool {
         !self.is_explicit && self.grants.iter().all(|(_, grantee)| *grantee == Grantee::BucketOwner)
     }
 
-    /// Whether this is `bucket-owner-full-control`, by that name or as a grant.
+    /// Whether the requested ACL is `bucket-owner-full-control`, by that name or as a grant.
     pub fn gives_all_to(&self, bucket_owner: &str) -> bool {
         matches!(&self.grants[..], [(FullControl, grantee)] if *grantee == Grantee::BucketOwner || grantee.text() == bucket_owner)
     }
 
-    /// The ACL for something of this owner, in a bucket whose owner has this id.
+    /// Resolves the requested ACL for an object or bucket of `owner`. `bucket_owner` is the id of the bucket's owner.
     pub fn resolve(&self, owner: Grantee, bucket_owner: &str) -> S3Result<Acl> {
         let relative = |grantee: Grantee| {
             if grantee.text() == bucket_owner {
@@ -186,7 +187,7 @@ impl RequestedAcl {
     }
 }
 
-/// Takes a child that may occur once. A missing one counts as empty, which grants nothing.
+/// Removes and returns a child element that may occur once. A missing one counts as empty, which grants nothing.
 fn child(parent: &mut Element, name: &str) -> S3Result<Element> {
     Ok(parent
         .take_with(name, |found| Ok(std::mem::take(found)))?

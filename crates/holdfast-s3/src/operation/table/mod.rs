@@ -1,10 +1,10 @@
-//! One table says for each operation how it is asked for, and which of its inputs are kept, without
-//! effect, or refused. The table (`rows`) routes requests and refuses unsupported inputs, and `page`
-//! generates docs/reference/s3.md from it.
+//! One table says for each operation how a request selects it, and which of its inputs are kept, without effect, or
+//! refused. The table (`rows`) routes requests and refuses unsupported inputs, and `page` generates
+//! docs/reference/s3.md from it.
 //!
-//! **Invariant.** An input that S3 defines passes only if the table lets it. A lock, a condition or
-//! an upload id that is dropped on the way loses data. An input that S3 does not define is ignored,
-//! as AWS does, unless [`minio`] knows it.
+//! **Invariant.** An input that S3 defines is accepted only if the table allows it, because silently dropping a lock, a
+//! condition or an upload id loses data. An input that S3 does not define is ignored, as AWS does, unless [`minio`]
+//! knows it.
 //!
 //! [`crate::encoding::name_list`] has the syntax of the lists.
 
@@ -30,7 +30,7 @@ pub struct OperationRow {
     pub body: BodyKind,
     method: &'static str,
     target: Target,
-    /// The parameters and headers that ask for this operation.
+    /// The parameters and headers by which a request selects this operation.
     selectors: &'static str,
     kept: &'static [&'static str],
     without_effect: &'static [&'static str],
@@ -51,7 +51,7 @@ enum Parser {
     Unset(Unset),
 }
 
-/// The operation that a request asks for: the first row that fits.
+/// Finds the operation of a request: the first row of the table whose method, target and selectors match.
 pub fn route(request: &S3Head) -> S3Result<&'static OperationRow> {
     let target = match (request.bucket.is_empty(), request.key.is_empty()) {
         (true, _) => Target::Service,
@@ -83,8 +83,8 @@ pub fn route(request: &S3Head) -> S3Result<&'static OperationRow> {
         })
 }
 
-/// Refuses an `x-amz-` header that S3 defines, unless it asks for nothing. REST and gRPC call this
-/// for the headers that they do not keep.
+/// Refuses an `x-amz-` header that S3 defines, unless its value has no effect. REST and gRPC call this for the headers
+/// that they do not support.
 pub fn refuse_unkept(name: &str, value: &str) -> S3Result<()> {
     if lists(WITHOUT_EFFECT, name, value) {
         Ok(())
@@ -97,7 +97,8 @@ pub fn refuse_unkept(name: &str, value: &str) -> S3Result<()> {
     }
 }
 
-/// Whether an operation with this method may drop this input of other operations.
+/// Whether a request with `method` may carry the input `name` of another operation, which clients send by habit and
+/// which is safe to ignore.
 #[must_use]
 pub fn is_habit(method: &str, name: &str) -> bool {
     HABITS
@@ -106,7 +107,7 @@ pub fn is_habit(method: &str, name: &str) -> bool {
 }
 
 impl OperationRow {
-    /// Refuses parameters and headers that this operation would drop.
+    /// Refuses the parameters and headers that this operation would otherwise silently ignore.
     pub fn check(&self, request: &S3Head) -> S3Result<()> {
         minio::refuse_unserved(self.name, request)?;
         for (name, value) in request.query.iter() {
@@ -138,7 +139,8 @@ impl OperationRow {
             Err(S3Error::not_implemented(&format!("{} with {name}", self.name)))
         } else if lists(PARAMETERS, name, value) || (!is_read && !value.is_empty() && lists(SUB_RESOURCES, name, value))
         {
-            // Some clients send all parameters of both kinds of listing, with empty values.
+            // Tolerates another operation's parameter on a read if it is empty, because some clients send all
+            // parameters of both kinds of listing with empty values.
             if is_read && value.is_empty() {
                 Ok(())
             } else {
@@ -151,8 +153,8 @@ impl OperationRow {
                 "has wrong capitals: write uploadId, partNumber, versionId",
             ))
         } else if lists(SUB_RESOURCES, name, value) || (!is_read && value.is_empty()) {
-            // A name without a value may be a sub-resource that is newer than this table. A plain
-            // put or deletion in its place would destroy the object.
+            // Refuses a write with an unknown parameter that has no value, because it may be a sub-resource that is
+            // newer than this table. A plain put or deletion in its place would destroy the object.
             Err(S3Error::not_implemented(&format!(
                 "{} of the sub-resource {name}",
                 self.method
@@ -162,9 +164,9 @@ impl OperationRow {
         }
     }
 
-    /// Refuses a header that this operation would drop. `name` must be in lower case.
+    /// Refuses a header that this operation would otherwise silently ignore. `name` must be in lower case.
     pub fn check_header(&self, name: &str, value: &str) -> S3Result<()> {
-        // Most requests have no header that needs a search of the table.
+        // Filters by name first, so that most requests need no search of the table for any of their headers.
         let is_judged = name.starts_with("x-amz-") || name.starts_with("if-") || name == "content-range";
         if !is_judged || matches!(name, "x-amz-date" | "x-amz-content-sha256") || self.accepts(name, value) {
             Ok(())

@@ -1,4 +1,4 @@
-//! The rows of the table. The names come from AWS's model of S3, which botocore ships, and
+//! The rows of the table of S3 operations. The names come from AWS's model of S3, which botocore ships, and
 //! `tests/clients/test_s3_model.py` checks a running server against that model.
 
 use super::Target::{Bucket, Object, Service};
@@ -20,11 +20,11 @@ use crate::operation::versions::{self, LockOperation, VersioningOperation};
 use crate::operation::{S3Operation, Unset, acls, configurations, documents, listings, objects};
 use crate::request::S3Head;
 
-/// Headers that ask for nothing but what Holdfast does anyway.
+/// The headers and values that every operation accepts, because they ask only for what Holdfast does anyway.
 pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=bucket-owner-full-control \
     x-amz-acl=bucket-owner-read x-amz-storage-class= x-amz-storage-class=STANDARD x-amz-tagging= \
     x-amz-storage-class=REDUCED_REDUNDANCY x-amz-request-payer x-amz-security-token";
-/// Inputs of other operations that clients send by habit, each with the methods on which it harms nobody to drop them.
+/// Inputs of other operations that clients send by habit, each with the HTTP methods on which they are safe to ignore.
 pub(super) const HABITS: [(&str, &str); 3] = [
     (
         "GET HEAD DELETE PUT POST",
@@ -37,14 +37,15 @@ pub(super) const HABITS: [(&str, &str); 3] = [
     ),
     ("GET HEAD", "id prefix delimiter max-keys"),
 ];
-/// Headers that ask for features which Holdfast does not have, unless a row keeps them.
+/// Headers that are refused as not implemented, unless an operation's row keeps them.
 pub(super) const MISSING_FEATURES: &str = "x-amz-acl x-amz-grant-* x-amz-object-ownership x-amz-storage-class \
     x-amz-tagging x-amz-server-side-encryption* x-amz-copy-source-server-side-encryption* x-amz-object-lock-* \
     x-amz-bucket-* x-amz-bypass-governance-retention x-amz-mfa x-amz-write-offset-bytes \
     x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner";
-/// Every operation on an existing bucket keeps this header.
+/// The header that names the bucket's expected owner. Every operation on an existing bucket honours it.
 pub const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
-/// All other `x-amz-` headers that S3 defines for an operation.
+/// The `x-amz-` headers that S3 defines for some operation, apart from those in `WITHOUT_EFFECT` and
+/// `MISSING_FEATURES`.
 pub(super) const HEADERS: &str = "x-amz-checksum-* x-amz-client-token x-amz-confirm-remove-self-bucket-access \
     x-amz-copy-source* x-amz-create-session-mode x-amz-fwd-* x-amz-max-parts x-amz-meta-* x-amz-metadata-directive \
     x-amz-mp-object-size x-amz-object-* x-amz-optional-object-attributes x-amz-part-number-marker \
@@ -68,7 +69,8 @@ const GRANTS: &str = "ID URI EmailAddress Permission";
 pub(super) const ALGORITHM: &str = "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm";
 const CONDITIONS: &str = "if-match if-none-match if-modified-since if-unmodified-since";
 const ETAG_CONDITIONS: &str = "if-match if-none-match";
-/// A put of a range would replace the whole object by that range (RFC 9110 §14.5).
+/// The headers that puts and copies refuse. A put with `Content-Range` would replace the whole object by that range
+/// (RFC 9110 §14.5).
 const NOT_ON_WRITES: &str = "if-modified-since if-unmodified-since content-range";
 const SOURCE: &str = "x-amz-copy-source-if-* x-amz-source-expected-bucket-owner \
     x-amz-copy-source-server-side-encryption-customer-*";
@@ -78,12 +80,12 @@ const READ: &[&str] = &[
     "range if-range partNumber versionId response-* x-amz-checksum-mode",
 ];
 const PAGE: &str = "prefix delimiter encoding-type";
-/// Some clients send the headers of an object again with each step of its upload.
+/// The headers of a new object that some clients repeat with each step of its upload. The later steps ignore them.
 const REPEATED: &str = "x-amz-acl x-amz-storage-class x-amz-tagging x-amz-server-side-encryption-bucket-key-enabled";
-/// On a later step of an upload, these must agree with its beginning.
+/// The encryption headers that a later step of an upload may repeat. They must agree with those that began the upload.
 const UPLOAD_ENCRYPTION: &str = "x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id \
     x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-*";
-/// No object is archived, so none has such a status.
+/// The listing header that asks for restore statuses. It has no effect, because no object is ever archived.
 const RESTORE_STATUS: &str = "x-amz-optional-object-attributes=RestoreStatus";
 const NO_ENTRIES: &str = "<IsTruncated>false</IsTruncated>";
 
@@ -101,7 +103,8 @@ pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objec
     .ignores(&[BUCKET_KEY, "x-amz-checksum-type=FULL_OBJECT"])
     .refuses(NOT_ON_WRITES);
 
-/// Of the rows for one method and target, the one without selectors comes last.
+/// All S3 operations, in the order in which they are matched. Of the rows for one method and target, the one without
+/// selectors comes last.
 #[rustfmt::skip]
 pub(crate) const ROWS: &[OperationRow] = &[
     row("CreateMultipartUpload", ("POST", Object, "uploads"), objects::create_upload)
@@ -160,7 +163,7 @@ pub(crate) const ROWS: &[OperationRow] = &[
     document("DeleteObjects", ("POST", Bucket, "delete"), documents::delete_objects)
         .keeps(&[CHECKSUMS, ALGORITHM, "Object Key VersionId ETag LastModifiedTime Size Quiet", BYPASS_HEADER])
         .refuses("if-*"),
-    // The fields of a form are checked against the row of PutObject.
+    // The row of PostObject keeps no inputs, because the fields of a form are checked against the row of PutObject.
     row("PostObject", ("POST", Bucket, ""), objects::put).with_body(BodyKind::Form).refuses(CONDITIONS),
 
     document("PutBucketCors", ("PUT", Bucket, "cors"), |_, document| CORS.put(document))
@@ -270,7 +273,7 @@ pub(crate) const ROWS: &[OperationRow] = &[
         .refuses("max-directory-buckets x-amz-expected-bucket-owner"),
 ];
 
-/// Method, target and selectors.
+/// The HTTP method, the target and the selectors by which a request is routed to an operation.
 type Route = (&'static str, Target, &'static str);
 
 const fn new(name: &'static str, (method, target, selectors): Route, parser: Parser) -> OperationRow {

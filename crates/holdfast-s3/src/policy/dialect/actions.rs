@@ -1,4 +1,4 @@
-//! Which of MinIO's actions decide the requests that each of Holdfast's actions decides.
+//! Maps each of Holdfast's policy actions to the actions by which MinIO decides the same requests.
 //!
 //! The table follows the handlers of MinIO 2025-01-20. For example, MinIO reads a version with `s3:GetObject`.
 
@@ -14,8 +14,8 @@ pub(super) struct ActionPair {
     pub theirs: Vec<&'static str>,
 }
 
-/// Words with a space between. `A=B` is our action A that MinIO decides by B, `A=B,C` by B or C, and `A=` one for which
-/// MinIO has no action on objects.
+/// The mapping of the actions on objects to MinIO's, separated by spaces. `A=B` is our action A that MinIO decides by
+/// B, `A=B,C` by B or C, and `A=` one for which MinIO has no action on objects.
 const ON_OBJECTS: &str = "\
     AbortMultipartUpload BypassGovernanceRetention DeleteObject DeleteObjectTagging DeleteObjectVersion=DeleteObject \
     DeleteObjectVersionTagging=DeleteObjectTagging GetObject GetObjectAcl= GetObjectLegalHold GetObjectRetention \
@@ -23,8 +23,8 @@ const ON_OBJECTS: &str = "\
     ListMultipartUploadParts PutObject PutObjectAcl= PutObjectLegalHold PutObjectRetention PutObjectTagging \
     PutObjectVersionAcl= PutObjectVersionTagging=PutObjectTagging";
 
-/// MinIO decides ACLs and websites by the actions for the bucket's policy. Our other settings that open a bucket go
-/// with those.
+/// The mapping of the actions on buckets to MinIO's, in the syntax of `ON_OBJECTS`. MinIO decides ACLs and websites by
+/// the actions for the bucket's policy, so our other settings that can open a bucket map to those, too.
 const ON_BUCKETS: &str = "\
     CreateBucket DeleteBucket DeleteBucketPolicy DeleteBucketWebsite=PutBucketPolicy GetBucketAcl=GetBucketPolicy \
     GetBucketCORS=GetBucketCors GetBucketLocation GetBucketNotification GetBucketObjectLockConfiguration \
@@ -37,7 +37,8 @@ const ON_BUCKETS: &str = "\
     PutBucketTagging PutBucketVersioning PutBucketWebsite=PutBucketPolicy PutEncryptionConfiguration \
     PutLifecycleConfiguration PutReplicationConfiguration";
 
-/// MinIO's other actions of S3. Some imply one in the tables, and the rest match no request here.
+/// MinIO's S3 actions that `ON_OBJECTS` and `ON_BUCKETS` do not map to. Some imply an action in those tables, and the
+/// rest match no request to Holdfast.
 const ONLY_IN_MINIO: &str = "\
     DeleteBucketCors DeleteObjectVersion DeleteObjectVersionTagging ForceDeleteBucket GetBucketQOS \
     GetInventoryConfiguration GetObjectAttributes GetObjectVersion GetObjectVersionAttributes \
@@ -45,13 +46,13 @@ const ONLY_IN_MINIO: &str = "\
     PutBucketQOS PutInventoryConfiguration PutObjectFanOut PutObjectVersionTagging ReplicateDelete ReplicateObject \
     ReplicateTags ResetBucketReplicationState RestoreObject";
 
-/// The actions that MinIO takes in a bucket's policy, that AWS lacks, and whose requests are not served here.
+/// The actions that MinIO accepts in a bucket's policy, that AWS lacks, and whose requests Holdfast does not serve.
 const UNSERVED: &str = "\
     s3:ForceDeleteBucket s3:GetBucketQOS s3:ListBucketNotification s3:ListenBucketNotification s3:ListenNotification \
     s3:PutBucketQOS s3:PutObjectFanOut s3:ResetBucketReplicationState";
 
 const OTHER_SERVICES: [&str; 6] = ["admin:", "kms:", "sts:", "s3express:", "s3tables:", "s3vectors:"];
-/// No action is half as long, and matching costs time for each character.
+/// The longest entry of `Action`. No real action is half as long, and matching costs time for each character.
 const ENTRY_BYTES_MAX: usize = 128;
 
 pub(super) fn on_objects() -> impl Iterator<Item = ActionPair> {
@@ -86,15 +87,16 @@ pub(super) fn is_known(entry: &str) -> bool {
     entry.len() <= ENTRY_BYTES_MAX && entry.starts_with("s3:") && all.any(|action| covers(entry, action))
 }
 
-/// Whether an entry of `Action` means anything here.
+/// Whether an entry of `Action` in a MinIO policy corresponds to any action of Holdfast.
 pub(super) fn has_counterpart(entry: &str) -> bool {
     let is_covered = |pair: ActionPair| covers(entry, pair.ours) || pair.theirs.iter().any(|name| covers(entry, name));
-    // `s3:GetObject` decides requests for attributes, and MinIO demands it for them as well.
+    // The actions on attributes count as supported: `s3:GetObject` decides those requests, and MinIO demands it for
+    // them as well.
     on_objects().chain(on_buckets()).any(is_covered) || entry.ends_with("Attributes")
 }
 
-/// A policy without the actions of MinIO that decide no request here, and without the statements that have no others.
-/// They are removed from the text, because release 0.4.0 cannot parse a policy that has them.
+/// Removes from a policy the actions of MinIO that decide no request to Holdfast, and the statements that have no other
+/// action. They are removed from the text, because release 0.4.0 cannot parse a policy that has them.
 pub fn without_unserved_actions(text: &str) -> Cow<'_, str> {
     let is_unserved = |entry: &Value| UNSERVED.split_ascii_whitespace().any(|action| entry == action);
     let list = |element: &Value| element.as_array().cloned().unwrap_or_else(|| vec![element.clone()]);
@@ -120,7 +122,7 @@ pub fn without_unserved_actions(text: &str) -> Cow<'_, str> {
 /// Matches a text against a pattern with `*` and `?`.
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
-    // Whether the pattern so far matches the text's first characters, for each number of them.
+    // `fits[n]` says whether the pattern so far matches the first `n` characters of the text.
     let mut fits = vec![false; text.len() + 1];
     fits[0] = true;
     for wanted in pattern.chars() {

@@ -1,7 +1,7 @@
 //! Translates the policy of a bucket that is imported.
 //!
-//! **Invariant**: rights never grow (rule M10). An `Allow` that cannot be expressed is dropped, and such a `Deny` takes
-//! every `Allow` with it. A note says so.
+//! **Invariant**: rights never grow (rule M10). An `Allow` that cannot be expressed is dropped. If a `Deny` cannot be
+//! expressed, every `Allow` is dropped, too. A note reports each case.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,18 @@ use super::statement::{SourceStatement, Statement, policy_text};
 /// The policy that an imported bucket gets.
 #[derive(Debug, Default)]
 pub struct NarrowedBucketPolicy {
-    /// `None`: nothing is left of it.
+    /// The translated policy, or `None` if no statement is left.
     pub policy: Option<String>,
-    /// What is dropped or narrowed, one sentence each. They quote the policy, so escape them for a terminal.
+    /// One sentence for each thing that was dropped or narrowed. The sentences quote the policy, so escape them for a
+    /// terminal.
     pub notes: Vec<String>,
-    /// A `Deny` cannot be expressed. `policy` then lacks that statement and every `Allow`.
+    /// Whether a `Deny` could not be expressed. `policy` then lacks that statement and every `Allow`.
     pub inexpressible_deny: bool,
 }
 
-/// MinIO applies a bucket's policy only to unsigned requests, whereas `"*"` includes every key here. So each `Allow`
-/// is limited to unsigned requests. A `Deny` still binds everybody, as it does in AWS.
+/// Translates an imported bucket's policy, and narrows it where needed. MinIO applies a bucket's policy only to
+/// unsigned requests, whereas `"*"` includes every access key in Holdfast. So each `Allow` is limited to unsigned
+/// requests. A `Deny` still binds everybody, as it does in AWS.
 pub fn narrow_bucket_policy(json: &str, is_minio: bool) -> NarrowedBucketPolicy {
     let mut narrowed = NarrowedBucketPolicy::default();
     let (mut kept, mut notes) = (Vec::new(), BTreeSet::new());

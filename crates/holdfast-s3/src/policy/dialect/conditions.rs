@@ -1,7 +1,8 @@
 //! Translates the conditions and variables of MinIO's policies.
 //!
-//! **Invariant**: only what both stores evaluate alike is passed on. MinIO takes the tags of a write for the
-//! existing ones and the reverse, so a key for tags is passed on only with the actions for which it means what it says.
+//! **Invariant**: only what both stores evaluate alike is passed on. MinIO confuses the tags of a write with the
+//! object's existing tags, in both directions, so a condition key for tags is passed on only with the actions for which
+//! it means what it says.
 
 use serde_json::{Map, Value};
 
@@ -24,7 +25,8 @@ const NUMBERS: &str = "NumericEquals NumericNotEquals NumericLessThan NumericLes
 const DATES: &str = "DateEquals DateNotEquals DateLessThan DateLessThanEquals DateGreaterThan DateGreaterThanEquals";
 const STRING_SETS: &str = "StringEquals StringLike ForAllValues:StringEquals ForAllValues:StringLike";
 
-/// Each key with its operators, and with the actions that have it. No actions: all have it.
+/// The condition keys that MinIO and Holdfast share, each with its operators and the actions that have it. An empty
+/// list stands for all actions.
 const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
     ("aws:SourceIp", "IpAddress NotIpAddress", &[]),
     ("aws:SecureTransport", "Bool", &[]),
@@ -48,13 +50,14 @@ const VERSION_ID: &str = "s3:versionid";
 const LOCK_MODE: &str = "s3:object-lock-mode";
 const LOCK_DAYS: &str = "s3:object-lock-remaining-retention-days";
 pub(super) const VERSION_AND_LOCK_KEYS: [&str; 3] = [VERSION_ID, LOCK_MODE, LOCK_DAYS];
-/// MinIO gives these keys the empty value where Holdfast has none.
+/// The condition keys that have the empty value in MinIO where they are missing in Holdfast.
 const NEVER_MISSING: [&str; 4] = ["aws:Referer", "aws:UserAgent", VERSION_ID, LOCK_MODE];
 
 const READS_OF_TAGS: &str = "GetObject GetObjectTagging DeleteObjectTagging";
 const WRITES_OF_TAGS: &str = "PutObject PutObjectTagging";
 
-/// MinIO's key, ours, the operators, and the only actions that its statement may have. A tag's name follows a `/`.
+/// The condition keys on tags: MinIO's name, our name, the operators, and the only actions that a statement with the
+/// key may have. A tag's name follows a `/`.
 #[rustfmt::skip]
 const TAG_KEYS: [(&str, &str, &str, &str); 3] = [
     ("s3:ExistingObjectTag/", "minio:ExistingObjectTag/", STRINGS_OR_NULL, READS_OF_TAGS),
@@ -62,18 +65,21 @@ const TAG_KEYS: [(&str, &str, &str, &str); 3] = [
     ("s3:RequestObjectTagKeys", "s3:RequestObjectTagKeys", STRING_SETS, WRITES_OF_TAGS),
 ];
 
-/// Whose policy a statement is in.
+/// The kind of holder of the policy that a statement is in.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
-    /// Whoever sends the request. Names and claims stay variables.
+    /// The policy applies to whichever user sends the request, so names and claims stay variables.
     AnyUser,
-    /// A key without a user, which stands for this user of MinIO. The name is filled in.
+    /// The policy is for an access key without a user, which stands for the named user of MinIO. That name replaces the
+    /// variables.
     User(&'a str),
-    /// A bucket. Its store may be of another make, so a statement must be safe by AWS's meaning of actions, too.
+    /// The policy is a bucket's. Its store may be from another vendor, so a statement must be safe by AWS's meaning of
+    /// actions, too.
     Bucket,
 }
 
-/// In MinIO both keys are the name of the user, also for its service accounts. Here `aws:userid` is the key's id.
+/// Whether a condition key holds the user's name in MinIO, where `aws:username` and `aws:userid` both do, even for
+/// service accounts. In Holdfast, `aws:userid` is the access key's id.
 fn is_user_name(key: &str) -> bool {
     matches!(key, "aws:username" | "aws:userid")
 }
@@ -83,18 +89,19 @@ fn is_claim(key: &str) -> bool {
     key.strip_prefix("jwt:").is_some_and(is_plain)
 }
 
-/// Whether only clients of an identity provider have this key.
+/// Whether only clients of an identity provider have the condition key `key`.
 fn is_external(key: &str) -> bool {
     key.starts_with("jwt:") || key.starts_with("ldap:")
 }
 
-/// Our name for a key on tags, if both stores evaluate it alike with this operator and all these actions.
+/// Our name for a condition key on tags, if both stores evaluate it alike with `operator` and all of `actions`.
 fn tag_key(key: &str, operator: &str, actions: &[&str]) -> Option<String> {
     let (start, tag) = key.split_at(key.find('/').map_or(key.len(), |slash| slash + 1));
     let (_, ours, operators, its_actions) = TAG_KEYS.into_iter().find(|row| row.0 == start)?;
     let is_among = |words: &str, word: &str| words.split_ascii_whitespace().any(|known| known == word);
     let has_key = actions.iter().all(|action| is_among(its_actions, plain_action(action)));
-    // MinIO looks up a tag by a path, in which these parts may get lost.
+    // Refuses a tag name with an empty, `.` or `..` segment, because MinIO looks a tag up by a path, in which such
+    // segments may get lost.
     let is_clean = tag.is_empty() || tag.split('/').all(|part| !matches!(part, "" | "." | ".."));
     (has_key && is_clean && is_among(operators, operator)).then(|| [ours, tag].concat())
 }
@@ -108,7 +115,7 @@ pub(super) fn translate_variables(text: &str, subject: Subject<'_>) -> Result<St
             (Some((key, rest)), Subject::User(name)) if is_user_name(key) => translated.extend([name, rest]),
             (Some((key, rest)), Subject::AnyUser) if is_user_name(key) => translated.extend(["${aws:username}", rest]),
             (Some((key, _)), Subject::AnyUser) if is_claim(key) => translated.extend(["${", piece]),
-            // MinIO leaves a variable without a value as text.
+            // Keeps an identity provider's variable as literal text, as MinIO does with a variable that has no value.
             _ if is_external(piece) => translated.extend(["${$}{", piece]),
             _ => return Err(format!("the variable in {text}")),
         }
@@ -116,7 +123,8 @@ pub(super) fn translate_variables(text: &str, subject: Subject<'_>) -> Result<St
     Ok(translated)
 }
 
-/// The `Condition` of a statement about these actions. `None`: it never holds. An error names what cannot be expressed.
+/// Translates the `Condition` of a statement about `actions`. Returns `None` if it never holds. An error names what
+/// cannot be expressed.
 pub(super) fn translate(
     given: &Value,
     actions: &[&str],
@@ -125,7 +133,8 @@ pub(super) fn translate(
     let mut translated = Map::new();
     let mut can_hold = true;
     for (written, keys) in members(given)? {
-        // Without a negation, `ForAnyValue` is what the plain operator does. The stores negate sets differently.
+        // Accepts set qualifiers only without a negation, because the two stores negate sets differently. `ForAnyValue`
+        // then equals the plain operator.
         let unqualified = |qualifier: &str| written.strip_prefix(qualifier).filter(|rest| !rest.contains("Not"));
         let for_all = unqualified("ForAllValues:String").is_some();
         let operator = match unqualified("ForAnyValue:") {
@@ -139,9 +148,10 @@ pub(super) fn translate(
                 .into_iter()
                 .map(|value| translate_variables(&value, subject));
             let mut values = values.collect::<Result<Vec<_>, _>>()?;
-            // Imports compare translations, and the order of values means nothing.
+            // Sorts the values, whose order means nothing, because imports compare translations.
             values.sort_unstable();
-            // In MinIO, a request without a version has the empty id.
+            // Turns a comparison of `s3:versionid` with the empty string into `Null`, because in MinIO a request
+            // without a version has the empty id.
             let (operator, values) = match operator {
                 "StringEquals" | "StringNotEquals" if key.eq_ignore_ascii_case(VERSION_ID) && values == [""] => {
                     ("Null", vec![(operator == "StringEquals").to_string()])
@@ -210,7 +220,7 @@ fn members(value: &Value) -> Result<impl Iterator<Item = (&String, &Value)>, Str
     Ok(value.as_object().into_iter().flatten())
 }
 
-/// The entries of an element that holds one value or a list.
+/// The entries of a policy element that holds either one value or a list.
 pub(super) fn entries(element: &Value) -> &[Value] {
     match element {
         Value::Null => &[],

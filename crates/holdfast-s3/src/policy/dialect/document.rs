@@ -10,22 +10,23 @@ use crate::limits::POLICY_BYTES_MAX;
 const POLICY_ELEMENTS: &str = "Version ID Statement";
 const STATEMENT_ELEMENTS: &str = "Sid Effect Action NotAction Resource NotResource Condition";
 
-/// What a policy says about managing the cluster. Of several, the greatest counts.
+/// What a policy says about managing the cluster. If several apply, the greatest variant wins.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AdminRights {
     #[default]
     None,
-    /// It allows `admin:*` without a condition.
+    /// The policy allows `admin:*` without a condition.
     All,
-    /// It denies an admin action, with or without a condition. Operators cannot be limited, so this takes all away.
+    /// The policy denies an admin action, with or without a condition. An operator's rights cannot be limited, so this
+    /// removes all of them.
     Denied,
 }
 
-/// A policy with the usual spelling of its elements.
+/// A MinIO policy whose element names have been normalised to their usual letter case.
 #[derive(Default)]
 pub(super) struct Document {
     pub statements: Vec<Value>,
-    /// The names of elements that MinIO passes over, such as `Principal`.
+    /// The names of the policy's elements that MinIO ignores, such as `Principal`.
     pub ignored: Vec<String>,
 }
 
@@ -50,7 +51,8 @@ impl Document {
         Ok(document)
     }
 
-    /// MinIO reads the names of elements in any case, so a `condition` must not be passed over.
+    /// Normalises the element names of a JSON object. MinIO reads them in any letter case, so a `condition` must not be
+    /// ignored.
     fn elements(&mut self, object: &Value, what: &str, known: &str) -> Result<Value, String> {
         let mut elements = Map::new();
         for (name, value) in object
@@ -62,7 +64,8 @@ impl Document {
                 Some(usual) if elements.contains_key(usual) => return Err(format!("{what} has {usual} twice")),
                 Some(usual) => drop(elements.insert(usual.to_owned(), value.clone())),
                 None if name.is_ascii() => self.ignored.push(name.clone()),
-                // Go also takes some other letters for those of ASCII.
+                // Refuses an unknown name that is not ASCII, because MinIO's Go parser treats some other letters as
+                // their ASCII counterparts.
                 None => return Err(format!("the element {name} does not belong here")),
             }
         }
@@ -89,7 +92,8 @@ pub(super) fn check_statement(json: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// MinIO ignores the resources of admin actions.
+/// The rights to manage the cluster that one statement grants or denies. Its resources do not count, because MinIO
+/// ignores them for admin actions.
 pub(super) fn admin_rights(statement: &Value) -> AdminRights {
     let (listed, excepted) = (texts(&statement["Action"]), texts(&statement["NotAction"]));
     if statement["Effect"] == "Allow" {

@@ -1,4 +1,5 @@
-//! Joins the translated statements of MinIO's policies for users and service accounts, and names what differs here.
+//! Joins the translated statements of MinIO's policies for users and service accounts, and reports where Holdfast
+//! behaves differently.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +21,13 @@ pub(super) const ADDRESS_NOTE: &str = "condition on aws:SourceIp sees the addres
 #[derive(Default)]
 pub(super) struct JoinedPolicy {
     statements: Vec<Statement>,
-    /// The denials of STS's actions, in AWS's dialect.
+    /// The statements that deny actions of STS, in AWS's dialect.
     pub sts_denials: Vec<Value>,
 }
 
 impl JoinedPolicy {
-    /// Adds a statement as MinIO has it. An error names what cannot be expressed, and nothing is added then.
+    /// Translates a statement in MinIO's dialect, and adds it. An error names what cannot be expressed, and nothing is
+    /// added then.
     pub fn add(&mut self, json: &Value, subject: Subject<'_>) -> Result<(), String> {
         check_statement(json)?;
         let translated = SourceStatement { json, subject }.translate()?;
@@ -34,7 +36,8 @@ impl JoinedPolicy {
         Ok(())
     }
 
-    /// Statements that differ only in their resources become one, because the length of a policy is limited.
+    /// Adds a statement, merging it into one that differs only in its resources, because the length of a policy is
+    /// limited.
     fn merge(&mut self, new: Statement) {
         let is_alike = |old: &&mut Statement| {
             (old.denies, &old.actions, &old.conditions) == (new.denies, &new.actions, &new.conditions)
@@ -55,16 +58,16 @@ impl JoinedPolicy {
         self.statements.iter().map(Statement::to_json)
     }
 
-    /// The text of a policy that counts together with others.
+    /// The JSON text as a named policy, which is evaluated together with a client's other policies.
     pub fn named_text(&self) -> String {
         if self.statements.is_empty() {
-            // The grammar demands a statement, and this one matches no request.
+            // Writes a statement that matches no request, because a policy must have at least one statement.
             return policy_text([json!({ "Effect": "Allow", "NotAction": "s3:*", "NotResource": "*" })]);
         }
         policy_text(self.statements())
     }
 
-    /// The text of a key's policy, which alone must refuse all that MinIO refuses.
+    /// The JSON text as an access key's policy, which alone must refuse all that MinIO refuses.
     pub fn key_text(mut self) -> String {
         if self.statements.iter().all(|statement| statement.denies) {
             return policy_text(
@@ -73,7 +76,8 @@ impl JoinedPolicy {
                     .chain(self.sts_denials),
             );
         }
-        // A key without a user has no name, and would pass the statement.
+        // Denies everything to an access key without a user, which has no `aws:username` and so would evade a
+        // restriction by that name.
         if (self.statements.iter()).any(|statement| statement.restricts_by("aws:username")) {
             let mut nameless = Statement::everywhere(true, "*");
             nameless
@@ -81,7 +85,8 @@ impl JoinedPolicy {
                 .insert("Null".to_owned(), json!({ "aws:username": "true" }));
             self.statements.push(nameless);
         }
-        // Without this, Holdfast would list all buckets that the policy names.
+        // Denies `ListAllMyBuckets` where MinIO would show no bucket, because Holdfast would otherwise list all buckets
+        // that the policy names.
         if !self.lists_buckets() {
             self.statements.push(Statement::everywhere(true, "ListAllMyBuckets"));
         }
@@ -89,8 +94,9 @@ impl JoinedPolicy {
     }
 }
 
-/// What a statement denies of STS. MinIO has no roles that resources could name. A condition that cannot be translated
-/// stays as it is, so that a stored policy still loads and the review of AWS's dialect reports it.
+/// Translates the part of a statement that denies actions of STS. Its resource becomes `*`, because MinIO has no roles
+/// that resources could name. A condition that cannot be translated stays unchanged, so that a stored policy still
+/// loads and the review of AWS's dialect reports it.
 pub(super) fn sts_denial(json: &Value, subject: Subject<'_>) -> Option<Value> {
     let is_in = |element: &str, action: &str| texts(&json[element]).iter().any(|entry| matches(entry, action));
     let covers_unlisted = texts(&json["Action"]).is_empty() && applies_without_bucket(json);
@@ -108,7 +114,8 @@ pub(super) fn sts_denial(json: &Value, subject: Subject<'_>) -> Option<Value> {
     Some(json!({ "Effect": "Deny", "Action": actions, "Resource": "*", "Condition": conditions }))
 }
 
-/// MinIO ignores the resources only if `Action` names STS. With `NotAction`, it matches them against `/`.
+/// Whether a statement's resources match a request without a bucket, such as one to STS. MinIO ignores the resources
+/// only if `Action` names STS. With `NotAction`, it matches them against `/`.
 fn applies_without_bucket(json: &Value) -> bool {
     let fits = |arn: &String| matches(arn.strip_prefix(ARN_PREFIX).unwrap_or(arn), "/");
     let listed = texts(&json["Resource"]);
@@ -180,8 +187,9 @@ pub(super) fn differences(label: &str, statements: &[Value]) -> BTreeSet<String>
     notes
 }
 
-/// MinIO lets every writer tag a new object. The action for that here also changes the tags of existing objects, so
-/// adding it would let rights grow.
+/// Whether the statements allow puts or copies in MinIO that Holdfast refuses for tagged objects. MinIO lets every
+/// writer tag a new object. Holdfast's action for that also changes the tags of existing objects, so adding it would
+/// let rights grow.
 fn writes_without_tags(statements: &[SourceStatement<'_>]) -> bool {
     let has = |denies: bool, action: &str| {
         statements

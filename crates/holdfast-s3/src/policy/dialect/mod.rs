@@ -2,8 +2,8 @@
 //!
 //! The two look alike, but MinIO matches resources and actions differently. `docs/operate/minio-keys.md` lists how.
 //!
-//! **Invariant**: a translation allows no request that MinIO 2025-01-20 refuses, apart from what that page names.
-//! What cannot be expressed is refused. Only imports, which must go on, narrow a policy instead.
+//! **Invariant**: a translation allows no request that MinIO 2025-01-20 refuses, apart from what that page names. What
+//! cannot be expressed is refused. Only imports, which must not stop, narrow a policy instead.
 
 mod actions;
 mod bucket;
@@ -34,7 +34,7 @@ pub use bucket::{NarrowedBucketPolicy, narrow_bucket_policy};
 pub use document::AdminRights;
 pub use narrowing::{NarrowedPolicy, boundary_without, narrow_policy};
 
-/// By whose rules the text of a policy is read.
+/// Whether the text of a policy is interpreted by AWS's rules or by MinIO's.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Dialect {
@@ -56,27 +56,28 @@ impl Dialect {
     }
 }
 
-/// What a named policy means.
+/// A named policy, parsed and translated into AWS's dialect.
 #[derive(Debug)]
 pub struct Translation {
-    /// The dialect of the source.
+    /// The dialect in which the policy was written.
     pub dialect: Dialect,
-    /// In AWS's dialect, for [`PolicyHolder::AccessKey`].
+    /// The policy's JSON text in AWS's dialect, for [`PolicyHolder::AccessKey`].
     pub text: String,
     pub policy: AccessPolicy,
     pub admin: AdminRights,
-    /// Whether it lets its users ask for the list of buckets. In AWS's dialect every policy does.
+    /// Whether the policy lets its users ask for the list of buckets. In AWS's dialect every policy does.
     pub lists_buckets: bool,
-    /// Where it does not do what it seems to say, in sentences for people.
+    /// Warnings for people about where the policy does not do what it seems to say.
     pub notes: Vec<String>,
 }
 
-/// Reads a named policy. It is refused with `MalformedPolicy` if it cannot do here what it says.
+/// Parses and translates a new named policy. It is refused with `MalformedPolicy` if Holdfast cannot do what it says.
 pub fn translate(text: &str, dialect: Dialect) -> S3Result<Translation> {
     translate_with(text, dialect, AccessPolicy::parse)
 }
 
-/// Reads a named policy that was accepted before, so that a later release's stricter review locks out no user.
+/// Parses and translates a named policy that was accepted before. It tolerates flaws, so that a later release's
+/// stricter review locks out no user.
 pub fn translate_stored(text: &str, dialect: Dialect) -> S3Result<Translation> {
     translate_with(text, dialect, AccessPolicy::stored)
 }
@@ -105,7 +106,7 @@ fn translate_with(text: &str, dialect: Dialect, parse: Parser) -> S3Result<Trans
     }
     let text = joined.named_text();
     let mut policy = parse_translated(&text, parse)?;
-    // They are parsed apart, so that they cannot make the translation of a stored policy too long.
+    // Parses the denials of STS separately, so that they cannot make the translation of a stored policy too long.
     if let Some(denials) = parsed_sts_denials(&joined.sts_denials) {
         policy.identity_denials = denials.identity_denials;
         notes.extend(
@@ -132,7 +133,7 @@ fn parsed_sts_denials(denials: &[Value]) -> Option<AccessPolicy> {
     AccessPolicy::stored(&policy_text(denials.iter().cloned()), PolicyHolder::AccessKey).ok()
 }
 
-/// The statements in AWS's dialect that deny in buckets what this policy denies in MinIO's. A statement that has no
+/// Translates the `Deny` statements about buckets of a MinIO policy into AWS's dialect. A statement that has no
 /// translation is left out, so the result must be added to the policy, and cannot replace it.
 pub(crate) fn translate_denials(text: &str) -> Vec<Value> {
     let mut joined = JoinedPolicy::default();
@@ -152,12 +153,12 @@ pub fn tests_versions_or_locks(text: &str) -> bool {
     keys.any(|(key, _)| VERSION_AND_LOCK_KEYS.iter().any(|it| it.eq_ignore_ascii_case(key)))
 }
 
-/// The policy of a key in AWS's dialect, from that of a service account in MinIO's.
+/// Translates the policy of a MinIO service account into an access key's policy in AWS's dialect.
 pub fn translate_for_key(text: &str) -> S3Result<String> {
     joined_for_key(&[text], Subject::AnyUser)
 }
 
-/// The policy of a key without a user, from all policies that apply to the user `name` in MinIO.
+/// Joins all policies that apply to the MinIO user `name` into the policy of an access key without a user.
 pub fn translate_for_name(texts: &[&str], name: &str) -> S3Result<String> {
     joined_for_key(texts, Subject::User(name))
 }

@@ -18,13 +18,14 @@ use crate::policy::{AccessPolicy, PolicyHolder};
 #[derive(Debug)]
 pub struct NarrowedPolicy {
     pub text: String,
-    /// What is dropped, or acts otherwise than in MinIO.
+    /// Notes on what was dropped from the policy, or behaves differently than in MinIO.
     pub notes: Vec<String>,
-    /// Why nobody should use it before an operator has reviewed it.
+    /// Why nobody should use the policy before an operator has reviewed it, if there is such a reason.
     pub flaw: Option<String>,
 }
 
-/// `label` is the policy's name in the notes. With `awaits_upgrade`, the result uses only what release 0.3.0 can parse.
+/// Narrows a MinIO policy until Holdfast can express it. `label` is the policy's name in the notes. With
+/// `awaits_upgrade`, the result uses only what release 0.3.0 can parse.
 pub fn narrow_policy(label: &str, policy: &Value, awaits_upgrade: bool) -> NarrowedPolicy {
     let check = |statement: &Value| check_statement(statement, awaits_upgrade);
     let refused = |why: &str| NarrowedPolicy {
@@ -38,7 +39,8 @@ pub fn narrow_policy(label: &str, policy: &Value, awaits_upgrade: bool) -> Narro
     };
     let (mut kept, mut notes, mut flaw) = (Vec::new(), Vec::new(), None);
     for mut statement in statements {
-        // A newer MinIO has more actions, and no request here matches them.
+        // Drops unknown actions without wildcards instead of the whole statement: a newer MinIO has more actions, and
+        // no request to Holdfast matches them.
         let (known, unknown): (Vec<_>, Vec<_>) = texts(&statement["Action"]).into_iter().partition(|it| is_known(it));
         if !unknown.is_empty() && unknown.iter().all(|entry| !entry.contains(['*', '?'])) {
             notes.push(format!(
@@ -88,7 +90,7 @@ fn check_statement(statement: &Value, awaits_upgrade: bool) -> Result<(), String
     Ok(())
 }
 
-/// A `Deny` that covers at least what this one does. It loses its conditions, then its resources, then its actions.
+/// Widens a `Deny` until it can be expressed, by giving up its conditions, then its resources, then its actions.
 fn widened(mut deny: Value, is_expressible: &dyn Fn(&Value) -> bool) -> Value {
     for given_up in ["Condition", "NotResource"] {
         if let Some(elements) = deny.as_object_mut() {
@@ -106,7 +108,8 @@ fn deny_all() -> Value {
     json!({ "Effect": "Deny", "Action": ["*"], "Resource": ["arn:aws:s3:::*"] })
 }
 
-/// A boundary in AWS's dialect that also denies everything in these buckets. `None` begins with all rights.
+/// Extends a permissions boundary in AWS's dialect so that it denies everything in `buckets`. A `boundary` of `None`
+/// stands for all rights.
 pub fn boundary_without(boundary: Option<&str>, buckets: &[&str]) -> S3Result<String> {
     let mut statements = match boundary {
         Some(text) => entries(&serde_json::from_str::<Value>(text).unwrap_or_default()["Statement"]).to_vec(),

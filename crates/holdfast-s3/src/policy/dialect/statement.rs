@@ -14,15 +14,15 @@ use crate::policy::{AccessPolicy, PolicyHolder};
 
 pub(super) const ARN_PREFIX: &str = "arn:aws:s3:::";
 
-/// A statement in Holdfast's terms, without a principal.
+/// A policy statement that has been translated into Holdfast's terms, without a principal.
 #[derive(Clone, PartialEq)]
 pub(super) struct Statement {
     pub denies: bool,
-    /// Without `s3:`.
+    /// The statement's actions, without the prefix `s3:`.
     pub actions: Vec<&'static str>,
-    /// Without the prefix of the ARN.
+    /// The statement's resource patterns, without the prefix `arn:aws:s3:::`.
     pub resources: BTreeSet<String>,
-    /// The resources are those of `NotResource`.
+    /// Whether `resources` are those of `NotResource` instead of `Resource`.
     pub excepts: bool,
     pub conditions: Map<String, Value>,
 }
@@ -42,7 +42,7 @@ impl Statement {
         self.conditions.values().any(|keys| !keys["aws:SourceIp"].is_null())
     }
 
-    /// Whether a client could gain rights because this condition key or variable has no value.
+    /// Whether a client could gain rights from this statement if the condition key or variable `key` has no value.
     pub fn restricts_by(&self, key: &str) -> bool {
         let is_negative = self.denies || self.excepts || self.conditions.keys().any(|name| name.contains("Not"));
         is_negative && self.to_json().to_string().contains(key)
@@ -64,7 +64,7 @@ pub(super) fn policy_text(statements: impl IntoIterator<Item = Value>) -> String
     json!({ "Version": "2012-10-17", "Statement": Value::from_iter(statements) }).to_string()
 }
 
-/// A statement as MinIO has it.
+/// An untranslated statement in MinIO's dialect.
 pub(super) struct SourceStatement<'a> {
     pub json: &'a Value,
     pub subject: Subject<'a>,
@@ -75,7 +75,8 @@ impl SourceStatement<'_> {
         self.json["Effect"] != "Allow"
     }
 
-    /// An error names what cannot be expressed.
+    /// Translates the statement into those that cover the same requests in Holdfast. An error names what cannot be
+    /// expressed.
     pub fn translate(&self) -> Result<Vec<Statement>, String> {
         let (on_objects, on_buckets) = (self.covered(actions::on_objects()), self.covered(actions::on_buckets()));
         if on_objects.is_empty() && on_buckets.is_empty() {
@@ -90,7 +91,8 @@ impl SourceStatement<'_> {
             .iter()
             .any(|entry| entry == "s3:*" || entry == "*");
         let statements: Vec<_> = match (objects, buckets) {
-            // The usual statement that allows or denies everything in some buckets stays readable.
+            // Keeps the usual statement that allows or denies everything in some buckets as one `s3:*` statement, so
+            // that it stays readable.
             (Some(mut all), Some(buckets))
                 if is_all
                     && !excepts
@@ -105,7 +107,8 @@ impl SourceStatement<'_> {
             (objects, buckets) => objects.into_iter().chain(buckets).collect(),
         };
         for statement in &statements {
-            // MinIO takes the first of several groups, and Holdfast none.
+            // Refuses a restriction by `${jwt:groups}`, because with several groups MinIO substitutes the first, and
+            // Holdfast none.
             if statement.restricts_by("${jwt:groups}") {
                 return Err("the variable ${jwt:groups}".to_owned());
             }
@@ -120,7 +123,7 @@ impl SourceStatement<'_> {
         !matches!(self.subject, Subject::Bucket) && texts(&self.json["Action"]).iter().any(|entry| entry == "*")
     }
 
-    /// Whether the statement covers this action of MinIO's.
+    /// Whether the statement covers the MinIO action `action`.
     pub fn has_action(&self, action: &str) -> bool {
         let (listed, excepted) = (texts(&self.json["Action"]), texts(&self.json["NotAction"]));
         let is_in = |entries: &[String]| entries.iter().any(|entry| covers(entry, action));
@@ -142,10 +145,12 @@ impl SourceStatement<'_> {
         pairs.filter(is_covered).map(|pair| pair.ours).collect()
     }
 
-    /// The resources that can match anything, and whether they are those of `NotResource`.
+    /// The statement's translated resource patterns that can match anything, and whether they are those of
+    /// `NotResource`.
     fn patterns(&self) -> Result<(Vec<String>, bool), String> {
         let (listed, excepted) = (texts(&self.json["Resource"]), texts(&self.json["NotResource"]));
-        // An `Allow` stays within the resources that its author wrote.
+        // The action `*` covers all resources, as in MinIO, except that an `Allow` stays within the resources that its
+        // author wrote.
         if self.has_every_action() && (self.denies() || (listed.is_empty() && excepted.is_empty())) {
             return Ok((vec!["*".to_owned()], false));
         }
@@ -165,7 +170,7 @@ impl SourceStatement<'_> {
         Ok((patterns, excepts))
     }
 
-    /// The patterns that match the names of the buckets that this pattern covers in MinIO.
+    /// The patterns that match the names of the buckets that a resource pattern covers in MinIO.
     fn bucket_patterns(&self, pattern: &str) -> Vec<String> {
         let stem = pattern.trim_end_matches('*');
         let mut found = Vec::new();
@@ -179,7 +184,7 @@ impl SourceStatement<'_> {
         found.into_iter().map(str::to_owned).collect()
     }
 
-    /// `None` if it would apply to no request.
+    /// Builds the translated statement for either objects or buckets. Returns `None` if it would apply to no request.
     fn part(
         &self,
         actions: Vec<&'static str>,
@@ -208,7 +213,8 @@ fn can_match_object(pattern: &str) -> bool {
     pattern.contains('*') || pattern.split_once('/').is_some_and(|(_, key)| !key.is_empty())
 }
 
-/// False for a pattern such as `ann@example.org/*`, which a variable can yield.
+/// Whether a resource pattern can match a valid bucket name. False for a pattern such as `ann@example.org/*`, which a
+/// variable can yield.
 fn can_name_bucket(pattern: &str) -> bool {
     let (start, rest) = pattern.split_at(pattern.find(['/', '*', '?', '$']).unwrap_or(pattern.len()));
     let is_variable = rest.starts_with("${") && !rest.starts_with("${$}");
@@ -219,7 +225,7 @@ fn can_name_bucket(pattern: &str) -> bool {
     }
 }
 
-/// Whether the pattern is `NAME`, `NAME/*`, or the start of names with a `*` behind it.
+/// Whether a resource pattern covers whole buckets: `NAME`, `NAME/*`, or a name prefix followed by `*`.
 fn is_whole_bucket(pattern: &str) -> bool {
     let name = pattern.strip_suffix("/*").unwrap_or(pattern);
     !name.trim_end_matches('*').contains(['/', '*', '?'])
