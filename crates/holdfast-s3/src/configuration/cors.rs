@@ -233,8 +233,8 @@ pub fn normalized_origin(text: &str) -> Option<String> {
     let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
     let (scheme, host) = match text.split_once("://") {
         Some(both) => both,
-        // Accepts two forms without a scheme: a wildcard that stands for the scheme, and `null`, which sandboxed pages
-        // send.
+        // Accepts two kinds of origin without a scheme: a pattern whose wildcard stands for the scheme, and `null`,
+        // which sandboxed pages send.
         None if text.starts_with('*') || text.starts_with("http*") || text == "null" => ("", text.as_str()),
         None => return None,
     };

@@ -8,7 +8,8 @@ use futures_util::{Stream, StreamExt, stream};
 
 use super::frames::VersionFrame;
 
-/// Shorter frames are joined up to this length, because each piece of an HTTP body costs a system call.
+/// The length up to which short frames are joined into one piece of the HTTP body, because each piece costs a system
+/// call.
 const JOINED_BYTES: usize = 64 * 1024;
 
 /// Encodes a stream of frames into bytes. It never holds a frame back while it waits for the next.

@@ -104,7 +104,7 @@ impl Element {
         self.children.extract_if(.., |child| child.name == name).collect()
     }
 
-    /// Removes a child that may occur at most once, and returns its text.
+    /// Removes a child element that may occur at most once, and returns its text.
     pub(crate) fn take_text(&mut self, name: &str) -> S3Result<Option<String>> {
         match &mut self.take_all(name)[..] {
             [] => Ok(None),
