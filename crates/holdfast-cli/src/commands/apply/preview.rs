@@ -36,16 +36,22 @@ pub fn action_word(action: EntryAction) -> &'static str {
 }
 
 pub fn print(all: &[EntryDifference], out: &mut Printer) -> Result<(), Failure> {
+    for (text, value) in results(all, out.is_json()) {
+        out.lines(text, || value)?;
+    }
+    out.flush()
+}
+
+/// The text and the JSON of each listed entry, and then those of the summary.
+pub fn results(all: &[EntryDifference], is_json: bool) -> Vec<(String, Value)> {
     let count = |action: EntryAction| all.iter().filter(|entry| entry.action == action).count();
-    let lists_unchanged = out.is_json() || count(EntryAction::Unchanged) <= UNCHANGED_LISTED_MAX;
+    let lists_unchanged = is_json || count(EntryAction::Unchanged) <= UNCHANGED_LISTED_MAX;
+    let mut results = Vec::new();
     for entry in all {
         let has_remarks = !entry.not_in_file.is_empty() || !entry.unnamed_owners.is_empty();
         if entry.action != EntryAction::Unchanged || lists_unchanged || has_remarks {
-            let lines: Vec<String> = lines(entry)
-                .iter()
-                .map(|line| escape_control(line).into_owned())
-                .collect();
-            out.lines(lines.join("\n"), || entry_json(entry))?;
+            let lines = Vec::from_iter(lines(entry).iter().map(|line| escape_control(line).into_owned()));
+            results.push((lines.join("\n"), entry_json(entry)));
         }
     }
     let counted = ACTIONS.iter().filter(|(action, ..)| count(*action) > 0);
@@ -57,8 +63,8 @@ pub fn print(all: &[EntryDifference], out: &mut Printer) -> Result<(), Failure> 
         summary = format!("Nothing to do: {summary}");
     }
     let counts = Value::from_iter(ACTIONS.map(|(action, word, _)| (word, count(action))));
-    out.lines(format!("\n{summary}."), || json!({ "summary": counts }))?;
-    out.flush()
+    results.push((format!("\n{summary}."), json!({ "summary": counts })));
+    results
 }
 
 fn entry_json(entry: &EntryDifference) -> Value {

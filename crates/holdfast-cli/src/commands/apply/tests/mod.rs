@@ -15,6 +15,7 @@ use super::state::{Entry, LiveState, Section, Sections};
 use super::steps::{ChangeStep, phases};
 use super::{cautions, checks, declared, export, identities};
 
+mod golden;
 mod users;
 
 const EXAMPLE: &str = include_str!("../../../../../../deploy/declared.toml");
