@@ -28,7 +28,7 @@ impl<T: Serialize> IntoResponse for SortedJson<T> {
     }
 }
 
-/// Converts a version vector.
+/// Converts a version vector into its JSON entries.
 pub(crate) fn clock(context: &Context) -> Vec<ClockEntry> {
     context
         .lives()

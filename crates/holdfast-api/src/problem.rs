@@ -24,11 +24,11 @@ use crate::json::SortedJson;
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) error: &'static str,
-    /// It travels in a header, because the released type of the JSON cannot grow.
+    /// The error's finer reason. It is sent in a header, because the released JSON type can get no new field.
     pub(crate) reason: Option<ErrorReason>,
     pub(crate) message: String,
     pub(crate) what_to_do: &'static str,
-    /// `None` if it is unknown whether state changed.
+    /// Whether the failed request has changed state, or `None` if that is unknown.
     pub(crate) state_changed: Option<bool>,
     pub(crate) down: Vec<String>,
 }
@@ -53,7 +53,7 @@ const SEND_AGAIN: &str = "send it again; nothing was stored";
 const SEE_NODES: &str = "see `holdfast cluster status` or the console's Overview, and try again";
 
 impl Problem {
-    /// A failure that changed nothing.
+    /// Creates the error of a request that changed nothing.
     pub(crate) fn new(
         status: StatusCode,
         error: &'static str,
@@ -71,7 +71,7 @@ impl Problem {
         }
     }
 
-    /// Marks it as a write that may have changed something.
+    /// Marks the error as that of a write that may have changed something.
     pub(crate) fn with_unknown_state(mut self) -> Self {
         self.state_changed = None;
         self
@@ -144,7 +144,7 @@ impl Problem {
     }
 
     pub(crate) fn write_failed(error: &WriteError) -> Self {
-        // A failed condition is final, whatever the outcome of earlier attempts was (rule C8).
+        // A failed condition is never reported as unknown: it is final, whatever earlier attempts did (rule C8).
         let is_unknown = error.state == StateChange::Unknown && !matches!(error.fault, WriteFault::Unmet(_));
         let mut problem = Self::of_write_fault(&error.fault);
         if let WriteFault::Unavailable { down, .. }
@@ -271,7 +271,7 @@ impl Problem {
     pub(crate) fn read_failed(fault: &ReadFault) -> Self {
         match fault {
             ReadFault::Unavailable { needed, reached, down } => {
-                // The read of a chunk has no quorum, so its numbers would say nothing.
+                // The read of a chunk needs one answer and no quorum, so its message leaves out the numbers.
                 let message = match needed {
                     1 => "the nodes that hold the data cannot be reached".to_owned(),
                     _ => format!("too few replicas can be reached: {reached} of {needed} needed"),
@@ -295,7 +295,7 @@ impl Problem {
                 "every copy that can be reached is damaged",
                 SEE_NODES,
             ),
-            // The error code stays `damaged`, because clients know this failure by that code.
+            // Lost data keep the error code `damaged`, because clients know this failure by that code.
             ReadFault::Lost => Self::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "damaged",
@@ -506,7 +506,7 @@ impl From<WriteError> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (status, code, reason) = (self.status, ProblemCode(self.error), self.reason);
-        // This code has no access to the statistics of garbage collection, so the service adds them to the message later.
+        // A disk-full error travels with the response, so that the service can add garbage collection's statistics.
         let disk_full = (self.error == DISK_FULL).then(|| self.clone());
         let mut response = (status, SortedJson(self.into_json())).into_response();
         response.extensions_mut().insert(code);
@@ -517,7 +517,7 @@ impl IntoResponse for Problem {
             let name = http::HeaderValue::from_static(reason.name());
             response.headers_mut().insert(REASON_HEADER, name);
         }
-        // A retry can help: load goes down, and disk space may be freed.
+        // Sends `Retry-After` for 503 and 507, because load goes down, and disk space may be freed.
         if matches!(
             status,
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE

@@ -78,7 +78,7 @@ async fn lifecycle_of(backend: &Backend, bucket: &Bucket) -> ApiResult<Value> {
     Ok(rules.unwrap_or_default())
 }
 
-/// The whole request is authorized and validated before the first change is made.
+/// Changes a bucket's versioning settings, after the whole request is authorized and validated.
 pub(crate) async fn change_settings(
     backend: &Backend,
     caller: &Caller,
@@ -233,8 +233,7 @@ impl LockTarget<'_> {
         Ok(ObjectRef::of(&opened).lock().await?)
     }
 
-    /// Returns the lock after the change. The part that the request did not set is included only if the client may read
-    /// it.
+    /// Changes a version's lock and returns it. The part that was not set is included only if the client may read it.
     pub(crate) async fn change(self, asked: LockRequest) -> ApiResult<(VersionName, Lock)> {
         let action = match (asked.retention, asked.removes_retention, asked.legal_hold) {
             (Some(_), false, None) | (None, true, None) => "PutObjectRetention",

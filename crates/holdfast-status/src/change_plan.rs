@@ -21,10 +21,10 @@ use crate::layout_change::{
 };
 use crate::watch::WatchState;
 
-/// A preview goes on without the sizes of the buckets that are not counted by then.
+/// Timeout for counting buckets. A preview continues without the sizes of those that are not counted in time.
 const COUNTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// The change that a request asks for, and what it would do. It changes nothing.
+/// Resolves a request into a layout change, and previews its effects without changing anything.
 pub async fn plan_change(
     backend: &Backend,
     node: &dyn NodeControl,
@@ -48,7 +48,7 @@ pub async fn plan_change(
         .map_err(|refusal| refused(backend, &refusal, &change, &before, &buckets))?;
     let mut bucket_bytes = coded_bytes(backend, &before).await;
     for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
-        // A bucket that cannot be counted must not prevent the change that mends it.
+        // Errors are ignored, because a bucket that cannot be counted must not prevent the change that repairs it.
         let count = backend.count_objects(bucket).await;
         bucket_bytes.extend(count.map(|count| (bucket.settings.id, count.bytes)));
     }
@@ -84,14 +84,14 @@ pub async fn plan_change(
     let converting = Vec::from_iter(converting.filter_map(|(_, row)| registry.bucket_by_id(row.id).cloned()));
     let counts = count_buckets(backend, &converting, COUNTS_WITHIN).await;
     planned.add_conversion(&mut preview, request, &counts.counted.into_iter().collect());
-    // A conversion that has filled a disk must be able to turn back.
+    // Cancelling a conversion skips the check for room, so that one that has filled a disk can be undone.
     if !request.ignore_space && !change.edits.contains(&LayoutEdit::CancelConversion) {
         require_room(&preview)?;
     }
     Ok((change, preview))
 }
 
-/// Explains a refusal, and beyond the budget adds what is at risk.
+/// Explains why a layout change is refused, and adds what is at risk if it exceeds the failure budget.
 fn refused(
     backend: &Backend,
     refusal: &LayoutRefusal,
@@ -111,7 +111,7 @@ fn refused(
     explained
 }
 
-/// The sizes of the buckets whose bytes are mostly fragments. One that is not counted in time is taken for copies.
+/// Returns the sizes of the buckets whose bytes are mostly fragments. One that is not counted in time counts as copies.
 async fn coded_bytes(backend: &Backend, layout: &Layout) -> BTreeMap<BucketId, u64> {
     const COUNTED_WITHIN: Duration = Duration::from_secs(3);
     let registry = backend.cached_registry();

@@ -1,13 +1,13 @@
-//! Takes a value from the disk for a report or a metric, on a thread that may block.
+//! Reads a value from the disk for a report or a metric, on a thread that may block.
 //!
-//! **Invariant**: at most one reading of each value is under way. So a disk that hangs costs one thread,
-//! however often clients ask, and the status that must show the fault is still answered.
+//! **Invariant**: at most one reading of each value is under way. So a disk that hangs costs one thread, however often
+//! clients ask, and the status that must show the fault is still answered.
 
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-/// How long a report or a scrape waits for a reading. Prometheus gives a scrape 10 s by default.
+/// How long a report or a scrape waits for a value from the disk. Prometheus gives a scrape 10 s by default.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(2);
 
 pub(crate) struct DiskReading<T>(watch::Sender<ReadingState<T>>);
@@ -52,7 +52,7 @@ impl<T: Clone + Send + Sync + 'static> DiskReading<T> {
         });
         if is_first {
             let (state, reading) = (self.0.clone(), tokio::task::spawn_blocking(read));
-            // A task of its own stores the value, because the caller may be gone by then.
+            // A separate task stores the value, because the caller may be gone when the reading ends.
             tokio::spawn(async move {
                 let latest = reading.await.ok().map(|value| (Instant::now(), value));
                 state.send_replace(ReadingState {

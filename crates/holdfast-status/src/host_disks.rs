@@ -15,11 +15,11 @@ pub struct HostDisks {
     /// This member's directory. `None` on a gateway.
     pub own_path: Option<PathBuf>,
     pub own_drive: Option<Drive>,
-    /// The kernel's names of all that this member's directory lies on. Members with a common one fail together.
+    /// The kernel's names of all devices under this member's directory. Members with a common one fail together.
     pub own_devices: Vec<String>,
     /// Whether the operator has allowed members to share a drive.
     pub may_share_drive: bool,
-    /// Whether the operator has chosen the capacity. Otherwise it is the size of the disk on the first day.
+    /// Whether the operator has set the member's capacity, which by default is the size of the disk on the first day.
     pub has_set_capacity: bool,
     /// The directories that no worker serves, in the order of `--data`. `None` without a launcher.
     pub idle: Option<watch::Receiver<Vec<IdleDisk>>>,
@@ -32,14 +32,14 @@ pub struct IdleDisk {
     pub path: String,
     /// The id of the member that last served from this path, if it is known.
     pub member: Option<u64>,
-    /// The drive of that member, which may no longer be mounted.
+    /// The drive of the member that last served from this path. It may no longer be mounted.
     pub drive: Option<Drive>,
     pub cause: IdleCause,
-    /// Whether that member's directory could still be read at the last attempt, so that it serves reads (rule R6).
+    /// Whether the directory could still be read at the last attempt, so that it serves reads (rule R6).
     pub is_readable: bool,
-    /// The error, without advice. May be empty.
+    /// The error that made the directory idle, without advice. May be empty.
     pub error: String,
-    /// What to do about a refusal. For the other causes, the status has its own advice.
+    /// What to do about a refused directory. For the other causes, the status has its own advice.
     pub advice: String,
     /// Since when the directory is idle, in Unix milliseconds. A retry that fails does not change it.
     pub since_ms: u64,
@@ -57,11 +57,11 @@ pub enum IdleCause {
     NotMounted,
     /// The directory must not be used, for example because it belongs to another cluster (rule K1).
     Refused,
-    /// Its member failed three times in an hour, so only an empty disk is started there (rule K3).
+    /// The directory's member failed three times in an hour, so only an empty disk is started there (rule K3).
     Retired,
-    /// It holds a member that was removed from the cluster.
+    /// The directory holds a member that was removed from the cluster.
     Removed,
-    /// It is empty, and the cluster has not admitted it yet.
+    /// The directory is empty, and the cluster has not admitted it yet.
     Waiting,
     /// The disk returned an error, or the worker ended uncleanly. Also stands for a cause of a later release.
     #[default]
@@ -70,12 +70,12 @@ pub enum IdleCause {
 }
 
 impl IdleCause {
-    /// Whether the disk itself is at fault. No maintenance explains that.
+    /// Whether the disk itself is at fault, which planned maintenance cannot explain.
     pub(crate) const fn is_fault(self) -> bool {
         matches!(self, Self::Failed | Self::Hung | Self::Retired)
     }
 
-    /// The name in REST and in the metrics. Alerts depend on it, so it must not change.
+    /// The cause's name in REST and in the metrics. Alerts depend on it, so it must not change.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -23,7 +23,7 @@ use super::layout_change::{NamedBucket, largest_n};
 use super::wording::{bytes_text, copies_text, counted};
 use crate::layout_change::shares::{BucketBytes, MemberShares, StorageForm, add_shares, coded_bytes_min};
 
-/// A week of history says nothing about a longer time.
+/// The longest forecast of how long the room lasts. A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;
 /// A storage form with a smaller share of the bytes is included in the estimate, but not named in the text.
 const NAMED_WEIGHT_MIN: f64 = 0.02;
@@ -32,13 +32,13 @@ const NAMED_WEIGHT_MIN: f64 = 0.02;
 #[derive(Clone, Copy, Debug)]
 struct MemberDisk {
     id: NodeId,
-    /// The bytes that it stores for each byte of new objects.
+    /// The bytes that the member stores for each byte of new objects.
     share: f64,
-    /// Free bytes beyond the reserve.
+    /// The member's free bytes beyond the reserve.
     usable_bytes: u64,
-    /// What the rest of a conversion adds to its store.
+    /// The bytes that the rest of a conversion adds to the member's store.
     growth_bytes: f64,
-    /// Equal for members on one file system. `None`: unknown, so the member is taken to have its own.
+    /// An id that is equal for members on one file system. With `None`, the member is assumed to have its own.
     file_system: Option<u32>,
 }
 
@@ -46,7 +46,7 @@ struct MemberDisk {
 pub(crate) struct RoomEstimate {
     pub(crate) bytes: u64,
     pub(crate) copies: usize,
-    /// The forms in which `bytes` would be stored.
+    /// The storage forms (copies or codes) that the estimate in `bytes` assumes.
     pub(crate) assumed: Vec<StorageForm>,
     /// The bytes that fit if all new objects have one form. Empty unless a bucket is coded.
     pub(crate) by_form: BTreeMap<StorageForm, u64>,
@@ -56,7 +56,7 @@ pub(crate) struct RoomEstimate {
     pub(crate) unknown: Vec<NodeId>,
 }
 
-/// `counts` are the sizes of the buckets, as far as the caller knows them. `None` if no member's disk is known.
+/// Estimates how many more bytes fit, from the known sizes of buckets in `counts`. `None` if no disk is known.
 pub(crate) fn estimate_room(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
@@ -125,7 +125,7 @@ pub(crate) fn estimate_room(
     })
 }
 
-/// The forms of the clients' buckets, or that of the first bucket that they would create.
+/// The storage forms of the clients' buckets, or that of the first bucket that they would create.
 fn target_forms(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeSet<StorageForm> {
     let of_clients = buckets.iter().filter(|(name, _)| !is_hidden(name));
     let mut forms = BTreeSet::from_iter(of_clients.map(|(_, row)| StorageForm::target(layout, row.copies())));
@@ -135,7 +135,7 @@ fn target_forms(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeSet<Storag
     forms
 }
 
-/// The part of new bytes that gets each form: as much as of the stored bytes. Without those, the costliest form gets all.
+/// Weighs the storage forms for new bytes as in the stored bytes. Without any, the costliest form gets all.
 fn expected_forms(
     layout: &Layout,
     forms: &BTreeSet<StorageForm>,
@@ -226,7 +226,7 @@ fn first_to_fill(disks: &[MemberDisk]) -> Option<(u64, Vec<NodeId>)> {
         let usable_bytes = sharing.iter().map(|disk| disk.usable_bytes).min().unwrap_or(0);
         let share: f64 = sharing.iter().map(|disk| disk.share).sum();
         let growth_bytes: f64 = sharing.iter().map(|disk| disk.growth_bytes).sum();
-        // A full disk holds a conversion up, so nothing will be freed there.
+        // A full disk blocks a conversion, so the conversion frees nothing there.
         let free_bytes = if usable_bytes == 0 {
             0.0
         } else {
@@ -240,7 +240,7 @@ fn first_to_fill(disks: &[MemberDisk]) -> Option<(u64, Vec<NodeId>)> {
     rooms.min()
 }
 
-/// How long `room_bytes` last. `growth` is `None` if the history is too short.
+/// Forecasts how long `room_bytes` last. `growth` is `None` if the history is too short.
 pub(crate) fn forecast(room_bytes: Option<u64>, growth: Option<StoredGrowth>) -> RoomForecast {
     let growing = growth.filter(|growth| growth.bytes_per_day >= 1.0);
     let days_left = room_bytes

@@ -55,10 +55,10 @@ fn with_separators(count: u64) -> String {
     text
 }
 
-/// Number of names to list. The rest is only counted.
+/// Most names that a sentence lists. The rest is only counted.
 const LISTED_MAX: usize = 4;
 
-/// `a`, `a and b`, `a, b, c and d`, `a, b, c and 7 others`.
+/// Joins names for a sentence: `a`, `a and b`, `a, b, c and d`, `a, b, c and 7 others`.
 pub(crate) fn join_names(names: &[&str]) -> String {
     let mut names = names.to_vec();
     names.sort_unstable();

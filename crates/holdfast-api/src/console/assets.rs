@@ -13,7 +13,7 @@ use http::{Response, StatusCode};
 
 macro_rules! files {
     ($($path:literal),* $(,)?) => {
-        /// Name and content of each file.
+        /// The name and content of each of the console's files.
         const FILES: &[(&str, &[u8])] = &[$(($path, include_bytes!(concat!("../../console/", $path)))),*];
     };
 }
@@ -117,10 +117,11 @@ files![
     "js/pages/keys.js",
 ];
 
-/// The page. `{assets}` in it stands for the path of the other files, and `{root-user}` chooses the words of the sign-in.
+/// The console's HTML page. `{assets}` in it stands for the path of the other files, and `{root-user}` selects the
+/// wording of the sign-in form.
 const PAGE: &str = include_str!("../../console/index.html");
 
-/// The pages may load and run only the console's own files.
+/// The Content Security Policy: the pages may load and run only the console's own files.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; \
                       media-src 'self' blob:; frame-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
@@ -145,7 +146,7 @@ fn page_text(root_user: &str) -> String {
         .replace("{root-user}", root_user)
 }
 
-/// The page. Every path of the console returns the same one; its scripts read the path.
+/// Serves the console's HTML page, which is the same for every path. Its scripts route by the path.
 pub(super) fn page(request_headers: &HeaderMap, has_minio_root: bool) -> Response<Body> {
     let root_user = if has_minio_root { "minio" } else { "key" };
     let tag = format!("\"{}-{root_user}\"", version());
@@ -170,8 +171,8 @@ pub(super) fn page(request_headers: &HeaderMap, has_minio_root: bool) -> Respons
     response
 }
 
-/// A file of the current version. `None` for another version: the browser then reloads the page,
-/// which names the current path.
+/// Serves an asset of the current version. `None` for another version: the browser then reloads the page, which names
+/// the current path.
 pub(super) fn file(requested_version: &str, name: &str) -> Option<Response<Body>> {
     let (_, bytes) = FILES.iter().find(|(known, _)| *known == name)?;
     if requested_version != version() {

@@ -41,12 +41,12 @@ impl RestAuthenticator {
         self.verifier.backend()
     }
 
-    /// Whether other servers accept our sessions. A gateway's session is valid in its own process only.
+    /// Whether other servers accept our console sessions. A gateway's session is valid in its own process only.
     pub(crate) fn shares_sessions(&self) -> bool {
         self.backend().server.node().is_some()
     }
 
-    /// The client of a request, by its credentials or by its console session.
+    /// Identifies the caller of a request by its credentials or by its console session.
     pub(crate) async fn verify(
         &self,
         request: &Parts,
@@ -91,7 +91,7 @@ impl RestAuthenticator {
         caller.ok_or_else(sign_in::session_expired)
     }
 
-    /// The client of a session cookie. `None` if the request has no cookie.
+    /// Identifies the caller by a session cookie. `None` if the request has no cookie.
     pub(crate) async fn session_caller(
         &self,
         claim: SessionCookie,
@@ -105,13 +105,13 @@ impl RestAuthenticator {
         }
     }
 
-    /// The client of a request with a console session. `None` if it has none.
+    /// Identifies the caller by the request's console session. `None` if the request has no session.
     async fn console_caller(&self, request: &Parts, source: &RequestSource) -> Option<Result<Caller, Problem>> {
         let claim = crate::console::check_script(&self.sessions, request, unix_ms());
         self.session_caller(claim, source).await
     }
 
-    /// The client of a request that an element of a console page sends, such as an image.
+    /// Identifies the caller of a request that an element of a console page sends, such as an image.
     pub(crate) async fn element_caller(&self, request: &Parts, source: &RequestSource) -> Result<Caller, Problem> {
         let claim = crate::console::check_element(&self.sessions, request, unix_ms());
         match self.session_caller(claim, source).await {

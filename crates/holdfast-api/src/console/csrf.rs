@@ -18,7 +18,7 @@ use super::session::{Session, SessionProof, Sessions};
 
 /// The header that the console's scripts add to each request.
 pub(crate) const HEADER: &str = "holdfast-console";
-/// A shorter value of [`HEADER`] is no origin secret.
+/// The minimum length of an origin secret. A shorter value of [`HEADER`] comes from a program.
 const SECRET_BYTES_MIN: usize = 32;
 /// Limits the cookies that we verify, because each costs a MAC. Browsers keep fewer for one site.
 const COOKIES_TRIED_MAX: usize = 256;
@@ -33,7 +33,6 @@ pub(crate) enum SessionCookie {
     Expired,
     /// Another page sent the request, or the console's header is missing.
     CrossOrigin,
-    /// The session is valid.
     Valid(Session),
 }
 
@@ -78,8 +77,7 @@ pub(super) fn script_proof(request: &Parts) -> SessionProof<'_> {
     origin_secret(request).map_or(SessionProof::Absent, SessionProof::OriginSecret)
 }
 
-/// Each origin has its own cookie name. Otherwise the consoles of two nodes on one host would sign each
-/// other out.
+/// Derives a cookie name for each origin, so that two nodes' consoles on one host do not sign each other out.
 pub(super) fn session_cookie_name(request: &Parts) -> String {
     match origin_secret(request) {
         Some(secret) => format!("{COOKIE_NAME}_{}", &blake3::hash(secret).to_hex()[..8]),

@@ -27,7 +27,7 @@ pub(crate) use preview::{make_harmless, read as previewed};
 pub(crate) use session::{Session, Sessions};
 pub(crate) use sign_outs::is_signed_out;
 
-/// Every page of the console.
+/// Serves the HTML page for every path of the console.
 pub(crate) async fn page(State(authenticator): State<Arc<RestAuthenticator>>, request: Request) -> Response {
     assets::page(request.headers(), authenticator.has_minio_root)
 }
@@ -36,7 +36,7 @@ pub(crate) async fn file(Path((version, name)): Path<(String, String)>) -> Respo
     assets::file(&version, &name).unwrap_or_else(|| StatusCode::NOT_FOUND.into_response())
 }
 
-/// Sends a browser that opens the port to the console.
+/// Redirects a browser that opens the REST port to the console.
 pub(crate) async fn redirect_to_console() -> Redirect {
     Redirect::temporary("/console/")
 }

@@ -16,12 +16,10 @@ pub(crate) const PATH: &str = "/console/preview/";
 /// Path prefix of zip downloads. A link cannot send the console's header either.
 const ZIP_PATH: &str = "/console/zip/";
 
-/// How the browser is to present the object.
+/// Whether the browser displays the object in the page or downloads it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Preview {
-    /// Displayed in the page.
     Shown,
-    /// Downloaded.
     Download,
 }
 
@@ -92,7 +90,7 @@ const TEXT: &str = "text/plain";
 /// only when the user asks for it.
 const PDF: &str = "application/pdf";
 
-/// Replaces the headers of a response so that the browser runs nothing of it.
+/// Replaces a response's headers so that the browser runs no code from the body.
 pub(crate) fn make_harmless(headers: &mut HeaderMap, how: Preview) {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let kind = kind.unwrap_or_default().split(';').next().unwrap_or_default();

@@ -42,7 +42,7 @@ const NAME_BYTES_MAX: usize = 64;
 
 type App = State<Arc<RestAuthenticator>>;
 
-/// What the provider has put into the redirect.
+/// The code and state that the OpenID provider has put into its redirect.
 #[derive(Deserialize, Default)]
 struct AuthorizationResponse {
     code: String,
@@ -54,7 +54,7 @@ struct SignInAttempt {
     metadata: Arc<ProviderMetadata>,
     redirect_uri: String,
     key: [u8; 32],
-    /// Empty if the client is a program and not the console.
+    /// The console's origin secret, or empty if the client is a program.
     origin_secret: Vec<u8>,
 }
 
@@ -70,7 +70,7 @@ impl SignInAttempt {
             .filter(|provider| provider.config.console);
         let provider = provider.ok_or_else(|| failed("the console has no such provider"))?;
         let metadata = backend.providers.get(name, &provider.config, false).await;
-        // Behind a load balancer, only the browser knows the console's address.
+        // The redirect URI uses `Origin`: behind a load balancer, only the browser knows the console's address.
         let origin = head.headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
         let origin = origin.ok_or_else(|| failed("the request has no header Origin"))?;
         let redirect_uri = format!("{origin}/console/sign-in/{name}");
@@ -97,7 +97,7 @@ impl SignInAttempt {
     }
 }
 
-/// `GET /console/providers`: the names for the buttons of the sign-in page.
+/// `GET /console/providers`: lists the OpenID providers for the buttons of the sign-in page.
 pub(crate) async fn list(State(app): App) -> ApiResult<Json<Vec<String>>> {
     let mut all = app.verifier.providers().await?;
     all.retain(|_, provider| provider.config.console);
@@ -144,7 +144,7 @@ pub(crate) async fn finish(State(app): App, Path(name): Path<String>, head: Part
     let state = blake3::Hash::from_hex(&given.state).ok();
     let cookie = cookies(&head, COOKIE_NAME).find(|cookie| {
         let until_s = cookie.split_once('.').and_then(|(until_s, _)| until_s.parse().ok());
-        // Hashes compare in constant time.
+        // `blake3::Hash` compares in constant time, so the state cannot be guessed by timing.
         until_s >= Some(unix_ms() / 1000) && state == Some(attempt.mac("state", cookie))
     });
     let cookie = cookie.ok_or_else(|| failed("this sign-in took too long, or was begun in another window"))?;

@@ -25,7 +25,7 @@ use tokio::sync::broadcast;
 
 /// How long a session lasts unless it is renewed, in milliseconds.
 pub(crate) const SESSION_MS: u64 = 15 * 60 * 1000;
-/// How long it can be renewed after signing in, in milliseconds.
+/// How long after signing in a session can still be renewed, in milliseconds.
 pub(super) const RENEWABLE_MS: u64 = 12 * 3600 * 1000;
 /// Limits how many signed-out sessions are kept in memory.
 const SIGNED_OUT_MAX: usize = 4096;
@@ -40,10 +40,10 @@ const CODE_BYTES: usize = 32;
 pub(crate) struct Session {
     /// The upper half names the client ([`client_of`]), and the lower half is random.
     pub(super) id: u128,
-    /// Id of the process that began it.
+    /// Id of the process that began the session.
     process: u64,
     pub(super) begun_ms: u64,
-    /// When it ends, in Unix milliseconds.
+    /// When the session ends, in Unix milliseconds.
     pub(crate) until_ms: u64,
     /// Who signed in: a ticket ([`holdfast_objects::access::tickets`]).
     pub(crate) principal: String,
@@ -102,7 +102,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// `key` is the key that all members share. With `None`, we generate one that only this process knows.
+    /// Creates the sessions with the key that all members share, or with `None` one that only this process knows.
     pub(crate) fn new(key: Option<[u8; 32]>) -> Self {
         let drawn = || *blake3::hash(&[random_u128().to_be_bytes(), random_u128().to_be_bytes()].concat()).as_bytes();
         Self {
@@ -123,8 +123,8 @@ impl Sessions {
         Self { process, ..self }
     }
 
-    /// `client` must be the same at each sign-in of a client. The ticket of a temporary key changes each
-    /// time, so it cannot serve as `client`.
+    /// Begins a session. `client` must be the same at each sign-in of a client, which rules out the ticket of a
+    /// temporary key: that changes each time.
     pub(super) fn begin(&self, client: &str, principal: String, proof: SessionProof<'_>, now_ms: u64) -> Session {
         // The hash is keyed, so that nobody can search for a name that collides with another client's.
         let hash = blake3::derive_key("holdfast console client", &[&self.key[..], client.as_bytes()].concat());
@@ -162,7 +162,7 @@ impl Sessions {
         let code = self.code(&bytes, session.preview_token);
         bytes.extend_from_slice(code.as_bytes());
         match session.preview_token {
-            // Browsers keep at most 4096 characters, which a temporary key with claims exceeds in hex.
+            // Browsers get base64: they keep at most 4096 characters, which a key with claims exceeds in hex.
             Some(_) => URL_SAFE_NO_PAD.encode_to_string(bytes),
             None => holdfast_s3::encoding::binary::hex(&bytes),
         }
@@ -178,7 +178,7 @@ impl Sessions {
         blake3::keyed_hash(&key, payload)
     }
 
-    /// Decodes a cookie. `None` if it is forged, expired, signed out, or bound to something else.
+    /// Decodes a session cookie. `None` if it is forged, expired, signed out, or bound to another origin secret.
     pub(super) fn open(&self, cookie: &str, proof: SessionProof<'_>, now_ms: u64) -> Option<Session> {
         if cookie.len() > COOKIE_CHARS_MAX {
             return None;
@@ -191,7 +191,7 @@ impl Sessions {
         let code: [u8; CODE_BYTES] = code.try_into().ok()?;
         let id = u128::from_be_bytes(*payload.first_chunk()?);
         let preview_token = proof.preview_token(id);
-        // Hashes compare in constant time.
+        // `blake3::Hash` compares in constant time, so the MAC cannot be guessed by timing.
         if self.code(payload, preview_token) != blake3::Hash::from(code) {
             return None;
         }
@@ -212,7 +212,7 @@ impl Sessions {
     /// Signs a session out, and publishes that for the other nodes.
     pub(crate) fn sign_out(&self, session: &Session, now_ms: u64) {
         self.remember(session.id, session.begun_ms + RENEWABLE_MS, now_ms);
-        // Nobody subscribes on a node without peers.
+        // The send fails on a node without peers, where nobody subscribes to sign-outs.
         let _ = self.signed_out.send(format!("{:032x}", session.id));
     }
 

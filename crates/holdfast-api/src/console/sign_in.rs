@@ -29,7 +29,7 @@ const REFUSED_AFTER: Duration = Duration::from_millis(300);
 /// The response header from which the console takes the token for the URLs of previews and downloads.
 const PREVIEW_TOKEN: &str = "holdfast-preview-token";
 
-/// An access key with its secret, or the admin token.
+/// What a sign-in presents: an access key with its secret, or the admin token.
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Credentials {
@@ -95,12 +95,12 @@ pub(crate) async fn current_session(
     request: Request<Body>,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
-    // The console asks this first, so it can warn before the user types a secret.
+    // The console calls this route first, so refusing plain HTTP here warns the user before a secret is typed.
     if authenticator.verifier.secrets_without_tls == Some(false) {
         authenticator.verifier.require_private(&source)?;
     }
     let session = valid_session(&authenticator, &head)?;
-    // Also checks that the access key is still enabled.
+    // Resolving the caller also checks that the session's access key is still enabled.
     let caller = authenticator.caller(&session, &source).await?;
     let renewed = authenticator.sessions.renew(&session, unix_ms());
     Ok(signed_in(
@@ -111,8 +111,8 @@ pub(crate) async fn current_session(
     ))
 }
 
-/// `POST /console/session/key`: returns the temporary key behind a sign-in at a provider, for use in programs. It has
-/// the rights and the end of that sign-in, so nothing grows.
+/// `POST /console/session/key`: returns the temporary key behind a sign-in at a provider, for use in programs. The key
+/// has the rights and the expiry of that sign-in, so it grants nothing more.
 pub(crate) async fn session_key(
     State(authenticator): State<Arc<RestAuthenticator>>,
     Extension(source): Extension<RequestSource>,
@@ -176,7 +176,7 @@ fn valid_session(authenticator: &RestAuthenticator, head: &Parts) -> Result<Sess
     }
 }
 
-/// The client with these credentials. `None` if they are wrong.
+/// Returns the caller that these credentials identify, or `None` if they are wrong.
 async fn verified(
     authenticator: &RestAuthenticator,
     head: &Parts,

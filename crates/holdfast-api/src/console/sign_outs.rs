@@ -14,15 +14,15 @@ use holdfast_objects::access::Authenticator;
 use super::session::{RENEWABLE_MS, SESSION_MS, Session, busiest_client, client_of};
 
 const LISTS: u8 = 64;
-/// Must stay below 256: release 0.2.0 takes a list of that length for full, and then ends every session
-/// that is older than its first line.
+/// Most lines in a list of sign-outs. Must stay below 256: release 0.2.0 treats a list of that length as full, and then
+/// ends every session that is older than the first line.
 const LINES_MAX: usize = 255;
 /// Marks a line as a cutoff, by setting all bits in the random half of its id.
 const CUTOFF: u128 = u64::MAX as u128;
 /// How long a sign-out is kept. By then its session has expired, even on a node whose clock is behind.
 const KEPT_MS: u64 = RENEWABLE_MS + SESSION_MS;
 
-/// A line of a list. Lines sort by the time of signing in.
+/// One line of a list of sign-outs. Lines sort by the time of signing in.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct SignOut {
     begun_ms: u64,
@@ -42,7 +42,7 @@ impl SignOut {
     }
 }
 
-/// Returns whether the sign-out was stored.
+/// Records a sign-out in the registry, and returns whether it was stored.
 pub(super) async fn store(verifier: &Authenticator, session: &Session, now_ms: u64) -> Result<bool, WriteError> {
     let (number, new) = (list_number(session), SignOut::of(session));
     let stored = verifier.change_sign_out_list(number, |list| {

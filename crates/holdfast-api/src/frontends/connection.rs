@@ -30,7 +30,7 @@ const HTTP2_CONNECTION_BYTES_MAX: u32 = 512 * 1024;
 const HTTP2_PING_EVERY: Duration = Duration::from_secs(30);
 const HTTP2_PONG_WITHIN: Duration = Duration::from_secs(20);
 
-/// The services on a port.
+/// The API that a port serves.
 #[derive(Clone)]
 pub(super) enum Protocol {
     S3(Arc<S3App>),
@@ -177,7 +177,7 @@ async fn serve_rest(
     builder
         .http2()
         .timer(TokioTimer::new())
-        // A client that vanished without closing would otherwise keep its permit for ever.
+        // Pings detect a client that vanished without closing, which would keep its permit for ever.
         .keep_alive_interval(HTTP2_PING_EVERY)
         .keep_alive_timeout(HTTP2_PONG_WITHIN)
         .max_concurrent_streams(HTTP2_STREAMS_MAX)

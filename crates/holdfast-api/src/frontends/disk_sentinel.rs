@@ -26,13 +26,13 @@ use crate::http::client_io::{self, ClientSocket};
 use crate::http::tls::Acceptor;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A disk wait of this length is reported to the peers. They show it only once gossip considers this node down, which
-/// takes 6 s.
+/// A disk wait of this length is reported to the peers. They show the report only once gossip considers this node down,
+/// which takes 6 s.
 const REPORTED_AFTER: Duration = Duration::from_secs(2);
 /// The node counts as blocked once it has ignored a ping for so many polls while the disk hangs. A slow disk alone
 /// does not block it (rule Q5).
 const BLOCKED_AFTER_POLLS: u32 = 2;
-/// Limits the connections that are being answered.
+/// Most connections that the disk sentinel answers at a time.
 const ANSWERS_MAX: usize = 64;
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The paths of liveness probes. They still succeed, because a restart would not help a node whose disk hangs.
@@ -42,7 +42,7 @@ const HANG_ADVICE: &str = "check that disk and the kernel's log. Holdfast runs, 
 const FAILURE_ADVICE: &str = "stop the node, and check the kernel's log. Copy what can be read to a new disk (`cp -a`), \
                               mount that there, and start the node. If that fails, try fsck";
 
-/// Why the sentinel answers instead of the node.
+/// The hang or failure of the disk because of which the sentinel answers instead of the node.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct DiskOutage {
     code: &'static str,
@@ -53,7 +53,7 @@ pub(super) struct DiskOutage {
     is_final: bool,
 }
 
-/// Tells the accept loop of one port when the sentinel has its socket.
+/// Signals to a port's accept loop when the disk sentinel accepts that port's connections instead.
 #[derive(Clone)]
 pub(super) struct SentinelDuty {
     pub(super) outages: watch::Receiver<Option<DiskOutage>>,
@@ -61,7 +61,7 @@ pub(super) struct SentinelDuty {
 }
 
 impl SentinelDuty {
-    /// Waits until the sentinel answers at this port, or until it no longer does.
+    /// Waits until the sentinel starts (`is_on_duty`) or stops answering at this port.
     pub(super) async fn wait_until(&mut self, is_on_duty: bool) {
         let is_s3 = self.is_s3;
         let is_reached = move |outage: &Option<DiskOutage>| {
@@ -97,7 +97,7 @@ impl DiskSentinel {
         let (node_runtime, (stop, stopped)) = (Handle::current(), oneshot::channel());
         let (started, has_started) = std::sync::mpsc::channel();
         let run = move || {
-            // The runtime is made here, because dropping one within another would panic.
+            // The sentinel's runtime is built on its own thread, because dropping a runtime within another panics.
             let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(error)),
@@ -152,7 +152,7 @@ async fn watch_disk(
             is_final,
         };
         let outage = match failure {
-            // The node restarts until it has room.
+            // A full disk is no outage for the sentinel, because the node restarts until it has room.
             Some(failure) if failure.is_disk_full => None,
             Some(failure) if failure.is_hung => Some(hang(true)),
             Some(failure) => Some(DiskOutage {
@@ -166,7 +166,7 @@ async fn watch_disk(
             }),
             None => (is_blocked && wait >= REPORTED_AFTER).then(|| hang(false)),
         };
-        // An unchanged value must not wake the node's accept loops.
+        // Publishes only changes, so that the node's accept loops are not woken needlessly.
         if *outages.borrow() != outage {
             outages.send_replace(outage);
         }
@@ -183,7 +183,7 @@ async fn guard(GuardedSocket { socket, tls, mut duty }: GuardedSocket) {
     let permits = Arc::new(Semaphore::new(ANSWERS_MAX));
     loop {
         duty.wait_until(true).await;
-        // The socket is registered only while on duty, or each of the node's connections would wake this thread.
+        // The sentinel registers the socket only while on duty, or each of the node's connections would wake it.
         let Ok(listener) = socket.try_clone().and_then(tokio::net::TcpListener::from_std) else {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;

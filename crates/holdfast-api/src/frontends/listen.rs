@@ -25,15 +25,15 @@ use crate::http::client_io::{self, ConnectionPermit};
 use crate::http::tls::{Acceptor, TlsError};
 use crate::http::{ApiLimits, RequestHold, ShutdownSignal, TrustedProxies, prometheus};
 
-/// Most connections that are being rejected with a response.
+/// Most connections above the limit that are being answered with a 503 at a time.
 const REJECTIONS_MAX: usize = 256;
 /// Limits concurrent rejections over TLS, where each needs a handshake and a millisecond of CPU.
 const TLS_REJECTIONS_MAX: usize = 32;
-/// How long a rejection may take.
+/// Timeout for sending the 503 to a connection above the limit.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// One permit in this many is reserved for REST.
+/// One connection permit in this many is reserved for REST.
 const PERMITS_PER_REST_PERMIT: usize = 16;
-/// One permit in this many is reserved for S3. Its share is larger, because S3 is the node's main purpose.
+/// One connection permit in this many is reserved for S3, which gets more than REST as the node's main purpose.
 const PERMITS_PER_S3_PERMIT: usize = 4;
 /// Minimum interval between log lines about failed accepts.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -46,9 +46,9 @@ pub enum BindError {
     Address {
         /// Name of the API.
         front_end: &'static str,
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// The cause.
+        /// The operating system's error.
         cause: std::io::Error,
     },
     /// A socket from the launcher could not be used.
@@ -56,7 +56,7 @@ pub enum BindError {
     Inherited {
         /// Name of the API.
         front_end: &'static str,
-        /// The cause.
+        /// The operating system's error.
         cause: std::io::Error,
     },
     /// No address was configured.
@@ -71,7 +71,7 @@ pub enum BindError {
 }
 
 impl BindError {
-    /// What the operator should do.
+    /// What the operator should do about this error.
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
@@ -99,7 +99,7 @@ pub(super) struct ConnectionLimit {
     rejections: Arc<Semaphore>,
     tls_rejections: Arc<Semaphore>,
     limits: ApiLimits,
-    /// Holds back the requests of these connections.
+    /// Delays the requests of these connections until the hold is released.
     hold: Option<RequestHold>,
 }
 
@@ -127,7 +127,7 @@ impl ConnectionLimit {
         Some((Arc::clone(&self.permits).try_acquire_owned().ok()?, of_rest))
     }
 
-    /// Whether [`Self::try_acquire`] would fail.
+    /// Whether the connection limit is reached, so that [`Self::try_acquire`] would fail.
     fn is_reached(&self, protocol: &Protocol) -> bool {
         match protocol {
             Protocol::S3(_) => self.permits.available_permits() <= self.reserved_for_rest,
@@ -149,16 +149,16 @@ impl ConnectionLimit {
 
 /// A listening socket.
 enum Socket {
-    /// Only this process accepts from it.
+    /// A socket from which only this process accepts.
     Own(TcpListener),
     /// Like `Own`, but this process's disk sentinel accepts the connections while the disk hangs.
     Guarded(TcpListener, SentinelDuty),
-    /// All workers accept from it. The backend tells whether this one is fit.
+    /// A socket from which all workers accept. The backend says whether this worker is fit to serve.
     Shared(SharedSocket, Arc<Backend>),
 }
 
 impl Socket {
-    /// `reluctance` is the reason, if any, that the accept loop itself has to leave connections to other workers.
+    /// Accepts a connection. `reluctance` gives the accept loop's own reason, if any, to leave it to other workers.
     async fn accept(
         &mut self,
         open_count: usize,
@@ -183,7 +183,8 @@ impl Socket {
         }
     }
 
-    /// A connection that an unfit worker has taken is kept alive, because no other worker would serve it better.
+    /// Returns the rebalancer for a new connection. `None` if this worker is already unfit: the connection is then kept
+    /// alive, because no other worker would serve it better.
     fn rebalancer(&self) -> Option<Rebalancer> {
         match self {
             Self::Shared(_, backend) if Unfit::of(backend).is_none() => Some(Rebalancer(Arc::clone(backend))),
@@ -314,7 +315,7 @@ async fn accept(
         let (stream, remote) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Probably out of file descriptors. Retrying at once would use a whole core.
+                // The accept probably failed for lack of file descriptors. Retrying at once would use a whole core.
                 failures.log(front_end, &error);
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
@@ -353,11 +354,11 @@ async fn accept(
     }
 }
 
-/// A connection with a permit.
+/// An accepted connection that holds a permit of the connection limit.
 pub(super) struct AcceptedConnection {
     pub(super) stream: TcpStream,
     pub(super) remote: SocketAddr,
-    /// `Some` if the connection comes from a trusted proxy.
+    /// The trusted proxies, if the connection comes from one of them.
     pub(super) proxies: Option<TrustedProxies>,
     pub(super) permit: ConnectionPermit,
     pub(super) is_shared_port: bool,
@@ -422,7 +423,7 @@ async fn reject(stream: TcpStream, tls: Option<Acceptor>, response: String, perm
         stream.write_all(response.as_bytes()).await?;
         client_io::linger(&mut stream).await
     };
-    // Nothing depends on whether the client receives it.
+    // Errors are ignored, because nothing depends on whether the client receives the rejection.
     let _ = tokio::time::timeout(REJECTION_TIMEOUT, said).await;
     drop(permit);
 }

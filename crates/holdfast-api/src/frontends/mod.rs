@@ -42,14 +42,14 @@ use rest_port::RestPort;
 /// How long a stop waits for the last write of the usage history, which fails if the other nodes stop, too.
 const USAGE_SAVED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Both ports, open but not served yet.
+/// The S3 port and the REST port, open but not served yet.
 pub struct Frontends {
     backend: Arc<Backend>,
     watch: Arc<WatchState>,
     own_metrics: OwnMetrics,
     s3: FrontendPort,
     rest: FrontendPort,
-    /// Set by [`Self::hold_requests`], like the private ports.
+    /// Delays requests at the public ports. [`Self::hold_requests`] sets it, and opens the private ports.
     hold: Option<RequestHold>,
     private_ports: Vec<FrontendPort>,
     private_stopping: ShutdownSignal,
@@ -66,11 +66,11 @@ struct FrontendPort {
     tls: Option<Acceptor>,
 }
 
-/// The way in for a program that fills the store, while other clients wait. Dropping it closes the ports.
+/// Loopback ports for a program that fills the store while other clients wait. Dropping the value closes them.
 pub struct PrivatePorts {
-    /// A loopback address without TLS, since the server's certificate need not be valid there.
+    /// The loopback address of S3. It has no TLS, since the server's certificate need not be valid there.
     pub s3: SocketAddr,
-    /// Likewise.
+    /// The loopback address of REST, also without TLS.
     pub rest: SocketAddr,
     /// Holds back the requests at the configured ports.
     pub hold: RequestHold,
@@ -170,7 +170,7 @@ impl Frontends {
         })
     }
 
-    /// What all requests and jobs of this server share.
+    /// The backend that all requests and jobs of this server share.
     #[must_use]
     pub fn backend(&self) -> Arc<Backend> {
         Arc::clone(&self.backend)
@@ -182,19 +182,19 @@ impl Frontends {
         self.s3.listener.addresses()
     }
 
-    /// Addresses of REST.
+    /// The addresses on which the REST API listens.
     #[must_use]
     pub fn rest_addresses(&self) -> Vec<SocketAddr> {
         self.rest.listener.addresses()
     }
 
-    /// The source of the page with which a worker answers another that gathers metrics.
+    /// The source of this worker's own metrics page, which another worker fetches when it gathers metrics.
     #[must_use]
     pub fn own_metrics(&self) -> OwnMetrics {
         self.own_metrics.clone()
     }
 
-    /// Reloads certificate and key on request. `None` without TLS.
+    /// A handle that reloads the TLS certificate and key on request. `None` without TLS.
     #[must_use]
     pub fn tls_reloader(&self) -> Option<TlsReloader> {
         self.tls.clone()

@@ -26,27 +26,27 @@ use tokio::time::{Instant, sleep};
 
 /// A disk operation that has taken this long makes a worker unfit. Requests avoid a disk after as long (rule Q5).
 const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// Bounds the pause before an accept. It is reached with 63 connections.
+/// The longest pause of a worker before it accepts a connection. It is reached with 63 open connections.
 const PAUSE_MS_MAX: u32 = 6;
 /// How often an unfit worker polls a backlog that is not empty.
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Why a worker leaves new connections to the others. The gravest reason is the greatest.
+/// Why a worker leaves new connections to other workers. Variants sort from the mildest to the gravest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Unfit {
-    /// A large body would wait for memory. Other requests would not, so it keeps its connections.
+    /// A large body would wait for memory. Other requests would not, so the worker keeps its connections.
     ShortOfMemory,
-    /// Its shutdown is announced, but it still serves every request.
+    /// The worker has announced its shutdown, but still serves every request.
     Draining,
-    /// Its readiness check fails, for example because its disk is full.
+    /// The worker's readiness check fails, for example because its disk is full.
     NotReady,
     AtConnectionLimit,
-    /// Its disk has stalled or failed.
+    /// The worker's disk has stalled or failed.
     DiskStalled,
 }
 
 impl Unfit {
-    /// Why this worker serves requests worse than another might. `None`: it is fit.
+    /// Returns why this worker would serve requests worse than another might, or `None` if it is fit.
     pub(super) fn of(backend: &Backend) -> Option<Self> {
         let node = backend.server.node().and_then(NodeControl::running);
         // The disk comes first, because the readiness check locks the core, which a hung disk may block.
@@ -56,8 +56,8 @@ impl Unfit {
         backend.ready().is_err().then_some(Self::NotReady)
     }
 
-    /// How long connections must have waited before this worker takes them. The worse it would serve them, the
-    /// longer, so that the least unfit worker gets them.
+    /// How long connections must have waited before an unfit worker accepts them. A graver reason waits longer, so that
+    /// the least unfit worker gets them.
     const fn patience(self) -> Duration {
         Duration::from_millis(match self {
             Self::ShortOfMemory => 25,
@@ -69,7 +69,7 @@ impl Unfit {
     }
 }
 
-/// Tells a connection from a shared port when its client would be served better by another worker.
+/// Ends keep-alive on a connection from a shared port when another worker would serve its client better.
 #[derive(Clone)]
 pub(super) struct Rebalancer(pub(super) Arc<Backend>);
 
@@ -90,9 +90,9 @@ pub(super) struct SharedSocket {
     batch_left: usize,
     /// The size of the next batch. It doubles while the backlog stays filled, so that pauses do not limit the rate.
     batch_next: usize,
-    /// When the present pause ends. It is kept here because the caller may cancel an accept and begin another.
+    /// When the pause before the next accept ends. It is stored because the caller may cancel an accept and retry.
     pause_ends: Option<Instant>,
-    /// Since when this worker, being unfit, has seen the backlog filled.
+    /// When this worker, being unfit, first saw connections waiting in the backlog.
     filled_since: Option<Instant>,
 }
 
@@ -115,7 +115,7 @@ impl SharedSocket {
         self.socket.get_ref().local_addr()
     }
 
-    /// Waits for a connection that falls to this worker, which has `open_count` already. Cancel safe.
+    /// Accepts this worker's next connection, pausing longer the higher its `open_count` is. Cancel safe.
     pub(super) async fn accept(
         &mut self,
         open_count: usize,
@@ -129,7 +129,7 @@ impl SharedSocket {
                 readiness.clear_ready();
                 continue;
             }
-            // A burst keeps the backlog filled although others have memory, so that reason only lengthens the pauses.
+            // Lack of memory only lengthens the pauses: a burst fills the backlog even if other workers have memory.
             let unfit = unfit();
             if let Some(unfit) = unfit.filter(|unfit| *unfit > Unfit::ShortOfMemory) {
                 if self.filled_since.get_or_insert_with(Instant::now).elapsed() < unfit.patience() {
@@ -150,7 +150,7 @@ impl SharedSocket {
                     stream.set_nonblocking(true)?;
                     return Ok((TcpStream::from_std(stream)?, remote));
                 }
-                // Another worker was faster.
+                // Another worker accepted the connection first.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }
@@ -158,7 +158,7 @@ impl SharedSocket {
     }
 }
 
-/// One millisecond for each doubling of the open connections.
+/// The pause before a worker accepts: one millisecond for each doubling of its open connections.
 fn pause_before_accept(open_count: usize) -> Duration {
     Duration::from_millis(open_count.saturating_add(1).ilog2().min(PAUSE_MS_MAX).into())
 }

@@ -86,8 +86,7 @@ async fn create(
     let conflict = match request.conflict() {
         v1::Conflict::Siblings => Conflict::Siblings,
         v1::Conflict::Newest => Conflict::Newest,
-        // A value that this release does not know decodes as unspecified. It must not be mistaken for the
-        // default.
+        // An unknown `conflict` value decodes as unspecified, so only a real 0 selects the default.
         v1::Conflict::Unspecified if request.conflict == 0 => Conflict::Newest,
         v1::Conflict::Unspecified => {
             return Err(Problem::bad_request(

@@ -67,7 +67,7 @@ impl Cluster for Service {
     }
 }
 
-/// The position of a key, and the message that describes its placement.
+/// Returns the ring position of a key, and the message that describes the key's placement.
 pub(super) async fn locate(
     backend: &Backend,
     caller: &Caller,

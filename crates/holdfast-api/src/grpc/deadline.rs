@@ -19,14 +19,14 @@ use crate::problem::{ApiResult, Problem};
 
 const HEADER: &str = "grpc-timeout";
 
-/// When a call must be finished.
+/// The deadline of a gRPC call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Deadline {
     pub(super) at: Instant,
 }
 
 impl Deadline {
-    /// The deadline of a call. `None` if there is none, or if it is too far off for the clock.
+    /// Reads a call's deadline from `grpc-timeout`. `None` without that header, or if the time overflows the clock.
     pub(super) fn of(headers: &HeaderMap) -> ApiResult<Option<Self>> {
         let Some(value) = headers.get(HEADER) else {
             return Ok(None);
@@ -78,7 +78,7 @@ pub(super) fn passed(writes: bool) -> Status {
 
 /// A response that ends with an error status at its deadline.
 pub(super) struct DeadlineBody<B> {
-    /// `None` once the deadline has passed.
+    /// The response body, or `None` once the deadline has passed.
     body: Option<B>,
     timer: Pin<Box<Sleep>>,
 }
@@ -107,8 +107,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for DeadlineBody<B> {
         std::task::ready!(this.timer.as_mut().poll(cx));
         this.body = None;
         let mut trailers = HeaderMap::new();
-        // Only reads stream their response; a write has sent its single message by now. The texts
-        // are valid header values, so adding them cannot fail.
+        // The status is that of a read, because a write has sent its single message by now. Its texts are valid header
+        // values, so adding them cannot fail.
         let _ = passed(false).add_header(&mut trailers);
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }

@@ -37,7 +37,7 @@ pub(super) fn watch(
         None => future::pending().boxed(),
     };
     let farewell = stream::once(async { Err(status_of(OperationError::ShuttingDown)) });
-    // The first error ends the call.
+    // A revocation is sent as an error, because the first error ends the call.
     let revoked = stream::once(revoked).map(|error| Err(unverified(error.into())));
     stream::select(events.take_until(stopped).chain(farewell), revoked).boxed()
 }

@@ -45,7 +45,7 @@ pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObje
     let chosen = match chosen {
         ChosenSibling::Found(chosen) => chosen,
         ChosenSibling::Siblings => return Ok(choices(found)),
-        // A put with the context of a deleted key is not concurrent with the deletion.
+        // The error carries the context, so that a put with it is not concurrent with the key's deletion.
         ChosenSibling::Missing => return Err(with_context(object.absence(&got.record).into(), &found.context)),
     };
     let range = cut(&request, chosen.sibling.content.size)?;

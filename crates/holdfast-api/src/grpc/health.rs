@@ -22,7 +22,7 @@ const SERVICES: [&str; 5] = [
     "holdfast.v1.Cluster",
 ];
 
-/// How often a watch checks the node. Without a watch, nothing runs.
+/// How often a `Health.Watch` call polls the node's readiness. Without such a call, nothing polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Service(pub(super) Arc<Backend>);
@@ -57,8 +57,7 @@ impl Health for Service {
         }
     }
 
-    /// Streams each change. An unknown service has the status `SERVICE_UNKNOWN` and is no error, as
-    /// the protocol demands.
+    /// Streams each change of health. An unknown service gets `SERVICE_UNKNOWN` and no error, as the protocol demands.
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let stopping = request.extensions().get::<ShutdownSignal>().cloned();
         let statuses = match self.status(&request.into_inner().service) {
@@ -78,7 +77,7 @@ impl Health for Service {
     }
 }
 
-/// The current status, then each change.
+/// Streams the node's current serving status, then each change.
 fn changes(backend: Arc<Backend>) -> BoxStream<'static, Result<HealthCheckResponse, Status>> {
     let state = (backend, None);
     stream::unfold(state, |(backend, last)| async move {

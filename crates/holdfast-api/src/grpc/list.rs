@@ -22,10 +22,10 @@ use crate::problem::{ApiResult, Problem};
 /// Most entries in one message. With keys of full length a message stays well below the 4 MiB that
 /// clients accept.
 const PAGE_ENTRIES_MAX: u32 = 500;
-/// The approximate size of an entry without its key.
+/// The approximate size of a listing's entry without its key.
 const ENTRY_OVERHEAD_BYTES: usize = 200;
 
-/// The state of a listing.
+/// The state of a streamed listing between two pages.
 struct ListPager {
     backend: Arc<Backend>,
     bucket: OpenBucket,
@@ -56,7 +56,7 @@ pub(super) async fn list(
         left,
     };
     let tenant = caller.tenant();
-    // The state keeps the memory of a page reserved until the next one is asked for.
+    // The stream's state keeps a page's memory reserved until the next page is requested.
     let pages = stream::try_unfold(
         (Some(walk), None),
         move |(walk, memory): (Option<ListPager>, Option<PoolShare>)| {
@@ -80,7 +80,7 @@ pub(super) async fn list(
 }
 
 impl ListPager {
-    /// The next page, and the state to continue from if there is more.
+    /// Returns the listing's next page, and the state to continue from if there is more.
     async fn page(mut self) -> ApiResult<(v1::ListObjectsResponse, Option<Self>)> {
         let count_max = u32::try_from(self.left)
             .unwrap_or(PAGE_ENTRIES_MAX)

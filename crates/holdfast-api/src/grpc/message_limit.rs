@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::http::RequestBody;
 
-/// Fits a header with all that an object can store, and a body that is stored in its row.
+/// The initial limit of a message. It fits a header with all that an object can store, and an inline body.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// How many bytes may still be read for the next message. Clones share it.
@@ -30,7 +30,7 @@ impl Default for MessageLimit {
 }
 
 impl MessageLimit {
-    /// Allows another small message.
+    /// Resets the limit, which allows another small message.
     pub(super) fn renew(&self) {
         self.0.store(SMALL_BYTES_MAX, Ordering::Relaxed);
     }
@@ -56,7 +56,8 @@ impl Body for LimitedMessages {
     type Data = Bytes;
     type Error = BoxError;
 
-    /// tonic polls only while it lacks a complete message, so the bytes read so far belong to that one.
+    /// Reads a frame and counts it against the limit. tonic polls only while it lacks a complete message, so the bytes
+    /// read so far belong to that message.
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let left = self.limit.0.load(Ordering::Relaxed);
         if left == 0 {

@@ -57,7 +57,7 @@ impl NodeNames {
     }
 }
 
-/// A version vector.
+/// Converts a version vector into its gRPC message.
 pub(super) fn clock(context: &Context) -> v1::Clock {
     let entries = context.lives().map(|(actor, life, tick)| v1::ClockEntry {
         actor: actor_text(actor),
@@ -108,7 +108,7 @@ pub(super) fn count(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// The answer to a write.
+/// Builds the gRPC response to a write.
 pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteOutcome {
     let names = NodeNames::of(object.backend());
     v1::WriteOutcome {
@@ -130,7 +130,7 @@ pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteO
     }
 }
 
-/// The answer to a read, without bodies.
+/// Builds the gRPC response to a read, without bodies.
 pub(super) fn found(object: ObjectRef<'_>, got: &GetOutcome) -> v1::Found {
     let names = NodeNames::of(object.backend());
     v1::Found {

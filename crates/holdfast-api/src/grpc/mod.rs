@@ -163,7 +163,8 @@ impl GrpcApp {
         let (fairness, limit) = (&self.verifier.backend().fairness, MessageLimit::default());
         if operation.is_open {
             log_entry.note().take_open_slot(fairness, connection.remote.ip())?;
-            // The services of open methods limit each message, and reflection reads any number of messages.
+            // Methods without credentials need no limit of ours: their services limit each message, and reflection
+            // reads any number of messages.
             limit.lift();
         } else {
             let source = log_entry.source(connection.source_of(&head));
@@ -230,7 +231,7 @@ fn caller_of<T>(request: &tonic::Request<T>) -> ApiResult<Caller> {
         .ok_or_else(|| Problem::not_implemented("this method without authentication"))
 }
 
-/// Converts `n`, `r` or `w`.
+/// Converts `n`, `r` or `w` of a request into a `u8`, and rejects larger values.
 fn copies(number: Option<u32>) -> ApiResult<Option<u8>> {
     let copies = number.map(u8::try_from).transpose();
     copies.map_err(|_| Problem::bad_request("n, r and w must be at most 255", "choose smaller values"))

@@ -9,21 +9,20 @@ use crate::validation::object::{is_harmless, misplaced, refuse_unkept};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Operation {
-    /// Name in the log and in metrics.
+    /// The method's name in the log and in metrics.
     pub(super) name: &'static str,
-    /// Whether it needs no credentials.
+    /// Whether the method needs no credentials.
     pub(super) is_open: bool,
     /// Whether the method evaluates policies. Any other method is closed to a key with a policy.
     pub(super) is_judged: bool,
-    /// Whether it changes state. The outcome is then unknown when its deadline passes.
+    /// Whether the method changes state, so that a missed deadline leaves its outcome unknown.
     pub(super) writes: bool,
     /// Whether the request is a stream of unknown length.
     pub(super) streams_in: bool,
 }
 
 impl Operation {
-    /// The method at this path. An unknown one is authenticated like the others, and refused by
-    /// tonic.
+    /// Returns the gRPC method at this path. An unknown method is still authenticated, and then refused by tonic.
     pub(super) fn at(path: &str) -> Self {
         match path {
             "/holdfast.v1.Buckets/Create" => Self::write("Buckets.Create").judged(),
@@ -59,7 +58,7 @@ impl Operation {
         }
     }
 
-    /// gRPC takes options in the fields of a message. This refuses REST's headers for them where ignoring one does harm.
+    /// Rejects REST's option headers where ignoring one would do harm, because gRPC has options in message fields.
     pub(super) fn check_metadata(self, metadata: &HeaderMap) -> ApiResult<()> {
         let method = match self.name {
             "Objects.Delete" | "Buckets.Delete" => Method::DELETE,
@@ -79,8 +78,7 @@ impl Operation {
         Ok(())
     }
 
-    /// How the audit log records a call. Where S3 has the same operation, it gets S3's name, and otherwise
-    /// that of REST.
+    /// Describes a call for the audit log, under S3's name if S3 has the operation, and else under REST's.
     pub(super) fn audited(self) -> Option<AuditedRequest> {
         let name = match self.name {
             _ if self.is_open => return None,

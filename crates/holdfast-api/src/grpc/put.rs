@@ -92,10 +92,10 @@ fn data(message: Result<v1::PutObjectRequest, Status>) -> ApiResult<Bytes> {
     }
 }
 
-/// The stream failed, or a message could not be decoded.
+/// The error for an upload stream that failed, or whose message could not be decoded.
 fn broken(status: &Status) -> Problem {
     match status.code() {
-        // tonic's code for a message above the limit.
+        // `OutOfRange` is tonic's code for a message above the size limit.
         Code::OutOfRange => Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "message_too_large",
@@ -108,8 +108,8 @@ fn broken(status: &Status) -> Problem {
     }
 }
 
-/// The header's fields as HTTP headers. A header that objects do not store is refused: silently
-/// ignored, it would be missed later.
+/// Converts the put header's fields into HTTP headers. Rejects a header that objects do not store, because the client
+/// would miss it later.
 fn headers(header: &v1::PutHeader) -> ApiResult<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(header.headers.len());
     for (name, value) in &header.headers {

@@ -37,7 +37,7 @@ pub(super) fn unverified(problem: Problem) -> Status {
     }
 }
 
-/// The status that replaces the one in these headers, if full disks have refused a write and space is on its way.
+/// Returns a status that says that space is being freed, if that is so and these headers report full disks.
 pub(super) fn promise_space(headers: &http::HeaderMap, backend: &Backend) -> Option<Status> {
     headers.get("holdfast-error").filter(|error| *error == DISK_FULL)?;
     let refusal = Status::from_header_map(headers)?;
@@ -92,7 +92,7 @@ fn code(problem: &Problem) -> Code {
     }
 }
 
-/// The advice. REST's advice is replaced where it names REST resources.
+/// Returns a problem's advice for gRPC clients, replacing advice that names REST resources.
 fn what_to_do(problem: &Problem) -> &'static str {
     match problem.error {
         "unavailable" => "check with Cluster.View which nodes are down, and try again",

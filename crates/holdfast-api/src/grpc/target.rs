@@ -12,7 +12,7 @@ use crate::problem::ApiResult;
 
 /// A message that names a bucket, and perhaps an object.
 pub(super) trait Targeted {
-    /// The bucket and the key. The key is empty in a call about a bucket.
+    /// The bucket and the key that the message names. The key is empty in a call about a bucket.
     fn target(&self) -> (&str, &str);
 }
 

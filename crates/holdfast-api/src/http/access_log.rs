@@ -30,9 +30,9 @@ use super::request_kind::{kind_of, outcome_of};
 /// The target of the access log's lines.
 pub const ACCESS_TARGET: &str = "access";
 
-/// A request may name a longer bucket than any that exists. Its name is cut to this length.
+/// Bucket names in the log are cut to this length, because a request may name a longer one than any that exists.
 const BUCKET_BYTES_MAX: usize = 64;
-/// A body adds to the load in steps of this size while it travels, so that a long transfer shows before its end.
+/// A body in transfer is added to the load meter in steps of this size, so that a long transfer shows early.
 const LOAD_STEP_BYTES: u64 = 1 << 20;
 
 /// Operation, client and target of a request, filled in by the handlers. Travels in the request's
@@ -103,7 +103,7 @@ impl RequestInfo {
         self.0.close.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps a request slot until the response has been sent.
+    /// Holds the tenant's request permit until the response has been sent.
     pub(crate) fn hold(&self, slot: PoolShare) {
         let _ = self.0.slot.set(slot);
     }
@@ -142,7 +142,7 @@ impl RequestInfo {
     }
 }
 
-/// The bytes of the steps that `added` bytes complete.
+/// Returns the bytes of the whole [`LOAD_STEP_BYTES`] steps that `added` bytes complete after `before`.
 const fn whole_steps(before: u64, added: u64) -> u64 {
     (before % LOAD_STEP_BYTES + added) / LOAD_STEP_BYTES * LOAD_STEP_BYTES
 }
@@ -178,7 +178,7 @@ impl AccessLogEntry {
             remote: connection.remote,
             began: Instant::now(),
             note: RequestInfo::default(),
-            // The client disconnected before there was a response. nginx logs 499, too.
+            // The initial 499 is logged if the client disconnects before there is a response, as in nginx.
             status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
             bytes_out: 0,
             whole: false,
@@ -186,13 +186,13 @@ impl AccessLogEntry {
         }
     }
 
-    /// Has the request counted in this meter, if it turns out to name a bucket.
+    /// Counts the request in this load meter, if it turns out to name a bucket.
     pub(crate) fn count_load_in(&self, meter: &Arc<LoadMeter>) {
         let rest_method = (self.front_end == "rest").then(|| self.method.clone());
         let _ = self.note.0.meter.set((Arc::clone(meter), rest_method));
     }
 
-    /// Has the request recorded, if the audit log or the access log of a bucket is on. Call it before any handler.
+    /// Begins the request's audit record, if the audit log or a bucket's access log is on. Call it before any handler.
     pub(crate) fn audit_in<B>(
         &self,
         backend: &Arc<Backend>,
@@ -204,13 +204,13 @@ impl AccessLogEntry {
         }
     }
 
-    /// Ties a source to this request, for events and the audit log.
+    /// Adds this request's id and audit trail to a `RequestSource`, for events and the audit log.
     pub(crate) fn source(&self, source: RequestSource) -> RequestSource {
         let trail = self.note.0.audit.get().map(|audit| Arc::clone(&audit.trail) as _);
         source.with_request_id(&self.request_id).with_trail(trail)
     }
 
-    /// Takes the version and the error code from the head of the response.
+    /// Copies the version id and the error code from the response's head into the audit record.
     pub(crate) fn audit_response(&self, headers: &HeaderMap, extensions: &Extensions) {
         if let Some(audit) = self.note.0.audit.get() {
             audit.read_response(headers, extensions.get());
@@ -233,8 +233,7 @@ impl AccessLogEntry {
         self.status = status;
     }
 
-    /// The response as it is sent. This entry is written once the body has been sent, or the client is
-    /// gone.
+    /// Wraps the response, so that the log entry is written once the body has been sent or the client is gone.
     pub(crate) fn into_response<B: Body>(mut self, mut response: Response<B>) -> Response<MeteredBody<B>> {
         if self.note.closes() {
             let close = HeaderValue::from_static("close");

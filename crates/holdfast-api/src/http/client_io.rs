@@ -27,7 +27,7 @@ use super::RequestInfo;
 /// A permit for one connection, and for REST a second one from REST's own limit. Dropping releases both.
 pub(crate) type ConnectionPermit = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
-/// Most bytes to discard before closing.
+/// Most unread bytes to discard before closing a socket.
 const LINGER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Limits how long we discard unread bytes before closing.
@@ -55,7 +55,7 @@ const TOO_LARGE: &[u8] = b"HTTP/1.1 431 Request Header Fields Too Large\r\n\
 
 /// Sets socket options: no delay for small responses, and detection of dead peers.
 pub(crate) fn tune(stream: &TcpStream) {
-    // These options are only improvements. The socket works without them.
+    // Errors are ignored, because the socket works without these options.
     let _ = stream.set_nodelay(true);
     let socket = socket2::SockRef::from(stream);
     let _ = socket.set_tcp_user_timeout(Some(Duration::from_secs(60)));
@@ -118,13 +118,13 @@ const SENDING: u8 = 1;
 const BUFFERED: u8 = 2;
 
 impl ResponseTracker {
-    /// Marks a response from its request to its last byte.
+    /// Marks a response as being sent, from its request until the returned guard is dropped.
     pub(crate) fn begin(&self) -> ResponseGuard {
         self.0.store(SENDING, Ordering::Release);
         ResponseGuard(self.clone())
     }
 
-    /// hyper has written everything that it received.
+    /// Records that hyper has written everything that it received.
     fn flushed(&self) {
         let _ = self
             .0
@@ -136,7 +136,7 @@ impl ResponseTracker {
     }
 }
 
-/// Dropped together with the response's body.
+/// Marks a response as handed to hyper when it is dropped together with the response's body.
 pub(crate) struct ResponseGuard(ResponseTracker);
 
 impl Drop for ResponseGuard {
@@ -148,9 +148,9 @@ impl Drop for ResponseGuard {
 pub(crate) struct ClientIo {
     stream: Option<ClientSocket>,
     peer_ended: bool,
-    /// Bytes that were read to detect the version.
+    /// Bytes that were read to detect the HTTP version, and that the next read returns first.
     buffered: Bytes,
-    /// An HTTP/2 connection has many concurrent responses, and hyper sends no bare 431 on it.
+    /// Whether the connection uses HTTP/2, which has many concurrent responses and gets no bare 431 from hyper.
     pub(crate) speaks_http2: bool,
     continue_first: PendingContinue,
     responses: ResponseTracker,
@@ -215,7 +215,7 @@ impl ClientIo {
         bare
     }
 
-    /// Writes queued bytes before hyper's.
+    /// Writes our queued `100 Continue` or 431 before hyper's next bytes.
     fn poll_pending(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.continue_first.taken() {
             self.pending = CONTINUE;
@@ -243,7 +243,7 @@ impl Drop for ClientIo {
         let permit = self.permit.take();
         runtime.spawn(async move {
             let _place = permit;
-            // The client may be gone. Nothing depends on the result.
+            // The result of draining the socket is ignored, because the client may be gone.
             let _ = tokio::time::timeout(LINGER, linger(&mut stream)).await;
         });
     }

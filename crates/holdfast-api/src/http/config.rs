@@ -18,17 +18,17 @@ pub struct ApiConfig {
     pub s3_addresses: Vec<SocketAddr>,
     /// Addresses for REST, gRPC, `/metrics` and `/health`.
     pub rest_addresses: Vec<SocketAddr>,
-    /// The URL at which clients reach S3. Empty: the bound port.
+    /// The URL at which clients reach S3. If it is empty, the bound port is used.
     pub s3_advertise: String,
-    /// Whether links name the host of the request for them, because clients may not know the advertised one.
+    /// Whether links use the host name of the request that asks for them, as clients may not know the advertised one.
     pub links_follow_request: bool,
-    /// The URL at which clients reach REST. Empty: the bound port.
+    /// The URL at which clients reach REST. If it is empty, the bound port is used.
     pub rest_advertise: String,
     /// Host names under which the S3 port serves websites.
     pub website_hosts: WebsiteHosts,
     /// Region of this cluster.
     pub region: String,
-    /// MinIO's in MinIO mode. See [`BackendConfig::default_dialect`].
+    /// The default S3 dialect, which is MinIO's in MinIO mode. See [`BackendConfig::default_dialect`].
     pub default_dialect: Dialect,
     /// Domains under which `bucket.domain` names a bucket. Empty: path style only.
     pub base_domains: Vec<String>,
@@ -44,7 +44,7 @@ pub struct ApiConfig {
     pub secrets_without_tls: Option<bool>,
     /// The access key that may manage keys, like the admin token.
     pub root_key_id: Option<String>,
-    /// Whether that key comes from `MINIO_ROOT_USER`, so the console asks for a user name and a password.
+    /// Whether the root key comes from `MINIO_ROOT_USER`, so that the console asks for a user name and a password.
     pub has_minio_root: bool,
     /// Key that authenticates console sessions. If all members have the same key, a session is valid on all
     /// of them. `None`: a random key, so sessions end with the process.
@@ -52,13 +52,13 @@ pub struct ApiConfig {
     /// Whether presigned URLs with SigV2 are accepted. The aws cli and boto3 create them by default
     /// in `us-east-1`.
     pub presigned_v2: bool,
-    /// Certificate and key. `None`: plain HTTP.
+    /// The TLS certificate and key, or `None` for plain HTTP.
     pub tls: Option<TlsFiles>,
     /// Additional certificates, selected by SNI for host names that the main certificate in `tls` does not cover.
     pub further_certificates: Vec<TlsFiles>,
     /// The file that contains the master key. `None`: the cluster stores one itself.
     pub master_key_file: Option<PathBuf>,
-    /// A master key in hex or base64, which comes after those of the file.
+    /// A master key in hex or base64, which comes after the keys in `master_key_file`.
     pub master_key: Option<String>,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
@@ -66,13 +66,13 @@ pub struct ApiConfig {
     pub usage_day_ms: u64,
     /// The data directories of this host, for the status of the cluster.
     pub disks: HostDisks,
-    /// Limits for clients.
+    /// Limits on the connections, headers and timeouts of clients.
     pub limits: ApiLimits,
-    /// `Some` in a worker, which accepts from the sockets in it and binds no address.
+    /// Set in a worker, which accepts from its launcher's sockets and binds no address.
     pub worker: Option<WorkerConfig>,
 }
 
-/// Paths of certificate and key.
+/// Paths of a TLS certificate and its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsFiles {
     /// PEM file with the certificate chain, leaf first.
@@ -81,7 +81,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// Limits for clients.
+/// Limits on the connections, headers and timeouts of clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ApiLimits {
     /// Most concurrent connections on all ports together. Further ones get a 503 and are closed.
@@ -124,14 +124,12 @@ impl Default for ApiLimits {
     fn default() -> Self {
         let backend = BackendConfig::default();
         Self {
-            // An idle connection costs a few KiB. The binary raises the default limit of 1,024 open
-            // files.
+            // Many connections are cheap: an idle one costs a few KiB, and the binary raises the limit of 1,024 files.
             connections_max: backend.requests_max,
-            // S3 allows 8 KiB, but keys of 1,024 encoded bytes and presigned URLs with session
-            // tokens need more.
+            // S3 allows 8 KiB of headers, but 1,024-byte encoded keys and presigned URLs with session tokens need more.
             header_bytes_max: 32 * 1024,
-            // Longer than the time after which SDKs close idle connections themselves, so that the
-            // server rarely closes a connection on which a request is arriving.
+            // The header timeout is longer than the SDKs' own idle timeouts, so that the server rarely closes a
+            // connection on which a request is arriving.
             header_timeout: Duration::from_secs(75),
             body_idle_timeout: backend.body_idle_timeout,
             recheck_interval: backend.recheck_interval,

@@ -16,16 +16,16 @@ pub(crate) struct ConnectionInfo {
     pub(crate) remote: SocketAddr,
     /// Whether the client uses TLS, even if a trusted proxy terminates it.
     pub(crate) is_tls: bool,
-    /// `None` without TLS, and behind a trusted proxy, which does not forward it.
+    /// The TLS version. `None` without TLS, and behind a trusted proxy, which does not forward it.
     pub(crate) tls_version: Option<&'static str>,
-    /// `Some` if the connection comes from a trusted proxy.
+    /// The trusted proxies, if the connection comes from one of them.
     pub(crate) proxies: Option<TrustedProxies>,
     /// Whether the client has connected to a port that several workers share.
     pub(crate) is_shared_port: bool,
     pub(crate) continue_first: PendingContinue,
     pub(crate) answers: ResponseTracker,
     pub(crate) stopping: ShutdownSignal,
-    /// `Some` if the connection was accepted while its port held back requests.
+    /// The hold that delays requests, if the connection was accepted while one was in force.
     pub(crate) hold: Option<RequestHold>,
 }
 

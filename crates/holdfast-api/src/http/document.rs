@@ -12,8 +12,8 @@ use crate::problem::{ApiResult, Problem};
 /// Largest JSON document accepted.
 const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
 
-/// A request is authorized only when it begins. Without this timeout, a thief could send a document byte by
-/// byte, and create a key or a role weeks after the stolen secret was replaced.
+/// Timeout for receiving a JSON document. A request is authorized only when it begins, so a thief could otherwise send
+/// one byte by byte, and create a key or a role weeks after the stolen secret was replaced.
 const DOCUMENT_WITHIN: Duration = Duration::from_secs(60);
 
 /// Parses a small JSON document. An empty body and `null` give the default.
@@ -30,7 +30,7 @@ pub(crate) async fn large_document<T: serde::de::DeserializeOwned + Default>(
         return Ok(T::default());
     };
     let parse = |json: &[u8]| serde_json::from_slice::<Option<T>>(json);
-    // A document that fits is not rewritten, because some fields are stored as they were sent.
+    // Numbers are rewritten only if parsing fails, because some fields are stored as they were sent.
     let parsed = parse(&bytes).or_else(|error| match std::str::from_utf8(&bytes) {
         Ok(json) if error.is_data() => parse(with_plain_integers(json).as_bytes()),
         _ => Err(error),
@@ -59,7 +59,7 @@ fn with_plain_integers(mut json: &str) -> String {
     plain
 }
 
-/// `None` for a string, and for a number that has a fractional part or a negative exponent, or is too large.
+/// Parses a JSON number as an integer. `None` for a string, a fraction, a negative exponent, or an overflow.
 fn whole_number(value: &str) -> Option<u64> {
     let (mantissa, exponent) = value.split_once(['e', 'E']).unwrap_or((value, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -91,7 +91,7 @@ async fn receive(body: Body, bytes_max: usize) -> ApiResult<Option<Bytes>> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
-    // Serde would also accept an array, with the values in the order of the fields.
+    // Rejects an array, which serde would accept with the values in the order of the fields.
     if bytes.trim_ascii_start().starts_with(b"[") {
         return Err(Problem::bad_request(
             "the body is a JSON array, but must be an object",

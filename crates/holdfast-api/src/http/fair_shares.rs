@@ -15,21 +15,21 @@ use http_body::Body as _;
 use super::RequestInfo;
 
 impl RequestInfo {
-    /// Takes one of the tenant's slots, until the response has been sent.
+    /// Acquires one of the tenant's request permits, and holds it until the response has been sent.
     pub(crate) fn take_slot(&self, fairness: &Fairness, caller: &Caller) -> Result<(), ReadFault> {
-        // Every front end calls this as soon as it knows the client.
+        // The client is audited here, because every front end calls this as soon as it knows the client.
         caller.source.audit_client(caller);
         self.occupy(fairness.request_slot(caller.tenant()))
     }
 
-    /// Takes a slot for a request that has a body and needs no credentials. Its tenant is its address.
+    /// Acquires a permit for a request that has a body and needs no credentials. Its tenant is its address.
     pub(crate) fn take_open_slot(&self, fairness: &Fairness, address: IpAddr) -> Result<(), ReadFault> {
         self.occupy(fairness.open_request_slot(address))
     }
 
     fn occupy(&self, slot: Option<PoolShare>) -> Result<(), ReadFault> {
         let Some(slot) = slot else {
-            // Even an idle connection would hold a permit that other tenants need.
+            // Closes the connection too, because even an idle one holds a permit that other tenants need.
             self.close_after_response();
             return Err(ReadFault::Overloaded);
         };
@@ -38,8 +38,8 @@ impl RequestInfo {
     }
 }
 
-/// Runs a costly request in its tenant's queue, and charges its answer until that has been sent.
-/// Only a read is refused for lack of memory, because the outcome of a write must not be lost.
+/// Runs a costly request in its tenant's queue, and reserves memory for the response until it has been sent. Only a
+/// read is refused for lack of memory, because the outcome of a write must not be lost.
 pub(crate) async fn answer_costly<E: From<OperationError>>(
     fairness: &Fairness,
     tenant: Tenant,
@@ -64,7 +64,7 @@ pub(crate) async fn answer_costly<E: From<OperationError>>(
     fairness.costly.run(tenant, charged).await
 }
 
-/// Keeps a share until these bytes have been sent. A body could not hold it, because hyper drops that much earlier.
+/// Holds a memory reservation until these bytes are sent. The body cannot hold it: hyper drops that much earlier.
 pub(crate) fn charged_bytes(bytes: Bytes, share: Option<PoolShare>) -> Bytes {
     Bytes::from_owner(ChargedBytes { bytes, _share: share })
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::ShutdownSignal;
 
-/// With a query or a signature, these paths name objects.
+/// The paths of liveness probes, which are never delayed. With a query or a signature, they name objects instead.
 const LIVENESS_PATHS: [&str; 2] = ["/health/live", "/minio/health/live"];
 
 /// Holds back the requests of some ports until it is released. Clones share the state.
@@ -32,7 +32,7 @@ impl RequestHold {
         *self.is_released.borrow()
     }
 
-    /// What this request must await, if anything. It fails if the server stops first, which closes the connection.
+    /// The future that delays this request, if any. It fails if the server stops first, which closes the connection.
     pub(crate) fn delay<B>(
         &self,
         request: &Request<B>,

@@ -13,7 +13,7 @@ use metrics::{Counter, Histogram, counter, describe_counter, describe_histogram,
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use parking_lot::RwLock;
 
-/// Requests between two upkeeps. Their samples take some tens of KiB.
+/// Requests between two runs of the Prometheus exporter's upkeep. Their samples take some tens of KiB.
 const UPKEEP_EVERY: u32 = 8192;
 
 /// Upper bounds of the histogram's buckets, in seconds.
@@ -32,7 +32,7 @@ type ByOperation = HashMap<Box<str>, ByStatus>;
 static METERS: RwLock<Option<HashMap<&'static str, ByOperation>>> = RwLock::new(None);
 static REQUESTS: AtomicU32 = AtomicU32::new(0);
 
-/// The exporter. `None` if another recorder was installed first.
+/// The Prometheus exporter, or `None` if another recorder was installed first.
 fn exporter() -> Option<&'static PrometheusHandle> {
     static EXPORTER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
     EXPORTER
@@ -59,12 +59,12 @@ pub(crate) fn install() {
     );
 }
 
-/// The page for Prometheus.
+/// Renders the recorded metrics as a page for Prometheus.
 pub(crate) fn metrics_page() -> String {
     exporter().map_or_else(String::new, PrometheusHandle::render)
 }
 
-/// Counts a request.
+/// Counts a finished request and its duration in the metrics.
 pub(crate) fn count(front_end: &'static str, operation: &str, status: u16, took: Duration) {
     let meters = METERS.read();
     let meter = meters

@@ -34,7 +34,7 @@ impl TrustedProxies {
         networks.collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether a network holds every address, so that any client can claim any address.
+    /// Whether a trusted network holds every address, so that any client can claim any address.
     #[must_use]
     pub fn trusts_everybody(&self) -> bool {
         self.0.iter().any(|network| network.prefix_len() == 0)
@@ -79,7 +79,7 @@ pub(crate) fn restore_host(headers: &mut HeaderMap) {
     let Some(forwarded) = last("x-forwarded-host") else {
         return;
     };
-    // Many proxies forward the name without its port, but leave `Host` intact.
+    // `Host` is kept if it has the same name, because many proxies forward the name without its port.
     let is_intact = |host: Authority| forwarded.port().is_none() && host.host().eq_ignore_ascii_case(forwarded.host());
     if !last("host").is_some_and(is_intact)
         && let Ok(value) = forwarded.as_str().parse()

@@ -15,16 +15,16 @@ use http::{HeaderMap, HeaderValue, Method, Uri, Version};
 use super::ConnectionInfo;
 use crate::problem::ProblemCode;
 
-/// Clients choose these texts, so they are cut.
+/// Headers and request targets are cut to these lengths in the audit log, because clients choose them.
 const HEADER_BYTES_MAX: usize = 256;
 const TARGET_BYTES_MAX: usize = 4_096;
 
 /// What kind of request it is, which decides whether it is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AuditedAs {
-    /// Recorded if it names a bucket, or is refused. Others poll the state of the cluster.
+    /// A read, which is audited only if it names a bucket or is refused. Other reads poll the cluster's state.
     Read,
-    /// Recorded like a write, because it reveals secrets or the log itself.
+    /// A read that is audited like a write, because it reveals secrets or the audit log itself.
     SensitiveRead,
     Write,
 }
@@ -33,7 +33,7 @@ pub(crate) enum AuditedAs {
 pub(crate) struct AuditedRequest {
     pub(crate) front_end: &'static str,
     pub(crate) kind: AuditedAs,
-    /// Empty: the name in the access log.
+    /// The operation's name in the audit log. If it is empty, the name from the access log is used.
     pub(crate) operation: String,
     pub(crate) subject: String,
 }
@@ -53,7 +53,7 @@ pub(super) struct RequestAudit {
     backend: Arc<Backend>,
     pub(super) trail: Arc<RequestTrail>,
     kind: AuditedAs,
-    /// `Referer`, `User-Agent` and `Host`.
+    /// The request's headers `Referer`, `User-Agent` and `Host`.
     headers: [Option<HeaderValue>; 3],
     http_version: Version,
     tls_version: Option<&'static str>,
@@ -71,7 +71,7 @@ pub(super) struct RequestEnd<'a> {
 }
 
 impl RequestAudit {
-    /// `None` if the request will not be recorded. `describe` is not called while the logs are off.
+    /// Begins a request's audit record, or returns `None` if it gets none. `describe` is not called while logs are off.
     pub(super) fn begin<B>(
         backend: &Arc<Backend>,
         request: &http::Request<B>,
@@ -79,7 +79,7 @@ impl RequestAudit {
         describe: impl FnOnce() -> Option<AuditedRequest>,
     ) -> Option<Box<Self>> {
         let scope = audit_scope(backend);
-        // The request that turns the log on begins while it is off.
+        // `/v1/audit` is exempt, because the request that turns the log on begins while it is off.
         if scope.is_empty() && request.uri().path() != "/v1/audit" {
             return None;
         }
@@ -102,7 +102,7 @@ impl RequestAudit {
         }))
     }
 
-    /// Takes the version and the error code from the head of a response.
+    /// Copies the version id and the error code from a response's head into the audit record.
     pub(super) fn read_response(&self, headers: &HeaderMap, code: Option<&ProblemCode>) {
         let text = |name: &str| headers.get(name)?.to_str().ok();
         let version = text("x-amz-version-id").or_else(|| text("holdfast-version-id"));
@@ -121,7 +121,7 @@ impl RequestAudit {
     pub(super) fn finish(&self, end: &RequestEnd<'_>) {
         let mut finished = self.trail.finish();
         let record = &mut finished.record;
-        // A long copy answers 200 at once, and has set the status of its failure itself.
+        // A status that is already set stays: a long copy answers 200 at once, and records its failure itself.
         if record.status == 0 {
             record.status = end.status;
         }
@@ -144,14 +144,14 @@ impl RequestAudit {
             cut(&String::from_utf8_lossy(bytes), HEADER_BYTES_MAX)
         };
         let [mut referer, user_agent, host] = self.headers.each_ref().map(text);
-        // The referring page may itself be a presigned URL.
+        // Drops the referer's query, because the referring page may itself be a presigned URL.
         referer.truncate(referer.find('?').unwrap_or(referer.len()));
-        // Only S3's parameters are known well enough to tell which of them are secret.
+        // Only S3's queries are logged, because only for S3 do we know which parameters are secret.
         let query = end.uri.query().filter(|_| record.front_end == "s3");
         let query = query.map(without_credentials).unwrap_or_default();
         let mark = if query.is_empty() { "" } else { "?" };
         let target = cut(&[end.uri.path(), mark, &query].concat(), TARGET_BYTES_MAX);
-        // All calls of gRPC are POSTs, so the operation has to name the method.
+        // All gRPC calls are POSTs, so the logged HTTP method is derived from the operation.
         let method = match (&*record.front_end, &*record.operation) {
             ("grpc", operation) if operation.starts_with("Put") => "PUT",
             ("grpc", "DeleteObject") => "DELETE",

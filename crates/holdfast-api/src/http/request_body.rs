@@ -29,7 +29,7 @@ use super::RequestInfo;
 /// Limits how many bytes of an unread body we discard.
 const DRAIN_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Discarding is throttled, or refused clients could keep a core busy.
+/// The rate at which we discard an unread body. Without a limit, refused clients could keep a core busy.
 const DRAIN_BYTES_PER_S: f64 = 32.0 * 1024.0 * 1024.0;
 
 /// Limits how long we discard an unread body.
@@ -60,14 +60,14 @@ pub(crate) struct RequestBody {
     note: RequestInfo,
     /// How long the client may pause.
     idle_timeout: Duration,
-    /// When the client paused.
+    /// When the client's current pause in sending the body began.
     silent_since: Option<Instant>,
     /// Deadline for the whole body.
     due: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
-    /// The client waits for `100 Continue`. hyper sends it when the body is first read.
+    /// Whether the client still waits for `100 Continue`, which hyper sends when the body is first read.
     held_back: bool,
-    /// The end is marked by a flag of the last frame, as in HTTP/2.
+    /// Whether a flag on the last frame marks the end of the body, as in HTTP/2.
     has_flagged_end: bool,
 }
 
@@ -85,8 +85,8 @@ impl RequestBody {
         }
     }
 
-    /// For HTTP/2 requests. If a client resets a stream without a reason, hyper reports the end of
-    /// the body, and half a body would be stored as a whole one.
+    /// Requires HTTP/2's end-of-stream flag. If a client resets a stream without a reason, hyper reports the end of the
+    /// body, and half a body would be stored as a whole one.
     pub(crate) const fn with_flagged_end(mut self) -> Self {
         self.has_flagged_end = true;
         self
@@ -125,7 +125,7 @@ impl Body for RequestBody {
         };
         let Poll::Ready(frame) = Pin::new(inner).poll_frame(cx) else {
             std::task::ready!(this.poll_stalled(cx));
-            // The remaining bytes are not a request.
+            // Closes the connection, because the rest of the stalled body must not be read as a request.
             this.inner = None;
             this.note.close_after_response();
             return Poll::Ready(Some(Err(BodyError::Stalled)));
@@ -176,7 +176,7 @@ impl Drop for RequestBody {
                     sleep_until(began + Duration::from_secs_f64(bytes as f64 / DRAIN_BYTES_PER_S)).await;
                 }
             };
-            // If the client sends more, or more slowly, the connection is closed.
+            // If the client sends more than we drain, or sends it too slowly, the connection is closed.
             let _ = tokio::time::timeout(DRAIN, drain).await;
         });
     }

@@ -25,13 +25,13 @@ use tracing::{info, warn};
 
 use super::TlsFiles;
 
-/// A longer file is not a certificate chain or a key.
+/// The maximum size of a PEM file. A longer file is not a certificate chain or a key.
 const PEM_BYTES_MAX: u64 = 1 << 20;
-/// Each poll reads two small files from the page cache, which costs an idle node next to nothing.
+/// How often certificate files are polled. Reading two small cached files costs an idle node next to nothing.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Changed files must stay the same for this long, because a renewal writes one after the other.
+/// Changed certificate files must be stable for this long, because a renewal writes one after the other.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// What shows that a key is encrypted, in PKCS #8 (RFC 7468 §11) and in OpenSSL's older form (RFC 1421 §4.6.1.1).
+/// Marks of an encrypted key, in PKCS #8 (RFC 7468 §11) and in OpenSSL's older form (RFC 1421 §4.6.1.1).
 const ENCRYPTION_MARKS: [&str; 2] = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
 
 /// Why a certificate could not be used.
@@ -40,33 +40,33 @@ pub enum TlsError {
     /// A file could not be read as PEM.
     #[error("cannot read {}: {reason}", .path.display())]
     Read {
-        /// The file.
+        /// The file that could not be read.
         path: PathBuf,
-        /// The cause.
+        /// Why the file could not be read.
         reason: String,
     },
     /// The file contains no certificate.
     #[error("{} contains no certificate", .path.display())]
     NoCertificate {
-        /// The file.
+        /// The certificate file.
         path: PathBuf,
     },
     /// The key is protected by a password.
     #[error("the key in {} is encrypted, and Holdfast takes no password for it", .path.display())]
     EncryptedKey {
-        /// The file.
+        /// The key file.
         path: PathBuf,
     },
     /// Certificate and key do not match, or the key has an unknown type.
     #[error("certificate and key cannot be used: {reason}")]
     Unusable {
-        /// The cause.
+        /// The TLS library's error.
         reason: String,
     },
 }
 
 impl TlsError {
-    /// What the operator should do.
+    /// What the operator should do about this error.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         match self {
@@ -102,7 +102,7 @@ impl Acceptor {
 #[derive(Clone, Debug)]
 pub struct TlsReloader {
     first: Arc<KeyPair>,
-    /// For host names that the first certificate does not cover.
+    /// Further certificates, for host names that the first one does not cover.
     further: Vec<Arc<KeyPair>>,
 }
 
@@ -113,7 +113,7 @@ struct KeyPair {
     current: RwLock<Arc<CertifiedKey>>,
 }
 
-/// The contents of both files. It has no `Debug`, which would show the key.
+/// The contents of a certificate file and its key file. It has no `Debug`, which would show the key.
 #[derive(PartialEq, Eq)]
 struct PemTexts {
     certificate: Vec<u8>,
@@ -174,7 +174,7 @@ impl TlsReloader {
         self.pairs().map(|pair| Arc::clone(pair).follow_files()).collect()
     }
 
-    /// When the first certificate is valid.
+    /// The validity period of the first certificate.
     pub(crate) fn validity(&self) -> Option<CertificateValidity> {
         CertificateValidity::of(self.first.current().cert.first()?)
     }
@@ -196,7 +196,7 @@ impl TlsReloader {
             Alpn::Http1 => vec![b"http/1.1".to_vec()],
             Alpn::Http2 => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
         };
-        // With tickets, clients can resume sessions that the server does not store.
+        // TLS session tickets let clients resume sessions that the server does not store.
         if let Ok(ticketer) = aws_lc_rs::Ticketer::new() {
             config.ticketer = ticketer;
         }
@@ -214,14 +214,14 @@ impl KeyPair {
         Arc::clone(&self.current.read())
     }
 
-    /// Returns whether the certificate differs from the one that was in use.
+    /// Replaces the certificate and key, and returns whether the certificate has changed.
     fn replace(&self, texts: &PemTexts) -> Result<bool, TlsError> {
         let new = parse(&self.files, texts)?;
         let old = std::mem::replace(&mut *self.current.write(), Arc::clone(&new));
         Ok(old.cert != new.cert)
     }
 
-    /// Each content of the files is tried once, so a bad pair is logged once.
+    /// Reloads the pair whenever its files change. Each content is tried once, so a bad pair is logged once.
     async fn follow_files(self: Arc<Self>) {
         let mut tried = None;
         loop {
@@ -248,7 +248,7 @@ impl KeyPair {
         }
     }
 
-    /// Reads on a blocking thread, because the file system may hang. `None` while the runtime shuts down.
+    /// Reads the PEM files on a blocking thread, as the file system may hang. `None` while the runtime shuts down.
     async fn read_aside(&self) -> Option<Result<PemTexts, TlsError>> {
         let files = self.files.clone();
         spawn_blocking(move || read(&files)).await.ok()

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// The sockets that a launcher has opened for a worker, and its way to the other workers.
+/// The sockets that a launcher has opened for a worker, and a handle to query the other workers.
 #[derive(Clone)]
 pub struct WorkerConfig {
     /// The S3 port, from which all workers accept.
@@ -13,7 +13,7 @@ pub struct WorkerConfig {
     pub rest: Arc<TcpListener>,
     /// The REST port of this worker alone.
     pub own_rest: Arc<TcpListener>,
-    /// The other workers.
+    /// The other workers of the same launcher.
     pub siblings: Arc<dyn Siblings>,
 }
 
@@ -28,6 +28,6 @@ pub type SiblingPages = Vec<(String, String)>;
 
 /// The other workers of the same launcher.
 pub trait Siblings: Send + Sync + 'static {
-    /// The pages of the other workers. One that does not answer within a few seconds is left out.
+    /// Fetches the other workers' metrics pages. A worker that does not answer within a few seconds is left out.
     fn metrics(&self) -> Pin<Box<dyn Future<Output = SiblingPages> + Send + '_>>;
 }

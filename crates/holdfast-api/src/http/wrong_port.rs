@@ -56,7 +56,7 @@ impl OtherPort {
         // HTTP/2 has the host in the URI.
         let authority = header(headers, HOST).parse::<Authority>().ok();
         match authority.as_ref().or(uri.authority()).map(Authority::host) {
-            // The commands in a container connect to this address, but its ports may be published only for IPv4.
+            // Prefers 127.0.0.1: commands in a container connect to `[::1]`, but ports may be published only for IPv4.
             Some("[::1]") if is_direct && *takes_ipv4 => format!("{scheme}://127.0.0.1:{port}"),
             Some(host) if is_direct => format!("{scheme}://{host}:{port}"),
             _ => advertised.clone(),
@@ -66,7 +66,7 @@ impl OtherPort {
     /// The S3 error for a signed request that the REST port has no resource for.
     pub(crate) fn refuse_s3_request<B>(&self, request: &Request<B>, request_id: &str) -> Option<Response> {
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-        // Monitors may sign their requests, too. A listing of the bucket `metrics` has a query.
+        // Monitors may sign their requests, too. Unlike them, a listing of a bucket named `metrics` has a query.
         let is_monitor = ["/metrics", "/health/live", "/health/ready"].contains(&path) && query.is_empty();
         if path.starts_with("/v1/") || is_monitor {
             return None;

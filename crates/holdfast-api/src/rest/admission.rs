@@ -65,11 +65,11 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
     let Some(route) = route.strip_prefix("/v1/buckets/{bucket}") else {
         return Ok(());
     };
-    // The handler refuses a path that cannot be decoded.
+    // A path that cannot be decoded is admitted here, because the handler refuses it.
     let Ok(parameters) = RawPathParams::from_request_parts(head, &()).await else {
         return Ok(());
     };
-    // Operators are exempt, because some of their changes need no permission on the bucket.
+    // Operators skip this check, because some of their changes need no permission on the bucket.
     let Some(caller) = head.extensions.get::<Caller>().filter(|caller| !caller.manages_keys()) else {
         return Ok(());
     };

@@ -11,7 +11,7 @@ use http::{HeaderMap, Method};
 
 use crate::http::{AuditedAs, AuditedRequest};
 
-/// Where S3 has the same operation, its name is used, so that one search finds both.
+/// S3's names for REST operations. The audit log uses them, so that one search finds the requests of both APIs.
 const S3_NAMES: &[(&str, &str)] = &[
     ("read_object", "GetObject"),
     ("read_part", "GetObject"),
@@ -33,7 +33,7 @@ const S3_NAMES: &[(&str, &str)] = &[
     ("replace_object_tags", "PutObjectTagging"),
     ("upload_info", "ListParts"),
     ("version_lock", "GetObjectRetention"),
-    // These routes serve several operations. Their handlers correct the name once they know which is meant.
+    // The next routes serve several operations each. Their handlers correct the audited name once they know which.
     ("begin_or_complete_upload", "CreateMultipartUpload"),
     ("change_bucket_versioning", "PutBucketVersioning"),
     ("change_version_lock", "PutObjectRetention"),
@@ -48,7 +48,7 @@ struct AuditedRoute {
     kind: AuditedAs,
 }
 
-/// Routes with more literal segments come first, as in the router.
+/// The routes that the audit log knows. Those with more literal segments come first, as in the router.
 static ROUTES: LazyLock<Vec<AuditedRoute>> = LazyLock::new(|| {
     let mut routes = vec![
         AuditedRoute::new(Method::POST, "/console/session", "sign_in"),
@@ -94,7 +94,8 @@ impl AuditedRoute {
         }
     }
 
-    /// `None` if the path is not of this route. Otherwise the name in it that is neither a bucket nor an object key.
+    /// Matches a path with this route, and returns the name in it that is neither a bucket nor an object key. `None` if
+    /// the path does not match.
     fn subject_in<'a>(&self, path: &'a str) -> Option<&'a str> {
         let (mut given, mut subject) = (path.split('/'), "");
         for segment in &self.segments {
@@ -108,7 +109,7 @@ impl AuditedRoute {
                 _ => return None,
             }
         }
-        // One slash may follow. A second one is an object's key.
+        // The path may end with one slash. A second one would be an object's key.
         matches!((given.next(), given.next()), (None | Some(""), None)).then_some(subject)
     }
 }
@@ -116,7 +117,7 @@ impl AuditedRoute {
 /// S3's name for a request about one kind of a bucket's configuration.
 fn configuration_operation(method: &Method, kind: &str) -> Option<String> {
     let verb = match (method, kind) {
-        // S3 removes these by storing an empty document.
+        // S3 removes notification and logging rules by putting an empty document.
         (&Method::PUT, _) | (&Method::DELETE, "notification" | "logging") => "Put",
         (&Method::DELETE, _) => "Delete",
         _ => "Get",
@@ -136,7 +137,7 @@ fn configuration_operation(method: &Method, kind: &str) -> Option<String> {
     Some(format!("{verb}Bucket{noun}"))
 }
 
-/// `None` for health checks, metrics, the files of the console, and paths that do not exist.
+/// Describes a REST request for the audit log. `None` for health checks, metrics, console files and unknown paths.
 pub(super) fn describe(method: &Method, path: &str, headers: &HeaderMap) -> Option<AuditedRequest> {
     let mut routes = ROUTES.iter().filter(|route| route.method == method);
     let (route, subject) = routes.find_map(|route| Some((route, route.subject_in(path)?)))?;

@@ -45,7 +45,7 @@ struct RouteInputs {
     method: Method,
     parameters: Vec<String>,
     headers: Vec<String>,
-    /// The body is something else than a JSON document.
+    /// Whether the route's body is raw data and not a JSON document.
     takes_data: bool,
 }
 
@@ -68,8 +68,8 @@ impl RouteInputs {
         }
     }
 
-    /// Whether the route may ignore this parameter of another one. That excludes all that select data, because a client
-    /// may act on the answer, and a quorum that would make this request safer.
+    /// Whether the route may ignore this parameter of another route. It must not ignore one that selects data, because
+    /// a client may act on the answer, or a quorum that would make the request safer.
     fn may_ignore(&self, name: &str) -> bool {
         let has = |name: &str| self.parameters.iter().any(|known| known == name);
         let is_read = self.method.is_safe();
@@ -77,9 +77,9 @@ impl RouteInputs {
             "r" => !is_read,
             "w" | "wait" => is_read || has("w"),
             "n" | "conflict" | "sloppy" | "mode" | "expires_s" | "limit" | "max-keys" | "list-type" => is_read,
-            // Only the read of one object has `sibling`.
+            // Only the read of one object, which is the route with `sibling`, may ignore these parameters.
             "prefix" | "delimiter" | "after" | "id" => has("sibling"),
-            // What S3 ignores even in a put concerns only the form of an answer.
+            // A parameter that S3 ignores even in a put concerns only the response's form, so it is harmless.
             _ => is_habit("PUT", name),
         }
     }
@@ -92,7 +92,7 @@ impl RouteInputs {
             "content-md5" if !self.takes_data => return true,
             _ if name.starts_with(HEADER_PREFIX) => "content-md5",
             _ if is_stored(name) || is_acl_header(name) => "cache-control",
-            // HTTP lets a server answer any read in full.
+            // A read may ignore ranges and conditions, because HTTP lets a server answer any read in full.
             _ if self.method.is_safe() && !name.starts_with("x-amz-") => return true,
             _ => name,
         };

@@ -52,29 +52,29 @@ use verified::VerifiedBody;
 
 pub use cluster::metrics::OwnMetrics;
 
-/// Carries causal contexts in requests and responses (rule D8).
+/// The header that carries causal contexts in requests and responses (rule D8).
 pub(crate) const CONTEXT: HeaderName = HeaderName::from_static("holdfast-context");
 
-/// Carries the number of siblings (rule Q3).
+/// The header that carries the number of siblings (rule Q3).
 pub(crate) const SIBLINGS: HeaderName = HeaderName::from_static("holdfast-siblings");
 
-/// Carries the dot of the returned sibling.
+/// The header that carries the dot of the returned sibling.
 pub(crate) const DOT: HeaderName = HeaderName::from_static("holdfast-dot");
 
-/// Carries the id of the returned version.
+/// The header that carries the id of the returned version.
 pub(crate) const VERSION_ID: HeaderName = HeaderName::from_static("holdfast-version-id");
 
-/// Identifies a write. A client sends the same id when it retries (rule D7).
+/// The header that identifies a write. A client sends the same id when it retries (rule D7).
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("holdfast-request-id");
 
 /// The REST service.
 pub struct RestApp {
     router: Router<()>,
     backend: Arc<Backend>,
-    /// Shared with gRPC, so that both judge the cluster's health by the same reports.
+    /// The members' reports. REST shares them with gRPC, so that both judge the cluster's health alike.
     pub(crate) watch: Arc<WatchState>,
     pub(crate) own_metrics: OwnMetrics,
-    /// The other workers, if this server is one.
+    /// The launcher's other workers, if this server is a worker.
     siblings: Option<Arc<dyn Siblings>>,
     authenticator: Arc<RestAuthenticator>,
     s3_port: OtherPort,
@@ -93,7 +93,7 @@ pub(crate) struct RestState {
     root_key_id: Option<String>,
     region: String,
     s3_advertise: String,
-    /// `Some` if links name the host of the request for them.
+    /// The S3 port, if links use the host name of the request that asks for them.
     link_port: Option<OtherPort>,
     website_hosts: WebsiteHosts,
     watch: ClusterWatch,
@@ -130,7 +130,7 @@ pub fn rest_routes(config: &ApiConfig, backend: Arc<Backend>) -> Router<()> {
 }
 
 impl RestApp {
-    /// Creates the service. Call it within a tokio runtime.
+    /// Creates the REST service. Call it within a tokio runtime.
     #[must_use]
     pub fn new(config: &ApiConfig, backend: Arc<Backend>, tls: Option<TlsReloader>) -> Self {
         let shared = RestState::new(config, &backend, tls);
@@ -251,7 +251,7 @@ impl RestApp {
                 log_entry.note().take_open_slot(fairness, connection.remote.ip())?;
             }
         }
-        // Credentials are optional here. Wrong ones may be meant for a proxy, so they are no error.
+        // `/metrics` needs no credentials. Wrong ones may be meant for a proxy, so they are no error.
         if head.uri.path() == "/metrics"
             && let Ok((caller, _)) = self.authenticator.verify(&head, &source).await
             && !caller.is_limited()
@@ -349,7 +349,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
             Arc::clone(&shared),
             admission::admit,
         ))
-        // Some health checks that were written for MinIO ask at the port of its console.
+        // Serves MinIO's health paths too, because some checks written for MinIO probe its console's port.
         .route("/minio/health/live", get(cluster::health::live))
         .route("/minio/health/ready", get(cluster::health::ready))
         .route("/minio/index.html", get(cluster::health::ready))
@@ -366,7 +366,7 @@ fn console_router(authenticator: Arc<RestAuthenticator>) -> Router<()> {
         .delete(sign_in::sign_out);
     Router::new()
         .route("/", get(console::redirect_to_console))
-        // Bookmarks of MinIO's console have these paths.
+        // Redirects these paths to our console, because bookmarks of MinIO's console have them.
         .route("/login", get(console::redirect_to_console))
         .route("/buckets", get(console::redirect_to_console))
         .route("/browser", get(console::redirect_to_console))

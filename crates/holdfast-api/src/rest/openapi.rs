@@ -21,14 +21,14 @@ use utoipa::{IntoResponses, OpenApi};
 
 use super::problem_responses::{BadRequest, Denied, text};
 
-/// Path of the document.
+/// The path at which the OpenAPI document is served.
 pub(super) const PATH: &str = "/v1/openapi.json";
 
 const BEARER: &str = "admin_token";
 const SIGNED: &str = "sigv4";
 const GRANT: &str = "grant";
 
-/// General information. `routes.rs` adds the paths.
+/// The general part of the OpenAPI document. `routes.rs` adds the paths.
 #[derive(OpenApi)]
 #[openapi(
     info(
@@ -53,7 +53,7 @@ const GRANT: &str = "grant";
 )]
 struct DocumentTemplate;
 
-/// The document without its paths.
+/// The OpenAPI document without its paths.
 pub(super) fn frame() -> openapi::OpenApi {
     DocumentTemplate::openapi()
 }
@@ -71,7 +71,7 @@ pub(super) async fn document() -> Response {
     response
 }
 
-/// The complete document.
+/// Builds the complete OpenAPI document.
 fn whole() -> openapi::OpenApi {
     let mut document = super::routes::document();
     add_security_schemes(&mut document);
@@ -81,7 +81,7 @@ fn whole() -> openapi::OpenApi {
         for operation in operations(&mut item) {
             complete(operation);
         }
-        // The router marks parameters that may contain slashes. OpenAPI has no such mark.
+        // Removes the `*` that marks a parameter with slashes for the router, because OpenAPI has no such mark.
         document.paths.paths.insert(path.replace("{*", "{"), item);
     }
     document
@@ -126,7 +126,7 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
     [get, put, post, delete, head, patch].into_iter().flatten()
 }
 
-/// Adds what all operations share.
+/// Adds to an OpenAPI operation what all share: security schemes, common errors and the request id header.
 fn complete(operation: &mut Operation) {
     let asks_for_a_token = operation.security.is_none();
     let responses = &mut operation.responses.responses;

@@ -39,7 +39,7 @@ pub(crate) struct ExportQuery {
     key: Option<String>,
 }
 
-/// The name must be one that clients can use, so that no request reaches a hidden bucket.
+/// Opens a bucket for an operator. Its name must be one that clients can use, so no request reaches a hidden bucket.
 async fn open_bucket(backend: &Backend, caller: &Caller, name: &str) -> ApiResult<OpenBucket> {
     let operator = caller.require_operator()?;
     backend.require_node("backups")?;

@@ -128,7 +128,7 @@ fn problem(status: u16, what: &str) -> Response {
     response.build()
 }
 
-/// A header with a string value.
+/// Describes a response header with a string value for the OpenAPI document.
 pub(super) fn text(what: &str) -> Header {
     let mut header = Header::new(ObjectBuilder::new().schema_type(Type::String));
     header.description = Some(what.to_owned());

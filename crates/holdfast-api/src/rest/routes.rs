@@ -62,7 +62,7 @@ macro_rules! handlers {
             table.into_router()
         }
 
-        /// The document with each handler's declarations, to which `openapi.rs` adds what they share.
+        /// The OpenAPI document with each handler's declarations, to which `openapi.rs` adds what they share.
         pub(super) fn document() -> OpenApi {
             let (mut document, mut schemas) = (openapi::frame(), Vec::new());
             $(

@@ -24,7 +24,7 @@ pub(super) fn record(path: &str, info: &RequestInfo) {
     }
 }
 
-/// The bucket and the key, still percent-encoded. The key follows the kind of resource, such as `objects`.
+/// Splits a REST path into bucket and key, still percent-encoded. The key follows the kind of resource (`objects`).
 fn split(path: &str) -> Option<(&str, &str)> {
     let rest = BEFORE_BUCKET.iter().find_map(|prefix| path.strip_prefix(prefix))?;
     let mut segments = rest.splitn(3, '/');

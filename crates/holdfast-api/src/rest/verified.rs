@@ -61,7 +61,7 @@ impl Body for VerifiedBody {
         }
     }
 
-    /// False until the hash is compared, so that the reader polls to the end.
+    /// The body does not end until its hash is compared, so that the reader polls to the end.
     fn is_end_stream(&self) -> bool {
         self.hasher.is_none() && self.inner.is_end_stream()
     }

@@ -31,7 +31,7 @@ use crate::http::{RequestBody, RequestInfo};
 
 /// What is known about a request before it is authenticated.
 pub(super) struct Arrival<'a> {
-    /// The name of the operation.
+    /// The name of the S3 operation.
     pub(super) name: &'static str,
     pub(super) source: RequestSource,
     pub(super) address: IpAddr,
@@ -56,7 +56,7 @@ impl S3App {
         mut request: S3Head,
         body: RequestBody,
     ) -> S3Result<ParsedRequest> {
-        // A bucket needs an owner, so no policy lets an anonymous client create one.
+        // `CreateBucket` needs a signature: a bucket needs an owner, so no policy lets anonymous clients create one.
         let (caller, payload) = if request.is_anonymous() && row.name != "CreateBucket" {
             (Caller::anonymous(arrival.source.clone()), request.unsigned_payload()?)
         } else {
@@ -85,7 +85,8 @@ impl S3App {
         })
     }
 
-    /// A form has its credentials and its key among its fields, so their memory is charged to its address.
+    /// Reads and authenticates a browser form. Its credentials and its key are among its fields, so the memory for the
+    /// fields is charged to the client's address.
     pub(super) async fn receive_form(
         &self,
         row: &OperationRow,
@@ -118,7 +119,7 @@ impl S3App {
     /// Refuses a request whose host probably names another bucket than its path.
     pub(super) async fn check_host(&self, host: &UnlistedHost<'_>, caller: &Caller, in_path: &str) -> S3Result<()> {
         let readings: Vec<_> = host.readings().collect();
-        // The virtual-hosted style and the path style then name the same bucket.
+        // No conflict: the virtual-hosted style and the path style name the same bucket.
         if readings.iter().any(|reading| reading.bucket == in_path) {
             return Ok(());
         }
@@ -145,7 +146,7 @@ impl S3App {
     ) -> S3Result<(Caller, SignedPayload)> {
         let (name, source) = (arrival.name, arrival.source.clone());
         let (caller, payload) = self.authenticator.signer(signature, Some(name), source).await?;
-        // The id of a temporary key does not identify its holder.
+        // Logs the principal of a temporary key, because the key's id does not identify its holder.
         let who = if caller.temporary().is_some() {
             caller.principal()
         } else {
@@ -177,13 +178,13 @@ impl S3App {
         let depends_on = match row.name {
             "DeleteObjects" | "PutObjectTagging" | "PutBucketTagging" | "PutObjectAcl" | "PutBucketAcl"
             | "PutObjectRetention" | "PutObjectLegalHold" => RightsDependOn::Body,
-            // Policy conditions may refer to the headers with which the upload began.
+            // An upload's rights are not final yet: policy conditions may refer to the headers with which it began.
             _ if wanted.continues_upload => RightsDependOn::Body,
             _ => RightsDependOn::Head,
         };
         let admit = |wanted| access::admit(&self.backend, caller, &request.bucket, wanted, depends_on);
         match admit(wanted).await {
-            // The body may name versions, and deleting those needs `DeleteObjectVersion` instead of `DeleteObject`.
+            // Also tries `DeleteObjectVersion`, because the body may name versions, which need that right instead.
             Err(denied @ OperationError::Denied(_)) if row.name == "DeleteObjects" => {
                 Ok(admit(wanted.at(Some(&VersionName::NULL))).await.map_err(|_| denied)?)
             }
@@ -219,7 +220,7 @@ impl S3App {
     }
 }
 
-/// MinIO shows only `FAILED` for a refused replication, and its HEAD gets no message, so the log must give the reason.
+/// Logs why MinIO's replication to us is refused, because MinIO shows only `FAILED`, and its HEAD gets no message.
 fn log_replication_attempt(request: &S3Head) {
     static LIMITER: LazyLock<LogLimiter> = LazyLock::new(LogLimiter::default);
     if replication_header(request).is_some()

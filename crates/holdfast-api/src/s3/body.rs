@@ -43,10 +43,10 @@ impl DecodedBody {
         }
     }
 
-    /// The file of a form, whose `first` bytes were read with the fields.
+    /// Creates the body for a form's file, whose `first` bytes were read with the fields.
     pub(super) fn after(first: Bytes, source: RequestBody, declared: DeclaredBody) -> S3Result<Self> {
         let mut body = Self::new(source, declared);
-        // With this bound, a small form does not reserve the memory for a large file.
+        // Bounds the file by the rest of the request, so that a small form does not reserve memory for a large file.
         let rest = body.source.size_hint().upper().unwrap_or(u64::MAX);
         body.bytes_max = rest.saturating_add(first.len() as u64).min(BODY_BYTES_MAX);
         body.declared.decoder.feed(first, &mut body.decoded)?;

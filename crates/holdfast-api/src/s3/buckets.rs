@@ -29,7 +29,7 @@ impl Call {
         ))
     }
 
-    /// `tags` is the document of the bucket's tags.
+    /// Serves `CreateBucket`. `tags` is the document of the bucket's tags.
     pub(super) async fn create_bucket(
         &self,
         region: Option<String>,
@@ -85,7 +85,7 @@ impl Call {
         Ok(empty(StatusCode::NO_CONTENT))
     }
 
-    /// Reads or removes a setting that Holdfast does not have.
+    /// Answers a request to read or remove a bucket setting that Holdfast does not have.
     pub(super) async fn unset(&self, answer: Unset) -> S3Result<S3Response> {
         buckets::unset(&self.open(self.wanted()).await?.bucket().name, answer)
     }

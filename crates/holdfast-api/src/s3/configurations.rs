@@ -54,7 +54,7 @@ impl Call {
 }
 
 impl S3App {
-    /// Runs before the request is parsed, so that a page can read every error, too.
+    /// Computes a response's CORS headers. It runs before the request is parsed, so that a page can read every error.
     pub(super) async fn cors_headers(&self, head: &Parts, website: Option<&str>) -> S3Result<HeaderMap> {
         let bucket = website.map_or_else(|| self.endpoint.bucket_of(head), str::to_owned);
         if let Some(rules) = self.backend.configuration::<CorsRules>(&bucket).await? {

@@ -16,7 +16,7 @@ use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER, CHECK_WRITE, WRI
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
 
-/// A timeout for the check, because a client is waiting. After it, an object counts as lost only if it is
+/// Timeout for checking an object's chunks while a client waits. After it, an object counts as lost only if it is
 /// already marked as lost.
 const CHECKED_WITHIN: Duration = Duration::from_secs(10);
 

@@ -101,7 +101,7 @@ impl Call {
         }
     }
 
-    /// Like [`Self::open`], for a request about the bucket itself. No object has a say in it, so no record is read.
+    /// Like [`Self::open`], for a request about the bucket itself. No object affects its rights, so no record is read.
     pub(super) async fn open_bucket(&self, wanted: WantedAction<'_>) -> S3Result<OpenBucket> {
         Ok(self.open(wanted).await?.judge(None).await?)
     }
@@ -137,8 +137,8 @@ impl Call {
         }
     }
 
-    /// SDKs send the same invocation id with every attempt of a call, so a retry continues the same write
-    /// (rule D7).
+    /// Builds a write's options. The request id comes from the invocation id that SDKs send with every attempt of a
+    /// call, so a retry continues the same write (rule D7).
     pub(super) fn write_options(
         &self,
         object: ObjectRef<'_>,

@@ -35,7 +35,7 @@ pub(super) fn bucket_not_deleted(fault: DeleteBucketFault) -> S3Error {
 #[derive(Clone, Copy)]
 pub(super) enum MarkerUse {
     Read,
-    /// It uses the tags or the lock, or changes the ACL.
+    /// The operation uses the version's tags or lock, or changes its ACL.
     Attribute,
     CopySource,
 }
@@ -52,8 +52,7 @@ impl MarkerUse {
         }
     }
 
-    /// Errors about delete markers are created as for a read, so this adapts them to the operation. Other errors pass
-    /// unchanged.
+    /// Adapts an error about a delete marker, which is created as for a read, to the operation. Others pass unchanged.
     pub(super) fn refusal(self, error: S3Error, request: &S3Head) -> S3Error {
         let Some(marker) = error.marker() else { return error };
         match (self, error.code) {

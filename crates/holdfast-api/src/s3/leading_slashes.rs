@@ -19,7 +19,7 @@ use crate::http::RequestInfo;
 struct DroppedSlashes(usize);
 
 impl S3App {
-    /// Rewrites the key of the path, or of a form.
+    /// Drops the leading slashes of the key in the path or form, if the bucket is set to do so.
     pub(super) async fn resolve_target(&self, request: &mut S3Head, note: &RequestInfo) -> S3Result<()> {
         let dropped = self.drop_slashes(&request.bucket, &mut request.key).await?;
         if dropped > 0 {
@@ -29,7 +29,7 @@ impl S3App {
         Ok(())
     }
 
-    /// Rewrites the source of a copy, and the keys of a batch.
+    /// Drops leading slashes from the source of a copy and from the keys of a batch, if their bucket is set to do so.
     pub(super) async fn resolve_other_keys(&self, request: &S3Head, operation: &mut S3Operation) -> S3Result<()> {
         match operation {
             S3Operation::CopyObject(source, changes, ..) => {
@@ -47,7 +47,8 @@ impl S3App {
         Ok(())
     }
 
-    /// A client that moves `/a` to `a` takes them for two objects, and would delete the only one after the copy.
+    /// Drops the leading slashes of a copy's source. Refuses a copy from `/a` to `a`: a client that moves one to the
+    /// other would delete the only object afterwards.
     async fn resolve_source(&self, request: &S3Head, source: &mut CopyFrom) -> S3Result<()> {
         let of_source = self.drop_slashes(&source.bucket, &mut source.key).await?;
         let of_target = request.head.extensions.get().map_or(0, |DroppedSlashes(count)| *count);
@@ -60,7 +61,8 @@ impl S3App {
         Ok(())
     }
 
-    /// Returns how many it has dropped. A key of only slashes stays, because an empty key would name the bucket.
+    /// Drops a key's leading slashes if its bucket is set to, and returns their number. A key of only slashes stays,
+    /// because an empty key would name the bucket.
     async fn drop_slashes(&self, bucket: &str, key: &mut String) -> S3Result<usize> {
         let Some(slashes @ 1..) = key.bytes().position(|byte| byte != b'/') else {
             return Ok(0);

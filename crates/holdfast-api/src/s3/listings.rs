@@ -28,7 +28,7 @@ impl Call {
         self.request.parameter("metadata") == Some("true")
     }
 
-    /// Adds metadata and tags, as MinIO does. `contents` are those of the entries, in their order.
+    /// Adds metadata and tags to a listing's entries, as MinIO does. `contents` are the entries' own, in their order.
     async fn add_details(
         &self,
         bucket: &OpenBucket,
@@ -44,7 +44,7 @@ impl Call {
                 let name = entry.version.as_ref().map(|version| &version.name);
                 let object = ObjectRef::new(&self.app.backend, bucket, entry.key).named(name);
                 entry.details = Box::pin(object.listed_details(&self.caller, &content)).await?;
-                // Most entries need no read, and judging a whole page at once would hold up other requests.
+                // Yields, as most entries need no read, and authorizing a whole page would delay other requests.
                 tokio::task::yield_now().await;
                 S3Result::Ok(())
             });
@@ -109,7 +109,7 @@ impl Call {
 
     async fn list_versions(&self, bucket: &OpenBucket, query: &ObjectsQuery, marker: &str) -> S3Result<S3Response> {
         let (backend, asked) = (&self.app.backend, &query.page);
-        // Without versioning the key marker alone is the position, and earlier releases took any text beside it.
+        // Ignores the version marker without versioning: the key is the position, and earlier releases took any text.
         let has_versions = bucket.settings.versioning.has_versions();
         let marker = Some(marker).filter(|marker| has_versions && !marker.is_empty());
         let wanted = VersionQuery {

@@ -7,12 +7,11 @@ use holdfast_s3::error::ErrorCode::SlowDown;
 use holdfast_s3::error::{S3Error, S3Result};
 
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// One tenant may take half of a budget.
+/// Lets one tenant use at most half of a memory budget.
 const SHARE_FACTOR: usize = 1;
 /// Documents up to this size need no reservation, because the connection limit bounds their total.
 pub(super) const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// How long the bytes may take to arrive. Otherwise a client could keep its reservation by sending
-/// a byte now and then.
+/// Timeout for receiving a document or a form's fields, so that a trickling client cannot keep its reservation.
 pub(super) const RECEIVE_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) struct MemoryBudget(FairPool);

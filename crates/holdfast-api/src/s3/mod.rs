@@ -79,7 +79,7 @@ pub struct S3App {
     own_names: Vec<String>,
     root_key_id: Option<String>,
     documents: MemoryBudget,
-    /// Anybody can send the fields of a form, so they have a budget apart from that of documents.
+    /// The memory for the fields of forms. Anybody can send them, so their budget is separate from that of documents.
     form_fields: MemoryBudget,
 }
 
@@ -187,8 +187,8 @@ impl S3App {
         log.into_response(response)
     }
 
-    /// Names this node's disk in an error that it has probably caused, which otherwise speaks only of replicas or load.
-    /// If disks are full, it says how much space is on its way (rule X2).
+    /// Names this node's disk in an error that the disk has probably caused, and that speaks only of replicas or load.
+    /// If disks are full, adds how much space is being freed (rule X2).
     fn blame_disk(&self, mut error: S3Error) -> S3Error {
         if error.message.starts_with(DISK_FULL_MESSAGE)
             && let Some(promise) = space_on_its_way(self.backend.server.garbage())
@@ -298,7 +298,7 @@ impl S3App {
         if is_copy && !operation.is_conditional_write() {
             let copy = Box::pin(async move {
                 let copied = call.run(operation, body).await;
-                // The response may have begun with 200 by now.
+                // Audits the copy's failure here, because the response may have begun with 200 by now.
                 copied.inspect_err(|error| {
                     let outcome = (error.code.status().as_u16(), error.code.name().to_owned());
                     (call.caller.source).audit(|record| (record.status, record.error) = outcome);
@@ -315,9 +315,9 @@ impl S3App {
     }
 }
 
-/// S3 itself has no `POST /` and no `OPTIONS /`, and its `GET /` has no `Action`.
+/// Whether a request is for STS or IAM. S3 has no `POST /` and no `OPTIONS /`, and its `GET /` has no `Action`.
 fn is_sts_or_iam(request: &S3Head) -> bool {
-    // MinIO serves STS on every path, and some applications add one to the endpoint.
+    // A POST signed for STS counts on any path: MinIO allows that, and some applications add a path to the endpoint.
     let is_signed_for_sts = || {
         request
             .header("authorization")
@@ -331,7 +331,7 @@ fn is_sts_or_iam(request: &S3Head) -> bool {
         }
 }
 
-/// Whether one request can do the work of a thousand small ones.
+/// Whether an S3 operation is costly: one such request can do the work of a thousand small ones.
 const fn is_costly(operation: &S3Operation) -> bool {
     matches!(
         operation,

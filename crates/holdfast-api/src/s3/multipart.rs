@@ -125,7 +125,7 @@ impl Call {
     }
 }
 
-/// As in AWS, a conditional abort of a missing upload succeeds.
+/// Aborts an upload. As in AWS, a conditional abort of a missing upload succeeds.
 async fn abort(object: ObjectRef<'_>, id: UploadId, initiated_s: Option<u64>) -> S3Result<()> {
     let Some(initiated_s) = initiated_s else {
         return Ok(object.abort_upload(id).await?);

@@ -119,7 +119,7 @@ impl Call {
     }
 }
 
-/// `version` is `None` in a bucket that never had versioning.
+/// Adds the version id header to a response. `version` is `None` in a bucket that never had versioning.
 pub(super) fn with_version<B>(version: Option<VersionName>, mut response: Response<B>) -> Response<B> {
     if let Some(version) = version {
         version.write_response(response.headers_mut());
@@ -127,12 +127,12 @@ pub(super) fn with_version<B>(version: Option<VersionName>, mut response: Respon
     response
 }
 
-/// AWS returns no version id for an upload into a suspended bucket, although it does for a copy.
+/// Adds an upload's version id unless it is null: AWS omits it in a suspended bucket, although not for a copy.
 pub(super) fn with_uploaded_version(version: Option<VersionId>, response: S3Response) -> S3Response {
     with_version(version.filter(|id| !id.is_null()).map(own_name), response)
 }
 
-/// AWS omits the source's version id if the source is the null version.
+/// Adds the version id of a copy's source, unless that is the null version, as in AWS.
 pub(super) fn with_source_version(version: Option<VersionName>, mut response: S3Response) -> S3Response {
     if let Some(version) = version.filter(|id| !id.is_null()) {
         headers::set(response.headers_mut(), SOURCE_VERSION_HEADER, version.to_string());

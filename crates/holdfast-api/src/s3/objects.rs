@@ -240,7 +240,7 @@ impl Call {
     }
 }
 
-/// As in AWS, a missing object fails a condition on the ETag, but none on the size or the time.
+/// Interprets a deletion's result. As in AWS, a missing object fails a condition on the ETag, but not on size or time.
 fn deleted(result: BackendResult<DeletedObject>, conditions: &WriteConditions) -> S3Result<Option<DeletedObject>> {
     match result {
         Err(OperationError::NoSuchKey(_) | OperationError::NoSuchVersion { .. }) if conditions.if_match.is_none() => {

@@ -22,7 +22,7 @@ use super::S3App;
 use super::admission::Arrival;
 use crate::http::{RequestBody, answer_costly};
 
-/// The name of the operation for logs and metrics. `None`: the request is an ordinary S3 request.
+/// Returns a replica operation's name for logs and metrics, or `None` for an ordinary S3 request.
 pub(super) fn operation_of(request: &S3Head) -> S3Result<Option<&'static str>> {
     if request.bucket.is_empty() || !request.key.is_empty() || request.parameter(REPLICA_PARAMETER).is_none() {
         return Ok(None);
@@ -53,7 +53,7 @@ impl S3App {
             };
             return Box::pin(answer_costly(&self.backend.fairness, caller.tenant(), true, list)).await;
         }
-        // Versions are stored while the body arrives, so a hash of the whole body would be checked too late.
+        // Refuses a signed payload: versions are stored while the body arrives, so its hash would be checked too late.
         if !matches!(payload, SignedPayload::Unsigned) {
             return Err(
                 InvalidRequest.because("Send a stream of versions with x-amz-content-sha256: UNSIGNED-PAYLOAD.")
@@ -64,7 +64,7 @@ impl S3App {
     }
 }
 
-/// The answer has a known length, so that its memory can be charged to the client.
+/// Encodes frames into a response of known length, so that its memory can be charged to the client.
 async fn answer(frames: impl Iterator<Item = VersionFrame> + Send) -> Response<Body> {
     let pieces: Vec<_> = encode_frames(stream::iter(frames)).collect().await;
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], pieces.concat()).into_response()

@@ -123,7 +123,7 @@ fn identity(caller: &Caller) -> CallerIdentity {
                 key.token.name
             )
         }
-        // The same name as in `aws:PrincipalArn`.
+        // Any other caller gets the same ARN as in the policy condition `aws:PrincipalArn`.
         _ => format!(
             "arn:aws:iam::{ACCOUNT}:user/{}",
             caller.user().unwrap_or(caller.principal())

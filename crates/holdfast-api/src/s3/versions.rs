@@ -78,8 +78,8 @@ impl Call {
         Ok(empty(StatusCode::OK))
     }
 
-    /// Whether a deletion asks to bypass governance retention. AWS refuses the header in a bucket without object
-    /// lock. Here it has no effect, because programs that empty buckets send it to all of them.
+    /// Whether a deletion asks to bypass governance retention. Without object lock AWS refuses the header, but we
+    /// ignore it, because programs that empty buckets send it to all of them.
     pub(super) fn deletion_asks_bypass(&self, bucket: &Bucket) -> S3Result<bool> {
         let asked = asks_for_bypass(&self.request.head.headers)?;
         Ok(asked == Some(true) && bucket.settings.versioning == Versioning::Locked)

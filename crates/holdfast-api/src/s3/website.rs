@@ -53,7 +53,7 @@ impl S3App {
             match visitor.find(&index, false).await {
                 Ok(_) => return Ok(request.redirect_to_folder().map(Body::from)),
                 Err(other) if is_no_page(&other) => {}
-                // We report this error and not the 404, which caches would keep although the folder may
+                // Reports the failed read of the index, not the 404, which caches would keep although the folder may
                 // exist.
                 Err(other) => error = other,
             }
@@ -64,7 +64,7 @@ impl S3App {
         let Some(key) = site.error_key().filter(|_| is_no_page(&error)) else {
             return Err(error);
         };
-        // The visitor's range and conditions were meant for another object.
+        // Reads the error page without the visitor's range and conditions, which were meant for another object.
         match visitor
             .read(key, ReadOptions::of(&head.method, &HeaderMap::new()))
             .await

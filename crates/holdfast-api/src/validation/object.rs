@@ -52,7 +52,7 @@ pub(crate) fn refuse_unkept(headers: &HeaderMap, is_kept: impl Fn(&str) -> bool)
             "if-match" | "if-none-match" | "if-modified-since" | "if-unmodified-since" | "content-range" => {
                 return Err(Problem::not_implemented(&format!("{name} on this operation")));
             }
-            // The framing would be stored as if it were the object.
+            // Refuses `aws-chunked`, whose framing would be stored as if it were the object.
             "x-amz-trailer" | "x-amz-decoded-content-length" => return Err(Problem::not_implemented("aws-chunked")),
             "content-md5" | "holdfast-context" => return Err(misplaced(name.as_str())),
             name if name.starts_with("x-amz-") => {

@@ -4,7 +4,7 @@ use holdfast_core::types::ids::Position;
 
 use crate::problem::{ApiResult, Problem};
 
-/// Accepts hexadecimal digits only. Rust's parser would also accept a sign.
+/// Parses a ring position from hexadecimal digits only. Rust's parser alone would also accept a sign.
 pub(crate) fn parse(digits: &str) -> ApiResult<Position> {
     let is_hex = digits.len() <= 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     let number = u64::from_str_radix(digits, 16).ok().filter(|_| is_hex);

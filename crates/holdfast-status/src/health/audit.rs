@@ -6,7 +6,7 @@ use crate::wording::counted;
 
 impl ClusterHealth<'_> {
     pub(super) fn audit_findings(&self) -> Vec<HealthFinding> {
-        // All members mostly have the same cause, so one is named.
+        // Names only the first member's cause, because all members usually have the same.
         let cause = |kind| self.raised(kind).first().map(|(_, raised)| raised.detail.clone());
         let failing = cause(FindingKind::AuditFailing)
             .map(|cause| FindingKind::AuditFailing.says(format!("Audit records are waiting: {cause}.")));

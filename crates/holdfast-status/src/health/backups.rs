@@ -94,7 +94,7 @@ pub fn raise_unrecorded_backup(conditions: &MemberConditions, backup: &ReportedB
     conditions.raise(kind, backup.began_ms.min(unix_ms()), &backup.archive);
 }
 
-/// Drops those reports once the cluster has stored a later one.
+/// Drops the backup reports that this member keeps in memory, once the cluster has stored a later one.
 pub(crate) fn clear_recorded_backups(backend: &Backend) {
     let raised = backend.conditions.all();
     for kind in [UNRECORDED_WHOLE, UNRECORDED_WITH_GAPS] {

@@ -45,7 +45,7 @@ impl ClusterHealth<'_> {
             .collect()
     }
 
-    /// The sum of the members' counts, and their details after a colon.
+    /// Sums the members' counts for a condition, and joins their details after a colon. `None` if none has raised it.
     pub(super) fn total_of(&self, kind: FindingKind) -> Option<(u64, String)> {
         let raised = self.raised(kind);
         let count = raised.iter().map(|(_, one)| one.count).reduce(u64::saturating_add)?;

@@ -15,7 +15,7 @@ use crate::layout_change::{NamedBucket, code_text, former_code, member_names};
 use crate::wording::{duration_text, join_names, progress_text};
 
 impl ClusterHealth<'_> {
-    /// A change of members or copies goes first, and a conversion waits for its end.
+    /// Reports the progress of the running change. A conversion waits for the end of a change of members or copies.
     pub(super) fn change_progress(&self) -> (ChangeProgress, Vec<HealthFinding>) {
         let (layout, (mut change, findings)) = (self.layout, self.move_progress());
         let Some(conversion) = layout.conversion() else {
@@ -145,7 +145,7 @@ impl ClusterHealth<'_> {
     }
 }
 
-/// The speed so far says nothing about a conversion that is stuck.
+/// Removes the time estimates, because the speed so far says nothing about a conversion that is stuck.
 fn without_times(mut reports: Vec<MoveReport>) -> Vec<MoveReport> {
     for report in &mut reports {
         report.left_s = None;
@@ -169,7 +169,7 @@ fn extrapolate(conversion: &Conversion, reports: &[MoveReport]) -> (u64, Option<
         return (percent(done), None, None);
     }
     let later_steps = (all - done - in_step).max(0.0) / in_step;
-    // Each member has its own speed, and the slowest one ends each step.
+    // The time is estimated for each member, because each has its own speed, and the slowest ends each step.
     let seconds = |report: &MoveReport| {
         let steps = 1.0 + later_steps * report.total as f64 / report.left.max(1) as f64;
         Some((report.left_s? as f64 * steps) as u64)

@@ -69,9 +69,9 @@ struct HomeSet {
 struct Reach {
     /// How many homes of each partition answer reads.
     readable: Vec<usize>,
-    /// The fewest homes of a partition that take writes.
+    /// The lowest number of homes that accept writes in any partition.
     fewest_writable: usize,
-    /// How many copies of a write all members together can take.
+    /// How many copies of a write all members together can store.
     takers: usize,
     /// The fewest copies that a write gets.
     new_copies: usize,
@@ -88,7 +88,7 @@ impl Reach {
 }
 
 impl ClusterHealth<'_> {
-    /// In a joint layout a request needs a quorum of both sets, so the worse set decides.
+    /// The sets of homes to judge. A joint layout has two, and the worse decides, as a request needs both quorums.
     fn home_sets(&self) -> impl Iterator<Item = HomeSet> {
         let old = (self.layout.is_joint() && !self.layout.gives_up()).then(|| HomeSet {
             is_old: true,
@@ -143,7 +143,7 @@ impl ClusterHealth<'_> {
             .filter(|text| !text.is_empty())
     }
 
-    /// A sentence for the case that no stripe of any code has enough fragments on members that are up.
+    /// Says that all large objects are unreadable, if no stripe of any code has enough fragments on running members.
     fn unreadable_large_objects(&self) -> Option<String> {
         let (layout, up) = (self.layout, self.ids_up(|_| true));
         let is_unreadable = |code: Code| {
@@ -160,7 +160,7 @@ impl ClusterHealth<'_> {
         } else {
             " of erasure-coded buckets"
         };
-        // The other workers of a host read a disk that has turned read-only (rule R6).
+        // A failed disk that has turned read-only may serve reads through its host's other workers (rule R6).
         let may_be_read = |idle: &ReportedDisk| {
             idle.has_launcher && matches!(idle.disk.cause, IdleCause::Failed | IdleCause::Retired)
         };
@@ -231,7 +231,7 @@ impl ClusterHealth<'_> {
         let with_room = self.ids_up(|member| counts(member) && !self.is_full(member));
         let writable = &readers & &with_room;
         let fewest_writable = self.homes_among(&writable, n, set).into_iter().min().unwrap_or(0);
-        // A member that refills its disk takes writes only as a stand-in (rule S2).
+        // A member that refills its disk accepts writes only as a stand-in (rule S2).
         let writers = if sloppy { &with_room } else { &writable };
         let takers = (self.copies_taken_by(writers, n, set)).min(self.copies_in_lone_zone(writers, n, set));
         Reach {
@@ -282,7 +282,7 @@ impl ClusterHealth<'_> {
         findings
     }
 
-    /// The advice names only the causes that apply, because nobody can start a node that is up.
+    /// Advises on failing requests. It names only the causes that apply, because nobody can start a node that is up.
     pub(super) fn advice_on_failing_requests(&self) -> String {
         let causes = [
             (
@@ -311,8 +311,8 @@ impl ClusterHealth<'_> {
         }
     }
 
-    /// A bucket gets no more copies than there are nodes (rule B2). A cluster without such a bucket has
-    /// no finding, so a new cluster of one node starts out good.
+    /// Reports buckets that ask for more copies than there are nodes (rule B2). A new cluster of one node has no
+    /// bucket, so it starts out good.
     pub(super) fn too_few_nodes(&self) -> Option<HealthFinding> {
         let nodes = self.layout.serving().count();
         let asked = |row: &BucketSettings| usize::from(settings_in(self.layout, *row)[1].n);
@@ -433,8 +433,8 @@ impl ClusterHealth<'_> {
         (fewest < n).then_some(FindingKind::CopiesMissing.says(text))
     }
 
-    /// How many copies of a write these members can take. If members are disks, no more copies may share a host
-    /// than the homes have to (rule K6).
+    /// How many copies of a write the `writers` can store. If members are disks, no more copies may share a host than
+    /// the homes have to (rule K6).
     fn copies_taken_by(&self, writers: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> usize {
         let [hosts_up, hosts] = [writers, &set.members].map(|members| self.host_count(members.iter().copied()));
         let has_enough_hosts = n == self.usual_replication(set).n && hosts_up >= self.layout.hosts_max(DEFAULT_COPIES);
@@ -445,7 +445,7 @@ impl ClusterHealth<'_> {
         (writers.len().min(hosts_up * on_each_host)).min(hosts_up + n.saturating_sub(hosts))
     }
 
-    /// If a second zone is required and these members lie in one, only that zone's share of the copies counts (rule Z2).
+    /// Limits a write's copies to one zone's share if a second zone is required and all `writers` lie in one (rule Z2).
     fn copies_in_lone_zone(&self, writers: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> usize {
         let zone_count = |nodes: &BTreeSet<NodeId>| {
             BTreeSet::from_iter(nodes.iter().filter_map(|node| Some(&self.layout.member(*node)?.zone))).len()
@@ -465,7 +465,7 @@ impl ClusterHealth<'_> {
             .collect()
     }
 
-    /// For each partition, how many of its `n` homes are among these members.
+    /// For each partition, how many of its `n` homes are among `members`.
     fn homes_among(&self, members: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> Vec<usize> {
         let count = |partition: Partition| {
             let is_meant = |home: &NodeId| members.contains(home);
@@ -478,7 +478,7 @@ impl ClusterHealth<'_> {
         self.layout.partitions().map(count).collect()
     }
 
-    /// The hints for members that can take them again (`is_back`), or for those that cannot.
+    /// Reports the hints that wait for members that can accept them again (`is_back`), or for those that cannot.
     fn waiting_writes(&self, is_back: bool) -> Option<HealthFinding> {
         let (mut total, mut homes, mut holders) = (0_u64, BTreeSet::new(), BTreeSet::new());
         for (holder, report) in self.reporting() {

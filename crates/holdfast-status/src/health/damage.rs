@@ -1,5 +1,5 @@
-//! Findings about the known damage of members, and what it means beside members that are down (rules R3, R5).
-//! `pieces.rs` counts damaged fragments, and `members.rs` reports what scrubs and repairs have met.
+//! Findings about the known damage of members, and what it means while other members are down (rules R3, R5).
+//! `pieces.rs` counts damaged fragments, and `members.rs` reports what scrubs and repairs have found.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use crate::layout_change::member_names;
 use crate::wording::counted;
 
 impl ClusterHealth<'_> {
-    /// The members whose damage prevents a removal. A report is more recent than gossip, and release 0.4.0 only reports.
+    /// The members whose damage prevents a removal, by gossip or by their reports. A report is more recent, and release
+    /// 0.4.0 does not gossip damage.
     pub(super) fn damaged_members(&self) -> BTreeSet<NodeId> {
         let is_damaged = |report: &MemberReport| {
             report.damage.is_some() || report.has_unreadable_chunks || report.registers.is_some()
@@ -106,7 +107,7 @@ impl ClusterHealth<'_> {
         is_exceeded.then(|| member_names(self.layout, if known.is_empty() { damaged } else { known }))
     }
 
-    /// Says which reads fail although they have their quorum.
+    /// Describes the objects whose reads fail although they have their quorum, because of damage or lost data.
     pub(super) fn unreadable_objects(&self) -> Option<String> {
         if let Some(names) = self.damage_beyond_budget() {
             return Some(format!(

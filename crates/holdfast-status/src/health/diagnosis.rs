@@ -16,13 +16,13 @@ pub struct HealthDiagnosis {
     /// What `holdfast recover` says in place of `action`, if that would send the operator to `holdfast recover` again.
     pub action_in_recovery: Option<String>,
     pub plan: Option<RecoveryPlan>,
-    /// Whether carrying out the plan is the next thing to do.
+    /// Whether carrying out the recovery plan is the next thing to do.
     pub(crate) is_ready: bool,
     pub(crate) others: Vec<HealthFinding>,
 }
 
 impl HealthDiagnosis {
-    /// The first cause is the problem.
+    /// Builds a diagnosis whose problem is the first of `causes`. `None` without causes.
     pub(super) fn of_causes(mut causes: Vec<HealthFinding>) -> Option<Self> {
         let first = (!causes.is_empty()).then(|| causes.remove(0))?;
         Some(Self {
@@ -39,7 +39,7 @@ impl HealthDiagnosis {
 }
 
 impl ClusterHealth<'_> {
-    /// `findings` are sorted by severity.
+    /// Folds the findings, which are sorted by severity, into a diagnosis. `None` if nothing needs action.
     pub(super) fn diagnose(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> Option<HealthDiagnosis> {
         if let Some(one_way_count) = self.one_way_count() {
             return self.diagnose_unreachable(one_way_count, findings);
@@ -53,7 +53,7 @@ impl ClusterHealth<'_> {
             causes.sort_by_key(|one| one.kind == FindingKind::DiskFailed);
         }
         if causes.iter().any(|one| takes_copies(one.kind)) {
-            // A planned stop or change does not explain a member that is behind, and the next stop must wait for it.
+            // `CatchingUp` stays during a planned stop or change, which does not explain it: the next stop must wait.
             let is_planned = |kind| matches!(kind, FindingKind::Maintenance | FindingKind::Changing);
             let has_failure = causes.iter().any(|one| takes_copies(one.kind) && !is_planned(one.kind));
             causes.retain(|one| !is_consequence(one.kind) || (one.kind == FindingKind::CatchingUp && !has_failure));
@@ -101,7 +101,7 @@ impl ClusterHealth<'_> {
         Some(diagnosis)
     }
 
-    /// Members that run look dead to a node that they cannot reach, so that node must propose no removal.
+    /// Diagnoses a node that running members cannot reach. They look dead to it, so it must propose no removal.
     fn diagnose_unreachable(&self, one_way_count: u64, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
         let are_more_down = (self.view.members.len() - self.members_up().count()) as u64 > one_way_count;
         let is_explained = |kind| is_consequence(kind) || (kind == FindingKind::NodeDown && !are_more_down);
@@ -140,7 +140,7 @@ impl ClusterHealth<'_> {
             self.damage_beyond_budget()
                 .map(|names| format!(" There is also damage on {names}.")),
         );
-        // An unfinished rebuild lowers the failure budget. During a take-over, `problem` already names the lost disks.
+        // Names an unfinished rebuild, which lowers the failure budget. A take-over's `problem` names its lost disks.
         if has(Changing) && self.layout.taken_over_from().is_empty() {
             problem.push_str(" An earlier rebuild or layout change is unfinished.");
         }
@@ -184,7 +184,7 @@ fn needs_action(kind: FindingKind) -> bool {
     kind.level() > HealthLevel::Good && !matches!(kind, FindingKind::WritesWaiting | FindingKind::Repairing)
 }
 
-/// Whether this cause puts copies out of reach, and so explains the consequences.
+/// Whether a finding puts copies out of reach, and so explains findings such as `CopiesMissing`.
 pub(super) const fn takes_copies(kind: FindingKind) -> bool {
     use FindingKind::{ChangeStuck, Changing, DiskFailed, DiskFull, EmptySlots, Maintenance, NodeDown, Refilling};
     matches!(

@@ -12,14 +12,15 @@ use crate::wording::counted;
 const DRIVES_NAMED_MAX: usize = 3;
 
 impl ClusterHealth<'_> {
-    /// Members that are down are left out, because the budget has subtracted them.
+    /// Groups the members that share a drive. Those that are down are left out, as the budget has subtracted them.
     pub(super) fn shared_drives(&self) -> SharedDrives {
         let groups = |is_meant: &dyn Fn(&MemberReport) -> bool| {
             let meant = self.reporting().filter(|(_, report)| is_meant(report));
             DriveGroups::of(meant.map(|(member, report)| (member.id, report.drive_ids.as_slice())))
         };
         SharedDrives {
-            // The sentence of a cluster of nodes promises no disks, and nodes on one machine share more than a drive.
+            // Sharing matters only if members are disks: a cluster of nodes promises no number of disks, and nodes on
+            // one machine share more than a drive.
             unintended: groups(&|report| self.has_disks() && !report.may_share_drive),
             all: groups(&|_| true),
         }
@@ -45,8 +46,8 @@ impl ClusterHealth<'_> {
         (!texts.is_empty()).then(|| FindingKind::SharedDrive.says(texts.join(" ")))
     }
 
-    /// A full disk keeps its data, so it lowers no figure that a removal or a deletion depends on. But it takes no write,
-    /// so fewer losses than promised can stop writes.
+    /// Adds to the failure tolerance what full disks mean. A full disk keeps its data, so it lowers no figure that a
+    /// removal or a deletion depends on. But it accepts no write, so fewer losses than promised can stop writes.
     pub(super) fn with_full_disks(&self, mut shown: Protection) -> Protection {
         let is_full = |member: &&MemberStatus| self.is_full(member) && self.layout.is_serving(member.id);
         let subject = match self.members_up().filter(is_full).count() {

@@ -11,13 +11,13 @@ use holdfast_objects::server::conditions::CLOCK_JUMPED;
 /// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
 pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
 
-/// An empty directory does not show whether a node's disk is new, so this advice comes first.
+/// The first advice for a node with an empty directory, which does not show whether its disk is new or not mounted.
 pub(super) const MOUNT_IT: &str = "If the data are only not mounted there, mount the disk, and restart the node.";
 
-/// The severity, which decides the colour in the console.
+/// The severity of a finding, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum HealthLevel {
-    /// Nothing to do.
+    /// Nothing needs attention.
     Good,
     /// Something needs attention, and the cluster still serves.
     Warning,
@@ -40,12 +40,12 @@ impl HealthLevel {
 #[derive(Clone, Debug)]
 pub struct HealthFinding {
     pub kind: FindingKind,
-    /// The description, in whole sentences.
+    /// The description of the finding, in whole sentences.
     pub text: String,
     pub advice: String,
 }
 
-/// The summary lists findings in this order.
+/// The kinds of findings, in the order in which the health summary lists them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FindingKind {
     DataLoss,
@@ -162,7 +162,7 @@ impl FindingKind {
         }
     }
 
-    /// The name in REST and in the metrics. Alerts depend on it, so it must not change.
+    /// The finding's name in REST and in the metrics. Alerts depend on it, so it must not change.
     pub const fn name(self) -> &'static str {
         match self {
             Self::DataLoss => "data_loss",
@@ -308,8 +308,7 @@ impl FindingKind {
         }
     }
 
-    /// Missing copies affect the verdict only through their cause, so that planned maintenance fails no
-    /// script.
+    /// The verdict for this kind. Missing copies affect it only by their cause, so planned maintenance fails no script.
     pub(super) const fn verdict(self) -> HealthVerdict {
         match self {
             Self::DataLoss | Self::ChunkShort => HealthVerdict::DataLoss,
@@ -334,7 +333,7 @@ impl FindingKind {
         }
     }
 
-    /// The explanation in the runbook, in Markdown. Links are relative to `docs/operate`.
+    /// The finding's explanation in the runbook, in Markdown. Links are relative to `docs/operate`.
     #[cfg(test)]
     pub(super) const fn meaning(self) -> &'static str {
         match self {

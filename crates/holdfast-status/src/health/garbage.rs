@@ -9,13 +9,15 @@ use holdfast_objects::server::conditions::MemberConditions;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::wording::{bytes_text, counted, duration_text, join_names, why_name};
 
-/// Fewer overdue notes are no backlog: some tombstones stay for good reasons, such as a tick in the future.
+/// The number of overdue deletions and overwrites that makes a backlog. Fewer are normal: some tombstones stay for good
+/// reasons, such as a tick in the future.
 const OVERDUE_MIN: u64 = 1_000;
 /// This many overdue bytes raise the finding even if they belong to only a few large objects.
 const OVERDUE_BYTES_MIN: u64 = 1 << 30;
-/// A shorter absence gives no forecast, because the writes around its beginning would pass for steady growth.
+/// The shortest absence of a member for which held space is forecast. Before that, the writes around its beginning
+/// would look like steady growth.
 const FORECAST_AFTER_MS: u64 = 86_400_000;
-/// A forecast beyond a year would only distract.
+/// The longest forecast of when held space fills a disk. One beyond a year would only distract.
 const FORECAST_MS_MAX: u64 = 365 * 86_400_000;
 
 /// The sentence that tells a client on a full disk how much space this node is about to free, and when.
@@ -30,12 +32,12 @@ pub fn space_on_its_way(garbage: GarbageStats) -> Option<String> {
     ))
 }
 
-/// Whether replaced bodies are collected in spite of the member that holds garbage up (rule X1).
+/// Whether replaced bodies are freed although a member blocks garbage collection (rule X1).
 const fn frees_the_rest(garbage: GarbageStats) -> bool {
     garbage.frees_without_all && matches!(garbage.held, Some((_, GcBlocker::Away | GcBlocker::Hints)))
 }
 
-/// The bytes that wait for the member that holds garbage up.
+/// The bytes that wait for the member that blocks garbage collection.
 const fn waiting_bytes(garbage: GarbageStats) -> u64 {
     if frees_the_rest(garbage) {
         garbage.held_bytes
@@ -59,7 +61,8 @@ pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: Garb
     }
 }
 
-/// The condition stays until the node restarts, because the fault behind it does. Its detail is the last rule concerned.
+/// Raises the condition `deletion_refused`, whose detail is the last rule concerned. It stays until the node restarts,
+/// because the fault behind it does.
 pub(crate) fn raise_refused_deletions(conditions: &MemberConditions, refused: RefusedDeletions) {
     if let Some(check) = refused.last {
         conditions.raise(FindingKind::DeletionRefused.name(), refused.count, check.rule());
@@ -90,7 +93,7 @@ impl ClusterHealth<'_> {
         Some(finding)
     }
 
-    /// When held bytes fill this node's disk. The forecast of the overview knows only the growth of live objects.
+    /// Forecasts when held bytes fill this node's disk. The overview's forecast knows only the growth of live objects.
     fn held_forecast(&self, holder: &MemberStatus, bytes: u64) -> Option<String> {
         let away_ms = self.now_ms.saturating_sub(holder.since_ms);
         let is_dated = matches!(holder.state, MemberState::Down | MemberState::Stopped);
@@ -122,7 +125,7 @@ impl ClusterHealth<'_> {
         )))
     }
 
-    /// All homes of a key note its garbage, so the members' counts are not added up.
+    /// Reports overdue garbage collection. All homes of a key track its garbage, so their counts are not added up.
     pub(super) fn garbage_backlog(&self) -> Option<HealthFinding> {
         let raised = self.raised(FindingKind::GarbageBacklog);
         let most = raised.iter().map(|(_, condition)| condition.count).max()?;

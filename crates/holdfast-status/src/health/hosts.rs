@@ -18,7 +18,7 @@ impl ClusterHealth<'_> {
         self.layout.settings().members_are_disks
     }
 
-    /// What sentences call the members.
+    /// The word for the members in messages: "disks" or "nodes".
     pub(super) const fn members_noun(&self) -> &'static str {
         if self.has_disks() { "disks" } else { "nodes" }
     }
@@ -31,7 +31,7 @@ impl ClusterHealth<'_> {
         self.reports.get(&member)?.path.as_deref()
     }
 
-    /// Prefers the launcher's report, because it also has the drive of a member that is down.
+    /// Returns a member's drive. It prefers the launcher's report, which also has the drive of a member that is down.
     pub(super) fn drive<'d>(&'d self, member: NodeId, idle: &'d [IdleDiskHealth]) -> Option<&'d Drive> {
         let listed = idle.iter().find(|idle| idle.member == Some(member));
         (listed.and_then(|idle| idle.disk.drive.as_ref())).or_else(|| self.reports.get(&member)?.drive.as_ref())

@@ -17,7 +17,7 @@ use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::host_disks::{IdleCause, IdleDisk};
 use crate::wording::{duration_text, join_names};
 
-/// More idle disks of one host and one cause become one finding, because they probably share a fault.
+/// Most idle disks of one host and cause that get separate findings. More probably share a fault, and get one.
 const NAMED_APART_MAX: usize = 2;
 
 const SECRETS_WARNING: &str = "Keep the old disk for `holdfast salvage OLD_DISK` until the cluster is healthy and no \
@@ -26,7 +26,7 @@ const SECRETS_WARNING: &str = "Keep the old disk for `holdfast salvage OLD_DISK`
 /// An idle directory as a member reported it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ReportedDisk {
-    /// The member that reported it, which runs on the same host.
+    /// The member that reported the idle directory, which runs on the same host.
     pub(crate) by: NodeId,
     pub(crate) disk: IdleDisk,
     /// Whether a launcher retries the directory.
@@ -37,27 +37,27 @@ pub(crate) struct ReportedDisk {
 pub(crate) struct IdleDiskHealth {
     pub(crate) host: String,
     pub(crate) disk: IdleDisk,
-    /// The member that served there, while the layout has it.
+    /// The member that served from this directory, while the layout still has it.
     pub(crate) member: Option<NodeId>,
-    /// That member is in maintenance and the disk is not at fault, so nobody is alerted.
+    /// Whether the directory's member is in maintenance and the disk is not at fault, so that nobody is alerted.
     pub(crate) is_planned: bool,
     pub(crate) advice: String,
     pub(super) has_launcher: bool,
     role: DiskRole,
 }
 
-/// What the cluster has of a directory's member, which decides the advice.
+/// The role that an idle directory's member has in the cluster, which decides the advice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum DiskRole {
-    /// It holds data, or is unknown.
+    /// The member holds data, or is unknown.
     Serving,
     Spare,
-    /// No repair brings it back.
+    /// The member was removed, so no repair of its disk brings it back.
     Removed,
 }
 
 impl IdleDiskHealth {
-    /// The launcher's error for a removed disk only repeats the cause.
+    /// The launcher's error after a colon. It is left out for a removed disk, where it only repeats the cause.
     pub(super) fn error_text(&self) -> String {
         match self.disk.error.trim_end_matches('.') {
             error if error.is_empty() || self.disk.cause == IdleCause::Removed => String::new(),
@@ -65,7 +65,7 @@ impl IdleDiskHealth {
         }
     }
 
-    /// Whether it has the finding `disk_failed`.
+    /// Whether the idle directory causes the finding `disk_failed`.
     pub(super) fn is_failure(&self) -> bool {
         !self.is_planned && kind_of(self.disk.cause) == FindingKind::DiskFailed
     }
@@ -108,7 +108,7 @@ impl ClusterHealth<'_> {
     fn disk_role(&self, disk: &IdleDisk, member: Option<&MemberStatus>) -> DiskRole {
         match (disk.cause, disk.member.map(NodeId).or(member.map(|member| member.id))) {
             (IdleCause::Removed, _) => DiskRole::Removed,
-            // These causes describe a new disk at the member's path.
+            // `Refused` and `Waiting` describe a new disk at the member's path, so the old role does not apply.
             (IdleCause::Refused | IdleCause::Waiting, _) | (_, None) => DiskRole::Serving,
             (_, Some(id)) => match self.layout.role(id) {
                 None | Some(MemberRole::Gone) => DiskRole::Removed,
@@ -220,7 +220,7 @@ impl ClusterHealth<'_> {
 
     pub(super) fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> String {
         let check = format!("check the disk and the kernel's log on {}", idle.host);
-        // The copy comes first, because fsck may drop the files that it cannot mend (rule R6).
+        // The advice to copy comes first, because fsck may drop the files that it cannot repair (rule R6).
         let copy = format!("Copy what can be read to a new disk (`cp -a`), mount that at {path}");
         if !idle.has_launcher {
             return match idle.disk.cause {
@@ -266,7 +266,7 @@ const fn kind_of(cause: IdleCause) -> FindingKind {
     }
 }
 
-/// What a sentence says of one disk, and of several.
+/// The words for an idle cause in a sentence, in singular and plural.
 pub(super) const fn predicates(cause: IdleCause) -> [&'static str; 2] {
     match cause {
         IdleCause::Failed | IdleCause::Retired => ["has failed", "have failed"],

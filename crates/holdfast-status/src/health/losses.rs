@@ -11,7 +11,7 @@ use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::member_names;
 use crate::wording::{bytes_text, copies_text, counted};
 
-/// Brings the conditions of this member up to date, before it reports them.
+/// Updates this member's conditions about lost data and a blocked autopilot, before its report is sent.
 pub(crate) fn raise_losses(backend: &Backend, node: &dyn NodeControl) {
     let conditions = &backend.conditions;
     match lost_count(backend) {
@@ -77,8 +77,7 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
 
 impl ClusterHealth<'_> {
     pub(super) fn loss_findings(&self) -> Vec<HealthFinding> {
-        // All members read the same setting, so we use our own count. Another member's report may be a
-        // second old.
+        // All members read the count of lost objects from one setting, so we use ours. Reports may be a second old.
         let mut counts = self.raised(FindingKind::DataLoss).into_iter();
         let lost = counts.find(|(member, _)| member.id == self.view.node);
         let lost = lost.map(|(_, condition)| HealthFinding {

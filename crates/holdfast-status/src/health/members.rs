@@ -17,7 +17,7 @@ use crate::wording::{counted, dead_bytes_text, duration_text, join_names, progre
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
 /// after it is up.
 const REPORTS_WITHIN_MS: u64 = 10_000;
-/// Gossip's timestamps lag by some seconds, so a shorter absence gets no figure.
+/// An absence shorter than this is called "just now", because gossip's timestamps lag by some seconds.
 const JUST_NOW_MS: u64 = 5_000;
 const CERTIFICATE_WARNING_S: u64 = 14 * 86_400;
 
@@ -27,7 +27,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.absences(idle));
         let mut off_hosts = BTreeSet::new();
         for member in self.members_up() {
-            // The disks of a host share its clock.
+            // Reports a wrong clock once for each host, because the host's disks share it.
             let is_new = |_: &HealthFinding| !self.has_disks() || off_hosts.insert(self.host(member.id));
             findings.extend(self.clock(member).filter(is_new));
             findings.extend(self.refill_finding(member));
@@ -47,7 +47,7 @@ impl ClusterHealth<'_> {
         findings
     }
 
-    /// The hosts and members that are down. A member whose disk has failed has that finding instead.
+    /// Reports the hosts and members that are down. A member whose disk has failed gets `disk_failed` instead.
     fn absences(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
         let has_failed = |member: &MemberStatus| {
             idle.iter()
@@ -81,7 +81,7 @@ impl ClusterHealth<'_> {
             }
         }));
         if !swapped.is_empty() {
-            // No duration is given, because gossip's is that of the last change of state, which a swap can renew.
+            // Gives no duration of the absence, because gossip dates the last change of state, which a swap can renew.
             let names = member_names(self.layout, swapped.iter().map(|member| member.id));
             findings.push(HealthFinding {
                 kind: FindingKind::NodeDown,
@@ -161,7 +161,8 @@ impl ClusterHealth<'_> {
         findings
     }
 
-    /// The flag applies to every disk of a machine, and would let an empty or refilling one serve while incomplete.
+    /// Advises on a lost register. It names `--disk-lost=give-up` only if all disks are complete, because that flag
+    /// applies to every disk of a machine, and would let an empty or refilling one serve.
     fn lost_register_advice(&self, name: &str) -> String {
         let is_refilling = self.members_up().any(|member| self.lacks_fragments(member));
         if is_refilling || self.absent_members().next().is_some() || !self.idle.is_empty() {
@@ -247,8 +248,8 @@ impl ClusterHealth<'_> {
         (!places.is_empty()).then_some(FindingKind::DiskLow.says(text))
     }
 
-    /// Clocks are measured against this node's. If our own clock is wrong, we subtract its error, so that
-    /// every node blames the same member.
+    /// Reports a member's wrong clock. Clocks are measured against this node's, so we subtract our own error, and every
+    /// node blames the same member.
     fn clock(&self, member: &MemberStatus) -> Option<HealthFinding> {
         let ahead_ms = if member.id == self.view.node {
             self.view.clock_off_ms?
@@ -268,7 +269,7 @@ impl ClusterHealth<'_> {
         Some(FindingKind::ClockOff.says(format!("The clock of {owner} is {by} {side}.")))
     }
 
-    /// All members that raise this condition agree on the time, so one of them speaks for the cluster.
+    /// Reports a jump of the cluster's clock from one member's condition, because all that raise it agree on the time.
     pub(super) fn clock_jump(&self) -> Option<HealthFinding> {
         let (_, jump) = *self.raised(FindingKind::ClockJumped).first()?;
         let side = if jump.detail.is_empty() {
@@ -282,7 +283,7 @@ impl ClusterHealth<'_> {
         )))
     }
 
-    /// Nodes often share one certificate, which is then one finding.
+    /// Reports expiring TLS certificates, with one finding for all nodes that share a certificate.
     fn certificates(&self) -> Vec<HealthFinding> {
         let mut holders: BTreeMap<CertificateValidity, Vec<&str>> = BTreeMap::new();
         for (member, report) in self.reporting() {
@@ -334,8 +335,8 @@ impl ClusterHealth<'_> {
     }
 }
 
-/// A short-lived certificate is reported only in the last quarter of its life, or it would be reported all
-/// the time.
+/// Reports an expired or expiring certificate. A short-lived one is reported only in the last quarter of its life, or
+/// it would be reported all the time.
 pub(super) fn certificate_finding(holder: &str, validity: CertificateValidity, now_ms: u64) -> Option<HealthFinding> {
     let CertificateValidity {
         not_before_s,

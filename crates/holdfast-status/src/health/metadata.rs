@@ -34,7 +34,7 @@ impl ClusterHealth<'_> {
         self.is_metadata_full(member) && !self.disk(member).is_some_and(DiskBytes::has_only_reserve)
     }
 
-    /// Names the hosts of the members that are up and meant. `None`: there are none.
+    /// Names the hosts of the members that are up and satisfy `is_meant`, or returns `None` if there are none.
     fn device_hosts(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> Option<String> {
         let meant = self.members_up().filter(|member| is_meant(member));
         let hosts = Vec::from_iter(BTreeSet::from_iter(meant.map(|member| self.host(member.id))));
@@ -52,7 +52,7 @@ impl ClusterHealth<'_> {
     }
 
     pub(super) fn low_metadata(&self) -> Option<HealthFinding> {
-        // Merges need room, so a device of small objects counts as full before a tenth is left.
+        // Warns at a quarter: merges need room, so a device of small objects is full before only a tenth is left.
         let is_low = |device: DiskBytes| device.free() < device.total / 4;
         let hosts = self
             .device_hosts(|member| !self.is_metadata_full(member) && self.metadata_space(member).is_some_and(is_low))?;
@@ -63,7 +63,7 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// An operator would take a metadata device for one of the disks that may be lost (rule T1).
+    /// Adds notes on metadata devices, which an operator would mistake for disks that may be lost (rule T1).
     pub(super) fn with_metadata_devices(&self, mut shown: Protection) -> Protection {
         let Some(hosts) = self.device_hosts(|member| self.has_metadata_device(member)) else {
             return shown;

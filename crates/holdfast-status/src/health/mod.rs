@@ -80,7 +80,7 @@ pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, 
 pub(crate) use stalled_disk::raise_stalled_disk;
 pub(crate) use unreachable::raise_unreachable;
 
-/// Everything that the judgement depends on.
+/// All inputs from which the cluster's health is judged.
 pub(crate) struct ClusterHealth<'a> {
     pub(crate) view: &'a ClusterView,
     pub(crate) layout: &'a Layout,
@@ -89,25 +89,25 @@ pub(crate) struct ClusterHealth<'a> {
     pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
     /// The idle directories. Of several entries for one directory, the first counts.
     pub(crate) idle: &'a [ReportedDisk],
-    /// This node's repair.
+    /// The progress of this node's repair.
     pub(crate) repair: &'a RepairReport,
     pub(crate) backups: &'a BackupHistory,
     pub(crate) now_ms: u64,
-    /// Starts empty. It caches the budget, whose computation visits every partition.
+    /// Caches the failure budget, whose computation visits every partition. Starts empty.
     pub(crate) protection: OnceCell<Protection>,
 }
 
-/// The health summary.
+/// The health summary: the findings, headline and diagnosis of the cluster, and the state of each member.
 pub struct HealthSummary {
-    /// The most severe finding comes first.
+    /// The findings, with the most severe first.
     pub findings: Vec<HealthFinding>,
-    /// `None` if nothing needs action.
+    /// What broke, what is at risk and what to do, or `None` if nothing needs action.
     pub diagnosis: Option<HealthDiagnosis>,
     /// One short line above the findings.
     pub headline: String,
     /// The texts of all findings in one string, for programs that read the field of that name.
     pub sentence: String,
-    /// `None` at a gateway.
+    /// What the cluster can still lose. `None` at a gateway.
     pub protection: Option<Protection>,
     pub losses: Losses,
     pub(crate) shared_drives: SharedDrives,
@@ -115,7 +115,7 @@ pub struct HealthSummary {
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
     pub members_are_disks: bool,
     pub change: ChangeProgress,
-    /// Says when the last backup began. Empty at a gateway.
+    /// The text that says when the last backup began. Empty at a gateway.
     pub(crate) backup_text: String,
     member_tips: Vec<String>,
 }
@@ -142,9 +142,9 @@ pub struct MemberHealth {
 
 /// What the headline says of the nodes.
 enum NodesText {
-    /// The text also ends [`HealthSummary::sentence`].
+    /// A text for the headline that also ends [`HealthSummary::sentence`].
     Closing(String),
-    /// The text is only for the headline. In the sentence, a finding says the same.
+    /// A text only for the headline, because a finding says the same in [`HealthSummary::sentence`].
     HeadlineOnly(String),
 }
 
@@ -155,7 +155,7 @@ impl HealthSummary {
             NodesText::Closing(text) => (Some(text.clone()), text),
             NodesText::HeadlineOnly(text) => (None, text),
         };
-        // The count of what is down includes the failed disks.
+        // The headline omits a failed disk if it counts what is down, because that count includes failed disks.
         let worst = (findings.first()).filter(|worst| closing.is_some() || worst.kind != FindingKind::DiskFailed);
         let worst = worst.map_or("", |finding| finding.kind.headline());
         let texts = findings.iter().map(|finding| finding.text.clone());
@@ -176,7 +176,7 @@ impl HealthSummary {
         }
     }
 
-    /// A gateway knows which nodes it reaches, but not their state.
+    /// Builds the health summary of a gateway, which knows which nodes it reaches, but not their state.
     pub(crate) fn of_gateway(
         view: &ClusterView,
         certificate: Option<CertificateValidity>,
@@ -297,7 +297,7 @@ impl ClusterHealth<'_> {
             1 => "The one node is up.".to_owned(),
             count => format!("All {count} nodes up."),
         };
-        // Spare disks have a finding.
+        // Names only spare nodes, because spare disks have a finding of their own.
         match self
             .names_up(|member| !self.has_disks() && self.layout.role(member.id) == Some(MemberRole::Spare))
             .as_slice()
@@ -322,7 +322,7 @@ impl ClusterHealth<'_> {
             .filter_map(|member| Some((member, self.reports.get(&member.id)?)))
     }
 
-    /// Prefers the member's report. Gossip has the same figures, but they are up to a minute old.
+    /// A member's disk space, from its report if there is one. Gossip has the same figures, but up to a minute old.
     fn disk(&self, member: &MemberStatus) -> Option<DiskBytes> {
         let reported = self.reports.get(&member.id).and_then(|report| report.disk_bytes);
         let gossiped = member

@@ -217,7 +217,7 @@ impl ClusterHealth<'_> {
         }
     }
 
-    /// What the autopilot will do about a dead member, as the rest of a sentence.
+    /// What the autopilot will do about a dead member, as the end of a sentence that begins with "The autopilot".
     pub(super) fn autopilot_plan(&self, dead: &MemberStatus) -> String {
         let layout = self.layout;
         let (wait_ms, serving) = (layout.settings().replace_after_ms, layout.serving().count());

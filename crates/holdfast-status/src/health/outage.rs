@@ -41,12 +41,12 @@ impl<'a> Outage<'a> {
         (self.idle_disk(member)).is_some_and(|idle| idle.disk.cause == IdleCause::Waiting)
     }
 
-    /// What broke, in sentences.
+    /// Describes in sentences which hosts, nodes and disks are down.
     pub(super) fn problem(&self) -> String {
         let (health, mut hosts) = (self.health, self.health.absent_hosts());
         let (returning, mut disks): (Vec<&MemberStatus>, Vec<_>) =
             (self.dead.iter().copied()).partition(|dead| health.returning_as(dead).is_some());
-        // The dead disks of a host in maintenance are named themselves.
+        // A host in maintenance is not named as down. Its dead disks are named one by one instead.
         hosts.retain(|host, _| {
             disks
                 .iter()
@@ -97,7 +97,8 @@ impl<'a> Outage<'a> {
         joined(members.iter().map(|member| self.place(member)))
     }
 
-    /// Prefers the launcher's path, because a member's name and its last report may date from before a remount.
+    /// Names a member by host and path. It prefers the launcher's path, because a member's name and its last report may
+    /// date from before a remount.
     fn place(&self, member: &MemberStatus) -> String {
         match self.idle_disk(member) {
             Some(idle) => format!("{}:{}", idle.host, idle.disk.path),

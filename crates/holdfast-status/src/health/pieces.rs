@@ -13,7 +13,7 @@ use super::{ClusterHealth, FindingKind, HealthFinding, PieceReport};
 use crate::layout_change::bucket_codes;
 use crate::wording::{counted, duration_text, join_names};
 
-/// A holder of strays retries about once a minute, so they are stuck if none has gone for this long.
+/// Strays count as stuck if their holder has dropped none for this long. It retries about once a minute.
 const STAY_AFTER_S: u64 = 600;
 
 /// What a member has last gossiped about its pieces.
@@ -33,14 +33,14 @@ impl ClusterHealth<'_> {
             .members_up()
             .filter(|member| piece_facts(member).is_refilling && !self.is_refilling(member));
         findings.extend(rebuilding.map(|member| self.chunk_refill_finding(member)));
-        // `damage.rs` reports the damaged copies of a cluster without codes.
+        // Reports missing pieces only with erasure codes, because `damage.rs` reports the damaged copies without them.
         findings.extend(self.unmade_pieces().filter(|_| self.layout.has_codes()));
         findings.extend(self.strays());
         findings.extend(self.failed_checks());
         findings
     }
 
-    /// Whether a member has lost its disk, and has not made all its fragments again.
+    /// Whether a member has lost its disk, and has not rebuilt all its fragments yet.
     pub(super) fn lacks_fragments(&self, member: &MemberStatus) -> bool {
         self.is_refilling(member) || piece_facts(member).is_refilling
     }
@@ -63,7 +63,7 @@ impl ClusterHealth<'_> {
             stray_holders: those(&|member| {
                 piece_facts(member).holds_strays || is_unknown(member) || is_non_voter_with_hints(member)
             }),
-            // Reports can be more recent than gossip.
+            // Hints are also looked up in the members' reports, which can be more recent than gossip.
             has_hints: self.view.members.iter().any(has_hints)
                 || self.reporting().any(|(_, report)| !report.hints.is_empty()),
             ..CodeFacts::default()
@@ -142,7 +142,7 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// The reports that meet a condition, and the names of their members. `None` if there are none.
+    /// Returns the reports on pieces that satisfy `is_meant`, and their members' names. `None` if there are none.
     fn piece_reports(&self, is_meant: fn(&PieceReport) -> bool) -> Option<(Vec<PieceReport>, String)> {
         let meant = self
             .reporting()
@@ -160,7 +160,7 @@ impl ClusterHealth<'_> {
         )))
     }
 
-    /// A write that falls back leaves strays on several members, so the members' counts are not added up.
+    /// Reports strays. A write that falls back to copies leaves them on several members, so counts are not added up.
     fn strays(&self) -> Option<HealthFinding> {
         let (reports, names) = self.piece_reports(|report| report.strays > 0)?;
         let most = reports.iter().map(|report| report.strays).max()?;

@@ -28,8 +28,8 @@ impl ClusterHealth<'_> {
     }
 }
 
-/// What lowers the sentence besides known damage. The pieces that a full disk lacks do not: their writes were
-/// acknowledged without it (rule E3).
+/// Whether a member may lack a copy, which lowers the failure budget like known damage. The pieces that a full disk
+/// lacks do not count: their writes were acknowledged without it (rule E3).
 fn may_lack_copy(report: &MemberReport) -> bool {
     let lacks_pieces = report.pieces.is_some_and(|pieces| pieces.short || pieces.missing > 0);
     report.damaged > 0 || (!report.is_full && (lacks_pieces || report.unhealed > 0))

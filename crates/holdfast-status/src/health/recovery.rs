@@ -65,12 +65,12 @@ impl RecoveryStep {
 
 #[derive(Debug)]
 pub struct RecoveryPlan {
-    /// Equal on all nodes that propose the same step for the same members and layout.
+    /// The plan's id, which is equal on all nodes that propose the same step for the same members and layout.
     pub id: String,
     pub step: RecoveryStep,
     pub summary: String,
     pub risks: Vec<String>,
-    /// `None` for [`RecoveryStep::EndRefill`] and [`RecoveryStep::Admit`], which request no change of the layout.
+    /// The layout change to request, or `None` for [`RecoveryStep::EndRefill`] and [`RecoveryStep::Admit`].
     pub change: Option<ChangeRequest>,
     /// The nodes that [`RecoveryStep::Admit`] lets join.
     pub admitted: Vec<NodeId>,
@@ -82,7 +82,7 @@ pub(super) struct NextStep {
     /// Replaces `action` in the answer of `holdfast recover`, while the step waits for hardware.
     pub(super) action_in_recovery: Option<String>,
     pub(super) plan: Option<RecoveryPlan>,
-    /// False if new hardware should come first. The plan is then for an operator who has none.
+    /// Whether the plan should run now. If new hardware should come first, the plan is for an operator who has none.
     pub(super) is_ready: bool,
 }
 
@@ -108,7 +108,7 @@ impl NextStep {
 
 impl Outage<'_> {
     pub(super) fn next_step(&self) -> NextStep {
-        // A member that only this node cannot reach may be about to connect.
+        // A plan needs confirmed deaths, because a member that only this node cannot reach may be about to connect.
         let is_confirmed = |dead: &&MemberStatus| {
             !matches!(dead.state, MemberState::Up | MemberState::Suspect)
                 || self.health.is_swapped(dead)
@@ -181,14 +181,15 @@ impl Outage<'_> {
         self.with_majority(gives_up)
     }
 
-    /// Both checks are needed: rule G4 counts only the homes of each partition, while the budget also counts stand-ins.
+    /// Whether removing the dead members may lose writes. It checks both rule G4, which counts only the homes of each
+    /// partition, and the failure budget, which also counts stand-ins.
     fn may_lose_writes(&self) -> bool {
         let (health, layout) = (self.health, self.health.layout);
         let holds_data = self.dead.iter().any(|dead| !layout.is_spare_or_drained_spare(dead.id));
         health.must_give_up(self.dead.iter().copied()) || (holds_data && health.protection().is_exceeded)
     }
 
-    /// After a take-over, the core replaces the lost half once each of its disks has a spare with enough room.
+    /// Advises on an unfinished take-over. The core replaces the lost half once each disk has a spare with enough room.
     fn rest_of_take_over(&self) -> Option<String> {
         let (health, lost) = (self.health, self.health.layout.taken_over_from());
         let is_further_loss = |dead: &&MemberStatus| health.layout.is_serving(dead.id) && !lost.contains(&dead.id);
@@ -223,7 +224,7 @@ impl Outage<'_> {
             remove: ids(&self.dead),
             replace: pairs.iter().map(replacement).collect(),
             give_up: gives_up && health.must_give_up(self.dead.iter().copied()),
-            // Some deleted objects keep their space while a member is down, so full disks must not prevent this removal.
+            // Full disks must not prevent this removal: some deleted objects keep their space while a member is down.
             ignore_space: is_short && pairs.is_empty() && self.is_of_single_disks(),
             ..ChangeRequest::default()
         };
@@ -277,20 +278,20 @@ impl Outage<'_> {
             || health.host_count(after) < health.host_count(before()).min(N_DEFAULT.into())
     }
 
-    /// No new member can join without a majority, so the dead ones are removed first.
+    /// Chooses the next step without a majority. No new member can join then, so the dead ones are removed first.
     fn without_majority(&self, gives_up: bool) -> NextStep {
         let (health, names) = (self.health, self.health.names_of(&self.dead));
         let mut unswapped = self.dead.clone();
         unswapped.retain(|dead| health.layout.is_serving(dead.id) && !self.has_empty_disk(dead));
         let is_half = health.view.half.is_some();
         let is_recent = |member: &MemberStatus| health.now_ms.saturating_sub(member.since_ms) < HALF_KNOWN_WITHIN_MS;
-        // After a restart the workers come up one by one, and the launcher has found no fault with the late ones.
+        // A member may still be starting: workers come up one by one, and the launcher has found no fault with it.
         let is_starting = |dead: &&MemberStatus| dead.state == MemberState::Unheard && self.idle_disk(dead).is_none();
         let may_change = (!is_half && !gives_up) || (gives_up && self.dead.iter().any(is_starting));
         if health.is_one_machine() && may_change && health.view.members.iter().any(is_recent) {
             return self.await_confirmation();
         }
-        // Only an empty disk at its path shows that the old one is out, and is not just unmounted.
+        // Waits for an empty disk at each dead one's path, the only proof that the old one is out, not just unmounted.
         if health.is_one_machine() && !unswapped.is_empty() {
             return if is_half && !gives_up {
                 self.await_hardware(&unswapped)
@@ -345,7 +346,7 @@ impl Outage<'_> {
         if let Some(idle) = idle.iter().find(is_mendable) {
             return sentence(&self.health.remedy(idle, &idle.disk.path, false));
         }
-        // A copy comes before fsck, which may drop the files that it cannot mend (rule R6).
+        // The advice to copy comes before fsck, which may drop the files that it cannot repair (rule R6).
         let has_failed = |idle: &&&IdleDiskHealth| matches!(idle.disk.cause, IdleCause::Failed | IdleCause::Retired);
         let failed_count = idle.iter().filter(has_failed).count();
         let is_waiting = |idle: &&IdleDiskHealth| idle.disk.cause == IdleCause::Hung && !idle.has_launcher;
@@ -370,7 +371,7 @@ impl Outage<'_> {
         .to_owned()
     }
 
-    /// How these members get successors, as a clause that ends in "and". Empty if there are none.
+    /// Advises how to supply successors for the `unpaired` members, as a clause that ends in "and". Empty without any.
     fn supply(&self, unpaired: &[&MemberStatus]) -> String {
         let (disks, nodes) = match unpaired.len() {
             0 => return String::new(),
@@ -389,7 +390,7 @@ impl Outage<'_> {
         }
     }
 
-    /// The alternatives go from harmless to final (rule R6).
+    /// Advises on the last resorts when writes may be lost, in order from harmless to final (rule R6).
     fn last_resort(&self, supply: &str) -> String {
         let supply = if supply.is_empty() { "and " } else { supply };
         let revival = self.revival();
@@ -446,8 +447,8 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// New homes wait for the repair of a damaged register (rule L5). If that needs the removed members, only giving
-    /// them up ends the wait.
+    /// Plans to give up removed members if only that ends a rebuild: new homes wait for the repair of a damaged
+    /// register, which needs those members (rule L5).
     fn end_of_stalled_removal(&self) -> Option<RecoveryPlan> {
         let is_stalled =
             (self.reporting()).any(|(_, report)| report.registers == Some(RegisterReport::NeedsRemovedHomes));
@@ -468,7 +469,7 @@ impl ClusterHealth<'_> {
     fn end_of_refills(&self) -> Option<RecoveryPlan> {
         let stuck = self.stuck_refills()?;
         let summary = format!("Let {} serve with the data that are left.", self.names_of(&stuck));
-        // A member that goes down after the proposal may have the missing writes, so it must change the id.
+        // Absent members are part of the plan's id: one that goes down after the proposal may have the missing writes.
         let involved = Vec::from_iter(stuck.into_iter().chain(self.absent_members()));
         Some(self.plan(RecoveryStep::EndRefill, summary, &involved, None))
     }
@@ -564,7 +565,7 @@ impl ClusterHealth<'_> {
     }
 }
 
-/// Sorted, so that every node makes the same request.
+/// The members' ids, sorted so that every node makes the same request.
 fn ids(members: &[&MemberStatus]) -> Vec<String> {
     let mut ids = Vec::from_iter(members.iter().map(|member| member.id.to_string()));
     ids.sort_unstable();

@@ -12,97 +12,97 @@ use serde::{Deserialize, Serialize};
 
 use crate::wording::bounded_text;
 
-/// The version of this program.
+/// The version of this program, which members report to each other.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Limits the paths in reports, which must fit into a datagram.
+/// The maximum length of a path in a member's report, which must fit into a datagram.
 pub(crate) const PATH_BYTES_MAX: usize = 200;
-/// A path of this length is not shortened for the sake of other fields.
+/// A path of up to this length is not cut when a report is shortened to fit into a datagram.
 const PATH_BYTES_KEPT: usize = 40;
 
-/// A report travels as JSON in one datagram. Other releases may send more fields or fewer.
+/// A member's report about itself. It travels as JSON in one datagram; other releases may send more fields or fewer.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberReport {
     /// Identifies the member's run, as in gossip. A report is not valid for another run.
     pub(crate) run: u64,
     pub(crate) version: String,
-    /// Its data directory.
+    /// The member's data directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) drive: Option<Drive>,
-    /// Equal for members on one drive. Release 0.4.0 sends none.
+    /// Ids of the member's drives, which are equal for members on one drive. Release 0.4.0 sends none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) drive_ids: Vec<u32>,
-    /// It runs with `--allow-shared-disk`.
+    /// Whether the member runs with `--allow-shared-disk`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_share_drive: bool,
-    /// It runs with `--capacity`.
+    /// Whether the member runs with `--capacity`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_set_capacity: bool,
-    /// The first few nodes that have asked it for the place of a member. Release 0.4.0 sends none.
+    /// The first few nodes that have asked this member for the place of a dead one. Release 0.4.0 sends none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) returning: Vec<ReturnReport>,
     /// The member refills because its disk was rolled back to an older state, not lost (rule T7).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rolled_back: bool,
-    /// Its refill waits for members that are down or refilling too.
+    /// Whether the member's refill waits for members that are down or refilling too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_refill_stuck: bool,
     /// The id of a peer that must still compare its chunks with this member to end the refill (rule E8).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refill_awaits: Option<u64>,
-    /// The id of a member whose hints or strays keep its comparisons from counting towards another's refill.
+    /// The id of a member whose hints or strays keep this member's comparisons from counting towards another's refill.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refill_blocker: Option<u64>,
-    /// The hash of the list of its host's idle directories, if there are any.
+    /// The hash of the list of idle directories on the member's host, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idle_list: Option<u64>,
-    /// Used and total bytes of its file system.
+    /// Used and total bytes of the member's file system.
     pub(crate) disk_bytes: Option<(u64, u64)>,
-    /// Used and total bytes of its metadata device, and whether that is full (rule K7).
+    /// Used and total bytes of the member's metadata device, and whether that is full (rule K7).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) metadata: Option<(u64, u64, bool)>,
-    /// Equal for members that share a file system. Release 0.2.0 does not send it.
+    /// An id that is equal for members that share a file system. Release 0.2.0 does not send it.
     pub(crate) file_system: Option<u32>,
-    /// Whether it refuses new data.
+    /// Whether the member refuses new data.
     pub(crate) is_full: bool,
-    /// The space that its deleted small objects still take, if any. Release 0.3.0 does not send it.
+    /// The space that deleted small objects still take on the member, if any. Release 0.3.0 does not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dead_bytes: Option<u64>,
-    /// The size of its store. Measured only while some member refills its disk, and for a preview.
+    /// The size of the member's store. Measured only while some member refills its disk, and for a preview.
     pub(crate) stored_bytes: Option<u64>,
-    /// The average growth of its store while the size is being measured.
+    /// The average growth of the member's store while its size is being measured.
     pub(crate) refill_bytes_per_s: u64,
     pub(crate) certificate: Option<CertificateValidity>,
-    /// The state of its master key. Release 0.2.0 does not send it.
+    /// The state of the member's master key. Release 0.2.0 does not send it.
     pub(crate) master_key: Option<MasterKeyReport>,
     pub(crate) unsafe_no_sync: bool,
-    /// Objects that were damaged on several nodes at once, since its start.
+    /// Objects that were damaged on several nodes at once, since the member started.
     pub(crate) copies_lost: u64,
-    /// Objects that its last repair could not restore.
+    /// Objects that the member's last repair could not restore.
     pub(crate) unhealed: u64,
-    /// Damaged copies that its running scrub has found.
+    /// Damaged copies that the member's running scrub has found.
     pub(crate) damaged: u64,
-    /// Lasting I/O errors or a corrupt index keep it from sending chunks that another member may lack.
+    /// Whether lasting I/O errors or a corrupt index keep the member from sending chunks that another may lack.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_unreadable_chunks: bool,
-    /// Absent while it knows of no damaged register.
+    /// The state of the member's damaged registers. Absent while it knows of none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) registers: Option<RegisterReport>,
-    /// Present while its disk counts as damaged (rule R5). Release 0.4.0 does not send it.
+    /// The member's damage, while its disk counts as damaged (rule R5). Release 0.4.0 does not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) damage: Option<DamageReport>,
-    /// The ids of the members for which it holds most hints, each with their number.
+    /// The ids of the homes for which the member holds most hints, each with the number of hints.
     pub(crate) hints: Vec<(u64, u64)>,
-    /// The ids of the first few members with which it has not caught up.
+    /// The ids of the first few peers with which the member has not caught up.
     pub(crate) not_caught_up: Vec<u64>,
     pub(crate) moves: Option<MoveReport>,
-    /// Absent while nothing is wrong.
+    /// What is wrong with the member's pieces. Absent while nothing is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pieces: Option<PieceReport>,
-    /// The conditions that its components have raised, by the name of their kind.
+    /// The conditions that the member's components have raised, by the name of their kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) conditions: BTreeMap<String, RaisedCondition>,
 }
@@ -195,17 +195,17 @@ impl From<RegisterDamage> for RegisterReport {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MoveReport {
-    /// Era and epoch of that layout.
+    /// Era and epoch of the layout for which the member moves data.
     pub stamp: (u32, u64),
     pub is_done: bool,
-    /// Bytes to send. In a joint layout without such bytes: partitions to copy, counted for each source.
+    /// The work left: bytes to send, or in a joint layout without such bytes, partitions to copy from each source.
     pub(crate) left: u64,
     pub left_bytes: u64,
     pub(crate) total: u64,
     pub(crate) left_s: Option<u64>,
-    /// For how long it has moved nothing.
+    /// For how long the member has moved nothing.
     pub(crate) idle_s: u64,
-    /// The id of a member that blocks its progress.
+    /// The id of another member that blocks the move.
     pub(crate) waits_for: Option<u64>,
 }
 
@@ -213,16 +213,16 @@ pub struct MoveReport {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct PieceReport {
-    /// Pieces that belong on its disk, and that it could not make or knows to be damaged.
+    /// Pieces that belong on the member's disk, and that it could not rebuild or knows to be damaged.
     pub(crate) missing: u64,
-    /// Chunks with a stray on its disk.
+    /// Chunks with a stray on the member's disk.
     pub(crate) strays: u64,
-    /// For how long it has held strays without dropping one.
+    /// For how long the member has held strays without dropping one.
     pub(crate) stay_s: u64,
-    /// Whether computed bytes have failed their check in the last hour.
+    /// Whether rebuilt blocks or new parity have failed their check in the last hour.
     pub(crate) mismatch: bool,
-    /// Whether it has met pieces with different checksums in the last hour.
+    /// Whether the member has found pieces of one chunk with different checksums in the last hour.
     pub(crate) conflict: bool,
-    /// Whether it has found a chunk of an object short in the last hour.
+    /// Whether the member has found an object's chunk with too few fragments in the last hour.
     pub(crate) short: bool,
 }

@@ -10,8 +10,8 @@ use super::recovery::{NextStep, RecoveryStep};
 use super::report::ReturnReport;
 
 impl ClusterHealth<'_> {
-    /// The node that waits for the place of this dead member. If two claim it, one is a stranger or has ended, so
-    /// neither counts.
+    /// The node that waits for a dead member's place. If two claim it, one is a stranger or has ended, so neither
+    /// counts.
     pub(super) fn returning_as(&self, dead: &MemberStatus) -> Option<ReturnReport> {
         let claims = self.reporting().flat_map(|(_, report)| &report.returning);
         let claims = Vec::from_iter(claims.filter(|claim| !dead.up && claim.former == dead.id.0));
@@ -32,7 +32,7 @@ impl ClusterHealth<'_> {
 }
 
 impl Outage<'_> {
-    /// `None` if no node waits, or if no majority could admit it.
+    /// The step that admits nodes which returned with an empty disk. `None` if none waits, or without a majority.
     pub(super) fn admission(&self) -> Option<NextStep> {
         let health = self.health;
         let mut waiting =
@@ -54,7 +54,7 @@ impl Outage<'_> {
             health.names_of(&former)
         );
         let mut plan = health.plan(RecoveryStep::Admit, summary, &former, None);
-        // The operator's word must not pass to another node that claims the same address later.
+        // The plan's id covers the admitted nodes, so consent cannot pass to another that claims the address later.
         let content = serde_json::json!([plan.id, Vec::from_iter(admitted.iter().map(|id| id.0))]);
         plan.id = blake3::hash(content.to_string().as_bytes()).to_hex().to_string();
         plan.admitted = admitted;

@@ -75,7 +75,7 @@ impl ClusterHealth<'_> {
         self.usable_spares().filter(|spare| !self.is_full(spare))
     }
 
-    /// Whether the core refuses to remove these members without `--give-up`. The default stands for the hidden buckets.
+    /// Whether the core refuses to remove the `dead` without `--give-up`. The defaults stand for the hidden buckets.
     pub(super) fn must_give_up<'m>(&self, dead: impl Iterator<Item = &'m MemberStatus>) -> bool {
         let mut gone = self.layout.with_role(MemberRole::Gone);
         gone.extend(dead.map(|member| member.id));
@@ -132,8 +132,8 @@ impl ClusterHealth<'_> {
     }
 }
 
-/// A member that joins under a name that is taken gets a number, as in `a-d3-2`. The result must still end
-/// in a digit, so that `disk-1` and `disk-2` stay apart.
+/// Strips the number that a member gets if its name is taken, as in `a-d3-2`. The result must still end in a digit, so
+/// that `disk-1` and `disk-2` stay apart.
 fn without_number(name: &str) -> &str {
     match name.rsplit_once('-') {
         Some((stem, number)) if number.parse::<u32>().is_ok() && stem.ends_with(|c: char| c.is_ascii_digit()) => stem,

@@ -7,13 +7,12 @@ use holdfast_objects::server::conditions::MemberConditions;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::wording::duration_text;
 
-/// Requests avoid a stalled disk after one second. The finding waits longer, so that a burst of reads fails no
-/// script.
+/// How long a disk must stall for a finding. Requests avoid it after 1 s, but a burst of reads must fail no script.
 const REPORTED_AFTER: Duration = Duration::from_secs(5);
-/// Operators' filters and queries name this target, so it does not follow the path of the module.
+/// The log target of stalled disks. Operators' filters name it, so it does not follow the path of the module.
 const LOG_TARGET: &str = "holdfast_api::status::health::stalled_disk";
 
-/// Brings the condition of this member up to date, before it reports it. The condition counts milliseconds.
+/// Updates this member's `disk_stalled` condition before its report is sent. The count is the wait in milliseconds.
 pub(crate) fn raise_stalled_disk(conditions: &MemberConditions, longest_wait: Duration) {
     let (kind, waited_ms) = (FindingKind::DiskStalled.name(), longest_wait.as_millis() as u64);
     if longest_wait < REPORTED_AFTER {
@@ -33,7 +32,7 @@ impl ClusterHealth<'_> {
     pub(super) fn stalled_disks(&self) -> Option<HealthFinding> {
         let raised = self.raised(FindingKind::DiskStalled);
         let longest_ms = raised.iter().map(|(_, condition)| condition.count).max()?;
-        // Nodes are named without their paths, so the path of a single one follows.
+        // Adds the disk's path if a single node has stalled, because nodes are named without their paths.
         let path = match raised[..] {
             [(only, _)] if !self.has_disks() => self.path(only.id).map(|path| format!(" ({path})")),
             _ => None,

@@ -1,4 +1,4 @@
-//! Improvements that can wait, and would distract during a failure.
+//! The status's tips: improvements that can wait, and would distract during a failure.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,13 @@ use super::{ClusterHealth, FindingKind, HealthSummary};
 use crate::layout_change::{auto_advice, unusable_space, zone_advice};
 use crate::wording::{bytes_text, sentence};
 
-/// A file system must exceed its member's capacity by this fraction of it for a tip. Sizes of ZFS datasets drift a little.
+/// A file system gets a tip once it exceeds its member's capacity by a quarter. Sizes of ZFS datasets drift a little.
 const GROWTH_DIVISOR: u64 = 4;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
 impl HealthSummary {
-    /// Finding some of the tips walks all partitions, so they are no part of the summary that each scrape of the metrics
-    /// computes.
+    /// Collects the tips. Some visit all partitions, so they are no part of the summary that each scrape computes.
     pub(crate) fn tips(&self, layout: &Layout) -> Vec<String> {
         let findings = &self.findings;
         if findings.iter().any(|one| takes_copies(one.kind)) {
@@ -69,7 +68,7 @@ impl ClusterHealth<'_> {
         hosts.into_iter().map(tip).collect()
     }
 
-    /// A member keeps the capacity with which it has joined, so a larger disk gets no more data by itself.
+    /// Tips for grown disks. A member keeps the capacity with which it joined, so it gets no more data by itself.
     fn grown_disks(&self) -> Vec<String> {
         let mut by_size = BTreeMap::<u64, Vec<_>>::new();
         for (member, report) in self.reporting().filter(|(_, report)| !report.has_set_capacity) {

@@ -8,7 +8,7 @@ use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::member_names;
 use crate::wording::join_names;
 
-/// Brings the condition of this member up to date, before it reports it. The condition counts and names its peers.
+/// Updates this member's `node_unreachable` condition, which counts and names the peers that cannot connect to it.
 pub(crate) fn raise_unreachable(conditions: &MemberConditions, node: &dyn NodeControl) {
     let one_way = node.peers().into_iter().filter(|peer| peer.up && peer.is_one_way);
     let (kind, peers) = (

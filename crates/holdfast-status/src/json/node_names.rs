@@ -10,9 +10,9 @@ use holdfast_objects::backend::Backend;
 
 /// Names of the members. Every put and get of REST and gRPC needs a few of them.
 pub enum NodeNames {
-    /// On a node. Unlike a view of the cluster, the layout is shared, so its cost does not grow with the members.
+    /// A node reads names from the layout, which unlike a view is shared, so its cost does not grow with the members.
     OfLayout(Arc<Layout>),
-    /// On a gateway, which has no layout.
+    /// A gateway has no layout, and copies the names from its view of the cluster.
     OfView(BTreeMap<NodeId, String>),
 }
 
@@ -25,7 +25,7 @@ impl NodeNames {
         Self::OfView(members.into_iter().map(|member| (member.id, member.name)).collect())
     }
 
-    /// Empty for a node that is no member.
+    /// Returns a member's name, or an empty one for a node that is no member.
     pub fn name(&self, id: NodeId) -> String {
         let name = match self {
             Self::OfLayout(layout) => layout.member(id).map(|member| &member.name),

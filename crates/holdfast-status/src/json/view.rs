@@ -40,7 +40,7 @@ pub struct View {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Cluster)]
 pub struct ClusterStatus {
-    // A new field in the client's released type would break programs that construct it.
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     state: ClusterJson,
     #[serde(flatten)]
@@ -139,7 +139,7 @@ fn known_backups(backend: &Backend, health: &HealthSummary) -> KnownBackups {
     }
 }
 
-/// The last backup and the last whole one.
+/// Converts the last backup and the last whole one into REST's reports.
 pub fn backup_reports(history: &BackupHistory) -> [Option<BackupReport>; 2] {
     [&history.last, &history.last_whole].map(|backup| {
         backup.as_ref().map(|backup| BackupReport {

@@ -7,11 +7,11 @@ use holdfast_core::types::erasure::Code;
 use super::codes::code_text;
 use crate::wording::bytes_text;
 
-/// Unusable space is named if it exceeds this fraction of the capacity. Disks of one nominal size differ by less.
+/// Unusable space gets a tip if it exceeds a tenth of the capacity. Disks of one nominal size differ by less.
 const UNUSABLE_DIVISOR: u64 = 10;
 
-/// The code for a bucket, or without one for the cluster's default. It is measured against the copies that the chunks
-/// would have otherwise, which are three under a raised default too.
+/// The code that `auto` chooses for a bucket, or without one for the cluster's default. It is measured against the
+/// copies that the chunks would have without a code, which are three under a raised default too.
 pub(super) fn auto_code(layout: &Layout, bucket: Option<BucketSettings>) -> Option<Code> {
     let own = bucket.filter(|row| !layout.follows_raised_default(row.copies()));
     match own.map(|row| layout.effective_settings(row)[1]) {

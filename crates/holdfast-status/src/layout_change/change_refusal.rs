@@ -7,12 +7,12 @@ use http::StatusCode;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeRefusal {
     pub status: StatusCode,
-    /// The code, on which scripts rely.
+    /// The error code, on which scripts rely.
     pub error: &'static str,
     pub reason: Option<ErrorReason>,
     pub message: String,
     pub what_to_do: &'static str,
-    /// Whether the cluster may still choose the change. Otherwise nothing was changed.
+    /// Whether the cluster may still choose the refused change. If false, nothing was changed.
     pub is_state_unknown: bool,
 }
 

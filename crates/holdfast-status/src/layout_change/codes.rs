@@ -11,10 +11,10 @@ use super::refusal::no_such_bucket;
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bounded_text, copies_text};
 
-/// An error quotes at most this much of what was typed.
+/// An error quotes at most this much of a mistyped erasure code.
 const QUOTED_BYTES_MAX: usize = 40;
 
-/// What an operator asks for.
+/// The erasure code that an operator asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WantedCode {
     Auto,
@@ -22,8 +22,8 @@ pub(super) enum WantedCode {
 }
 
 impl WantedCode {
-    /// Also takes the separators of other stores, and the space that a form makes of a plus sign. The preview
-    /// shows how the text was understood.
+    /// Parses an erasure code such as `4+2`. It also accepts other stores' separators, and the space that a form makes
+    /// of a plus sign. The preview shows how the text was understood.
     pub(super) fn parse(text: &str) -> ChangeResult<Self> {
         let (word, quoted) = (text.trim().to_ascii_lowercase(), bounded_text(text, QUOTED_BYTES_MAX));
         match word.as_str() {
@@ -113,7 +113,7 @@ pub(super) fn code_edits(
         let choice = match wanted {
             WantedCode::Exactly(choice) => choice,
             WantedCode::Auto => match auto(Some(*row)) {
-                // An entry in the layout would shut older releases out, and gain nothing.
+                // A bucket that keeps copies gets no new entry in the layout, which would only shut older releases out.
                 None if layout.target_code(row.copies()).is_none() => layout.code_choice(row.id),
                 code => code.into(),
             },
@@ -133,7 +133,7 @@ pub(super) fn code_edits(
     Ok(edits)
 }
 
-/// A change of the default N moves no chunks, so it is previewed together with the codes.
+/// Whether an edit is previewed with the erasure codes. That includes the default N, whose change moves no chunks.
 pub(super) const fn is_about_codes(edit: &LayoutEdit) -> bool {
     matches!(
         edit,
@@ -158,7 +158,7 @@ pub fn code_name(code: Option<Code>) -> String {
     code.map_or_else(|| "off".to_owned(), |code| code.to_string())
 }
 
-/// `the code 4+2`, or `3 copies`.
+/// Names a code, or N copies, for a sentence: `the code 4+2` or `3 copies`.
 pub(crate) fn code_text(code: Option<Code>, n: u8) -> String {
     code.map_or_else(|| copies_text(n.into()), |code| format!("the code {code}"))
 }

@@ -23,20 +23,20 @@ use super::{NamedBucket, throttled_unit};
 use crate::layout_change::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
 use crate::wording::{bytes_text, counted, duration_text};
 
-/// The summary has a sentence for so many buckets. The field `buckets` has all.
+/// Most buckets that get a sentence in a conversion's summary. The field `buckets` lists all.
 const NAMED_MAX: usize = 10;
 
-/// The bytes of each member.
+/// The bytes that each member stores and receives in a conversion.
 #[derive(Default)]
 struct MemberLoads {
-    /// What it stores afterwards of the buckets that convert, and what it stores of them now.
+    /// What each member stores of the converting buckets afterwards, and what it stores of them now.
     stored: [MemberShares; 2],
     received: MemberShares,
     /// The most partitions in which one bucket converts.
     partitions_count: usize,
 }
 
-/// What a bucket takes on all disks. At most the last chunk of each object is too short for the code.
+/// Bounds the space that a bucket takes on all disks. At most each object's last chunk is too short for the code.
 fn disk_bytes(count: ObjectCount, code: Option<Code>, n: u8) -> ByteBounds {
     let with_small = |small: u64| {
         let form = code.map_or(StorageForm::Copies(n), StorageForm::Coded);
@@ -58,7 +58,7 @@ fn bounds_text(ByteBounds { min, max }: ByteBounds) -> String {
 }
 
 impl PlannedChange<'_> {
-    /// The code that a bucket was to get, and the one that it gets now.
+    /// A bucket's target code before the change, and after it.
     fn codes(&self, row: BucketSettings) -> [Option<Code>; 2] {
         [self.before, self.next].map(|layout| layout.target_code(row.copies()))
     }
@@ -70,7 +70,7 @@ impl PlannedChange<'_> {
         })
     }
 
-    /// Adds what the edits of codes do. `counts` has the buckets that convert, as far as they could be counted.
+    /// Adds the effects of changed codes to the preview. `counts` has the converting buckets that could be counted.
     pub(crate) fn add_conversion(
         &self,
         preview: &mut ChangePreview,
@@ -168,7 +168,7 @@ impl PlannedChange<'_> {
             self.codes(row),
             self.next.homes_count(self.next.chunk_copies(row.copies())) as u8,
         );
-        // After a conversion has begun, the partitions differ.
+        // Groups the partitions by their present code, which differs once a conversion has begun.
         let mut present = BTreeMap::<Option<Code>, Vec<Partition>>::new();
         for partition in self.before.partitions() {
             let code = self.before.code_of(partition, row.copies());
@@ -210,7 +210,7 @@ impl PlannedChange<'_> {
         (bucket, format!("Bucket {name} converts from {from} to {to}. {space}"))
     }
 
-    /// Adds the partitions of a bucket that do not have its target yet.
+    /// Adds to `loads` the bytes of a bucket's partitions that do not have its target code yet.
     fn add_loads(
         &self,
         loads: &mut MemberLoads,
@@ -240,7 +240,7 @@ impl PlannedChange<'_> {
         loads.partitions_count = loads.partitions_count.max(partitions_count);
     }
 
-    /// The most that one step converts, as a part of the whole. Its old pieces stay until the new ones exist (rule E9).
+    /// The largest fraction of a conversion that one step covers. Old pieces stay until the new ones exist (rule E9).
     fn step_share(&self, loads: &MemberLoads) -> f64 {
         let count_of = |node: &NodeId| {
             let stored = self.members.get(node).and_then(|space| space.stored_bytes);
@@ -250,12 +250,12 @@ impl PlannedChange<'_> {
         (largest as f64 / loads.partitions_count.max(1) as f64).min(1.0)
     }
 
-    /// Notes which members lack the room. Returns the most that all of them hold beyond what they hold now.
+    /// Marks the members that lack room for a conversion. Returns the peak of the extra bytes on all members.
     fn reserve_room(&self, preview: &mut ChangePreview, loads: &MemberLoads) -> u64 {
         let (mut all, step_share) = (0, self.step_share(loads));
         for (node, after) in &loads.stored[0] {
             let before = loads.stored[1].get(node).copied().unwrap_or(0.0);
-            // The peak lies in the first step if the member's part shrinks, and in the last if it grows.
+            // A member's use of space peaks in the first step if its part shrinks, and in the last if it grows.
             let extra = (after * step_share).max(after - before * (1.0 - step_share)) as u64;
             all += extra;
             let Some(member) = preview.members.iter_mut().find(|member| member.id == node.to_string()) else {

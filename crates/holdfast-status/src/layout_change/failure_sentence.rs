@@ -13,7 +13,7 @@ use super::tolerance::group_sizes;
 use super::{NamedBucket, SharedDrives, member_names};
 use crate::wording::{counted, join_names};
 
-/// The budget as the status shows it.
+/// Builds the status's figures and sentences from the failure budget.
 pub(crate) fn protection(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
@@ -80,14 +80,14 @@ pub(crate) fn protection(
     shown
 }
 
-/// The sentence and its notes.
+/// Joins the sentence on the failure budget and its notes.
 pub(crate) fn protection_text(protection: &Protection) -> String {
     [std::slice::from_ref(&protection.sentence), &protection.notes]
         .concat()
         .join(" ")
 }
 
-/// What the status would say of a layout, for a preview.
+/// What the status would say of a layout's failure budget, for a preview.
 pub(super) fn failure_sentence(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
@@ -136,7 +136,7 @@ pub fn stop_warning(
     ))
 }
 
-/// Such as "Can lose 2 disks or 1 host."
+/// Describes a failure budget, as in "Can lose 2 disks or 1 host."
 pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
     let are_disks = layout.settings().members_are_disks;
     let beginning = match budget.disks {
@@ -228,7 +228,7 @@ fn text_for_disks(layout: &Layout, tolerance: FailureTolerance) -> String {
     )
 }
 
-/// Says that no host may be lost. The registry lives on all serving members, so it loses its majority with a host
+/// The note that no host may be lost. The registry lives on all serving members, so it loses its majority with a host
 /// that has half of them.
 fn host_note(layout: &Layout) -> Option<String> {
     let mut disks: BTreeMap<&str, usize> = BTreeMap::new();
@@ -253,7 +253,7 @@ fn host_note(layout: &Layout) -> Option<String> {
     ))
 }
 
-/// `1 disk`, `2 disks or 1 host`, `2 disks, 2 hosts or 1 zone`.
+/// Lists what may fail: `1 disk`, `2 disks or 1 host`, `2 disks, 2 hosts or 1 zone`.
 fn choices(FailureTolerance { nodes, hosts, zones }: FailureTolerance) -> String {
     let kinds = [
         (nodes, "disk", "disks"),

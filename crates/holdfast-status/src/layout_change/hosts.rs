@@ -9,17 +9,17 @@ use super::refusal::no_such_member;
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{counted, join_names};
 
-/// Names a host also where a member has the host's name.
+/// The prefix that makes a name in a request mean a host, even if a member has the same name.
 const HOST_PREFIX: &str = "host:";
 
-/// What a name in a request means.
+/// The member or host that a name in a request means.
 pub enum NamedMembers<'a> {
     One(&'a Member),
     /// All members of a host, by name. There is at least one.
     Host(Vec<&'a Member>),
 }
 
-/// A member's name or id wins. `host:NAME` is a host, and so is a bare name where members are disks.
+/// Resolves a name. A member's name or id wins; `host:NAME` is a host, and so is a bare name if members are disks.
 pub fn members_named<'a>(layout: &'a Layout, name: &str) -> ChangeResult<NamedMembers<'a>> {
     let members = || layout.members().iter();
     let mut found = members().filter(|member| member.name == name || member.id.to_string() == name);
@@ -47,8 +47,8 @@ pub fn members_named<'a>(layout: &'a Layout, name: &str) -> ChangeResult<NamedMe
     Ok(NamedMembers::Host(disks))
 }
 
-/// A node that has added disks often has the name of its host. Once it has left, a repeated command with that name
-/// must not take the whole machine out.
+/// Refuses a host's name without `host:`. A node that has added disks often has its host's name, and once it has left,
+/// repeating the command must not remove the whole machine.
 pub(super) fn refuse_bare_host(layout: &Layout, name: &str) -> ChangeResult<()> {
     match members_named(layout, name)? {
         NamedMembers::Host(_) if !name.starts_with(HOST_PREFIX) => Err(ChangeRefusal::bad_request(
@@ -59,8 +59,8 @@ pub(super) fn refuse_bare_host(layout: &Layout, name: &str) -> ChangeResult<()> 
     }
 }
 
-/// A node that has added disks keeps its name, which is often also that of its host. So an operator who means
-/// the machine may name only its first disk.
+/// Warns if a member has its host's name, as a node that has added disks often does. An operator who means the machine
+/// may then name only its first disk.
 pub fn one_disk_warning(layout: &Layout, member: &Member) -> Option<String> {
     let Member { name, host, .. } = member;
     let disks = layout.members().iter().filter(|other| other.host == *host).count();

@@ -99,7 +99,7 @@ pub fn settings_text(settings: LayoutSettings) -> String {
     }
 }
 
-/// What the throttle applies to (rule K5).
+/// The unit to which the throttle of moves applies: "disk" or "host" (rule K5).
 const fn throttled_unit(settings: LayoutSettings) -> &'static str {
     if settings.is_throttle_per_member {
         "disk"
@@ -108,7 +108,7 @@ const fn throttled_unit(settings: LayoutSettings) -> &'static str {
     }
 }
 
-/// The usage history is left out. Nobody has asked for it, so its copies must cause no finding and no warning.
+/// Lists the buckets without the usage history. Nobody asked for that, so its copies must cause no finding or warning.
 pub fn named_buckets(registry: &CachedRegistry) -> Vec<NamedBucket<'_>> {
     registry
         .buckets()

@@ -24,7 +24,7 @@ use super::{
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, counted, duration_text, join_names};
 
-/// A machine may need this long to restart.
+/// How long a machine may need to restart. A shorter wait of the autopilot gets a warning.
 const RESTART_MS: u64 = 600_000;
 
 /// What a member has reported of its disk and of its store.
@@ -34,7 +34,7 @@ pub(crate) struct MemberSpace {
     pub(crate) is_refilling: bool,
 }
 
-/// Everything that a preview depends on.
+/// A proposed layout change, with all inputs of its preview.
 pub(crate) struct PlannedChange<'a> {
     pub(crate) before: &'a Layout,
     pub(crate) change: &'a LayoutChange,
@@ -195,7 +195,7 @@ impl PlannedChange<'_> {
             let sentence = failure_sentence(self.next, self.buckets, self.up, self.drives);
             lines.push(format!("With this setting: {sentence}"));
         }
-        // `conversion.rs` has the sentences on codes.
+        // A change of only settings and codes needs no more lines here, because `conversion.rs` describes codes.
         if self
             .change
             .edits
@@ -237,7 +237,7 @@ impl PlannedChange<'_> {
             lines.push(format!("Once all data have moved: {sentence}"));
         }
         if preview.members_are_disks {
-            // If the change makes it worse, this is a warning instead.
+            // Notes that copies will share a host. If the change makes that worse, it is a warning instead.
             lines.extend(self.shared_hosts_text().filter(|_| !self.loses_hosts()));
         }
         lines
@@ -281,7 +281,7 @@ impl PlannedChange<'_> {
             .collect();
         let edited: Vec<&Member> = edited.iter().filter_map(|node| self.before.member(*node)).collect();
         let is_alone = |member: &&&Member| edited.iter().filter(|other| other.host == member.host).count() == 1;
-        // A replacement can only mean one disk.
+        // A replacement gets no warning that it names only one disk of a host, because it can mean nothing else.
         let replaces = (self.change.edits.iter()).any(|edit| matches!(edit, LayoutEdit::Replace { .. }));
         let single = edited.iter().filter(is_alone).filter(|_| !replaces);
         single
@@ -328,7 +328,7 @@ impl PlannedChange<'_> {
         warnings
     }
 
-    /// A drain that leaves too few members for a code is refused, but a dead member must be removable (rule E8).
+    /// Warns if too few members are left for a code. Such a drain is refused, but not a dead one's removal (rule E8).
     fn empty_slot_warnings(&self) -> Vec<String> {
         let [before, left] = [self.before, self.next].map(|layout| layout.serving().count());
         let codes = bucket_codes(self.next, self.buckets).into_keys();
@@ -409,7 +409,7 @@ impl PlannedChange<'_> {
     }
 }
 
-/// Settings can be changed even while a running change lacks room.
+/// Refuses a change for which a disk lacks room. Settings can be changed even while a running change lacks it.
 pub(crate) fn require_room(preview: &ChangePreview) -> ChangeResult<()> {
     let converts = preview.erasure.as_ref().is_some_and(|erasure| erasure.extra_bytes > 0);
     match preview.members.iter().find(|member| !member.fits) {

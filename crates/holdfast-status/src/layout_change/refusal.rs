@@ -187,7 +187,7 @@ pub(super) const fn member_noun(layout: &Layout) -> &'static str {
     }
 }
 
-/// `3 nodes`, or `3 disks`.
+/// Counts members for a sentence: `3 nodes`, or `3 disks`.
 pub(super) fn members_text(layout: &Layout, count: usize) -> String {
     if layout.settings().members_are_disks {
         counted(count as u64, "disk", "disks")
@@ -231,7 +231,7 @@ fn drain_below_code(layout: &Layout, buckets: &[NamedBucket<'_>], code: Code, le
     )
 }
 
-/// `bucket` is `None` for the cluster's default.
+/// Explains why a code does not fit a bucket, or the cluster's default if `bucket` is `None`.
 fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code, cause: &CodeMisfit) -> ChangeRefusal {
     let subject = match buckets.iter().find(|(_, row)| Some(row.id) == bucket) {
         Some((name, _)) => format!("the bucket {name}"),

@@ -11,7 +11,7 @@ use super::hosts::refuse_bare_host;
 use super::{NamedMembers, members_named};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 
-/// Members for which no spare is left are removed if they are down, and drained otherwise.
+/// Pairs the members to replace with spares. Those without one are removed if they are down, or else drained.
 pub(super) fn pair_replacements(
     request: &mut ChangeRequest,
     layout: &Layout,
@@ -73,7 +73,7 @@ pub(super) fn pair_replacements(
     Ok(())
 }
 
-/// The id stands in for a name that several members have.
+/// Returns a member's name for a request, or its id if several members have that name.
 fn name_in_request(layout: &Layout, node: NodeId) -> String {
     let member = layout
         .member(node)

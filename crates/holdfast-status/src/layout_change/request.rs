@@ -24,9 +24,9 @@ use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::copies_text;
 
-/// 8 PiB. JSON cannot carry larger numbers exactly.
+/// The largest capacity of a member, 8 PiB. JSON cannot carry larger numbers exactly.
 const CAPACITY_BYTES_MAX: u64 = 1 << 53;
-/// As for `holdfast server --zone`.
+/// The maximum length of a zone's name, as for `holdfast server --zone`.
 const ZONE_BYTES_MAX: usize = 64;
 const MOVE_BYTES_PER_S_MAX: u64 = 1 << 40;
 const REPLACE_AFTER_S_MAX: u32 = 365 * 86_400;
@@ -44,7 +44,7 @@ pub fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<N
     Ok(())
 }
 
-/// `random` distinguishes two forced layouts.
+/// Turns an operator's request into a layout change for the core. `random` distinguishes two forced layouts.
 pub(crate) fn resolve_request(
     request: &ChangeRequest,
     zones: &ZoneTuning,
@@ -171,7 +171,7 @@ fn edits_of(
     Ok(edits)
 }
 
-/// An operator who is too late to cancel a change of members must not cancel the conversion behind it instead.
+/// Chooses what `cancel` cancels. If it is too late for a change of members, it must not hit the conversion behind it.
 fn cancelling_edit(layout: &Layout) -> LayoutEdit {
     if layout.is_converting() && !layout.is_changing() && !layout.is_moving_chunks() {
         LayoutEdit::CancelConversion
@@ -207,7 +207,7 @@ fn updated_member(update: &MemberUpdate, member: &Member) -> ChangeResult<Member
     })
 }
 
-/// `down` are the serving members that are down, and that this change does not remove.
+/// Validates a change of a bucket's copies. `down` are the serving members that are down and not being removed.
 fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[NodeId]) -> ChangeResult<LayoutEdit> {
     if !(1..N_ALL).contains(&to) {
         return Err(ChangeRefusal::bad_request(
@@ -233,8 +233,7 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
             "give another number, or follow a running change with `holdfast cluster layout --wait`",
         ));
     }
-    // The change could not finish while a member is down, and would keep the autopilot from replacing that
-    // member.
+    // Refuses a change of copies while a member is down: it could not finish, and would block the autopilot.
     if to != old && !down.is_empty() {
         return Err(ChangeRefusal::new(
             StatusCode::CONFLICT,
@@ -253,8 +252,8 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
     })
 }
 
-/// A member, or those members of a host that have one of the roles. If none has, it returns all. So the core names
-/// the wrong role, and `add` takes back a host that is being drained.
+/// Resolves a name to a member, or to a host's members that have one of the `roles`. If none has, it returns all, so
+/// that the core names the wrong role, and `add` takes back a host that is being drained.
 fn find_all<'a>(layout: &'a Layout, name: &str, roles: &[MemberRole]) -> ChangeResult<Vec<&'a Member>> {
     let mut members = match members_named(layout, name)? {
         NamedMembers::One(member) => vec![member],

@@ -21,14 +21,14 @@ pub(crate) struct DriveGroups(BTreeSet<BTreeSet<NodeId>>);
 /// The drives that several members share.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct SharedDrives {
-    /// The groups that lower the figures. Their members are disks, and run without `--allow-shared-disk`.
+    /// The groups that lower the failure budget. Their members are disks, and run without `--allow-shared-disk`.
     pub(crate) unintended: DriveGroups,
-    /// These groups include the intended ones, which only get a note.
+    /// All groups of members on one drive, including the intended ones, which only get a note.
     pub(crate) all: DriveGroups,
 }
 
 impl DriveGroups {
-    /// Takes each member with the ids of the drives beneath it.
+    /// Groups members by drive, given each member with the ids of its drives.
     pub(crate) fn of<'a>(members: impl Iterator<Item = (NodeId, &'a [u32])>) -> Self {
         let mut by_drive: BTreeMap<u32, BTreeSet<NodeId>> = BTreeMap::new();
         for (member, drives) in members {
@@ -39,7 +39,7 @@ impl DriveGroups {
         Self(by_drive.into_values().filter(|group| group.len() > 1).collect())
     }
 
-    /// The groups in which several members hold data, without their other members.
+    /// The groups of members on one drive, reduced to those that hold data, where several do.
     pub(crate) fn with_data(&self, layout: &Layout) -> Vec<Vec<NodeId>> {
         let holds_data = |node: &NodeId| layout.role(*node).is_some() && !layout.is_spare_or_drained_spare(*node);
         let groups = self.0.iter();
@@ -47,7 +47,7 @@ impl DriveGroups {
         groups.filter(|group| group.len() > 1).collect()
     }
 
-    /// How many drives may fail in the worst case, if so many members may, or else so many hosts.
+    /// How many drives may fail in the worst case, if `members_max` members may, or else `hosts_max` hosts.
     pub(crate) fn drives_within(&self, layout: &Layout, members_max: usize, hosts_max: usize) -> usize {
         let mut groups = self.with_data(layout);
         groups.sort_unstable_by_key(|group| Reverse(group.len()));
@@ -58,7 +58,7 @@ impl DriveGroups {
         });
         let by_members = sums.take_while(|sum| *sum <= members_max).count();
         let host = |node: &NodeId| layout.member(*node).map(|member| &member.host);
-        // Containers with different host names may share a drive.
+        // A drive need not lie within one host, because containers with different host names may share it.
         let is_on_one_host = |group: &Vec<NodeId>| group.iter().all(|node| host(node) == host(&group[0]));
         if groups.iter().all(is_on_one_host) {
             by_members.max(hosts_max.min(members_max))
@@ -69,13 +69,13 @@ impl DriveGroups {
 }
 
 impl SharedDrives {
-    /// The budget in drives instead of members.
+    /// Converts a failure budget from members into drives.
     pub(super) fn lower(&self, layout: &Layout, budget: Budget) -> Budget {
         let drives = |members| self.unintended.drives_within(layout, members, budget.hosts);
         let disks = drives(budget.disks);
         Budget {
             disks,
-            // The sentence names no host where it promises no disk.
+            // If no drive may be lost, the status promises no host either.
             hosts: if disks == 0 && budget.disks > 0 {
                 0
             } else {
@@ -96,7 +96,7 @@ impl SharedDrives {
         }
     }
 
-    /// Explains a figure that was lowered, or qualifies one that was not. `budget` counts members.
+    /// Notes how shared drives have lowered the failure budget, or would lower it. `budget` counts members.
     pub(super) fn note(&self, layout: &Layout, budget: Budget) -> Option<String> {
         let shown = self.lower(layout, budget).disks;
         let drives = self.all.drives_within(layout, budget.disks, budget.hosts);

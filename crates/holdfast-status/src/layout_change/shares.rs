@@ -44,7 +44,7 @@ impl StorageForm {
             .map_or(Self::uncoded(layout, copies), Self::Coded)
     }
 
-    /// A guess at the form of most bytes, for callers that have no counts. Large buckets are the first to get a code.
+    /// Guesses the storage form of most bytes, for callers without counts. Large buckets are the first to get a code.
     pub(crate) fn usual(layout: &Layout, buckets: &[NamedBucket<'_>]) -> Self {
         let code = bucket_codes(layout, buckets).into_keys().next_back();
         code.map_or(Self::Copies(N_DEFAULT), Self::Coded)
@@ -66,7 +66,7 @@ impl StorageForm {
         }
     }
 
-    /// `3 copies`, `the code 4+2`.
+    /// Names the storage form for a sentence: `3 copies` or `the code 4+2`.
     pub(crate) fn text(self) -> String {
         match self {
             Self::Copies(n) => copies_text(n.into()),
@@ -74,7 +74,7 @@ impl StorageForm {
         }
     }
 
-    /// The shares once the layout is settled.
+    /// The bytes that each member stores for one byte of objects in this form, once the layout is settled.
     pub(crate) fn shares(self, layout: &Layout) -> MemberShares {
         self.shares_in(layout, layout.partitions())
     }

@@ -9,7 +9,7 @@ use super::member_names;
 use crate::host_disks::{IdleCause, IdleDisk};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 
-/// Whether a request is forced, and asks for nothing else.
+/// Whether a request is a take-over: it is forced, and asks for nothing else.
 pub(super) fn is_take_over(request: &ChangeRequest) -> bool {
     let bare = ChangeRequest {
         based_on: request.based_on.clone(),
@@ -30,7 +30,7 @@ pub(crate) fn unswapped<'a>(half: &Half, idle: impl IntoIterator<Item = &'a Idle
     lost
 }
 
-/// Refuses a take-over before all lost disks are swapped. Otherwise completes its preview.
+/// Refuses a take-over until all lost disks are swapped, and then completes its preview.
 pub(crate) fn check_take_over<'a>(
     layout: &Layout,
     half: &Half,

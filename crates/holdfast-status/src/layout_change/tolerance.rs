@@ -95,7 +95,7 @@ fn with_stripes<'a>(
     })
 }
 
-/// A cluster without buckets is judged by the bucket that it would create.
+/// The buckets' settings before (`side` 0) or after a joint layout. Without buckets, those of a default one.
 fn bucket_settings<'a>(
     layout: &'a Layout,
     buckets: &'a [NamedBucket<'_>],
@@ -106,8 +106,8 @@ fn bucket_settings<'a>(
     settings.chain(buckets.is_empty().then_some(by_default))
 }
 
-/// A conditional write needs a majority of the homes, whatever R and W are. The figures of a cluster of nodes
-/// speak only of plain reads and writes.
+/// How many homes a request needs. With disks as members that includes the majority for conditional writes, whatever R
+/// and W are; the figures for nodes cover only plain reads and writes.
 fn homes_needed(layout: &Layout, homes: usize, quorum: usize) -> usize {
     if layout.settings().members_are_disks {
         quorum.max(majority(homes)).min(homes)

@@ -15,19 +15,19 @@ use crate::layout_change::shares::StorageForm;
 
 /// A group of buckets whose data move in the same way.
 pub(super) struct BucketGroup {
-    /// N before the change, and after it.
+    /// The buckets' N before the change, and after it.
     n: [u8; 2],
-    /// With a code, fragments move by their slots, and N does not matter.
+    /// The buckets' erasure code, if any. Fragments move by their slots, so N does not matter then.
     code: Option<Code>,
     /// The size of one copy of one partition.
     pub(super) partition_bytes: Option<u64>,
 }
 
-/// The partitions and their bytes, by sender and receiver.
+/// The partitions and bytes that a change moves, by sender and receiver.
 type MemberTransfers = BTreeMap<(NodeId, NodeId), (BTreeSet<Partition>, u64)>;
 
 impl PlannedChange<'_> {
-    /// One group for each bucket whose N changes, one for each code, and one for all others.
+    /// Groups the buckets: one group for each bucket whose N changes, one for each code, and one for all others.
     pub(super) fn bucket_groups(&self) -> Vec<BucketGroup> {
         let (mut groups, mut others) = (Vec::new(), Vec::<NamedBucket<'_>>::new());
         let mut coded = BTreeMap::<Code, u64>::new();
@@ -94,7 +94,7 @@ impl PlannedChange<'_> {
             .checked_div(partitions(n))
     }
 
-    /// The first home that holds a chunk sends it (rule L5).
+    /// Estimates who sends how much to whom. The first home that holds a chunk sends it (rule L5).
     pub(super) fn transfers(&self, groups: &[BucketGroup]) -> MemberTransfers {
         let mut transfers = MemberTransfers::new();
         for group in groups {
@@ -122,8 +122,9 @@ impl PlannedChange<'_> {
         transfers
     }
 
-    /// A new home fetches its fragment from the slot's last member. Without that member, it reads k other fragments
-    /// and stores one. Only the stored one is counted, because the same figure decides whether the data fit.
+    /// Estimates the transfers of fragments. A new home fetches its fragment from the slot's last member, or without
+    /// that member reads k others and stores one. Only the stored one counts, because the same figure decides whether
+    /// the data fit.
     fn add_fragment_transfers(&self, transfers: &mut MemberTransfers, code: Code, partition_bytes: u64) {
         let [old, new] = [self.before, self.next].map(|layout| layout.planned_slots(code));
         for partition in self.before.partitions() {

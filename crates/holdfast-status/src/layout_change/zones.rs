@@ -12,7 +12,7 @@ use super::change_refusal::{ChangeRefusal, ChangeResult};
 use super::failure_sentence::healthy_budget;
 use crate::wording::bytes_text;
 
-/// At this rate one chunk already takes a minute. A lower one is more likely a forgotten unit.
+/// The lowest uplink limit, at which one chunk already takes a minute. A lower one is likely a forgotten unit.
 const UPLINK_BYTES_PER_S_MIN: u64 = 64 << 10;
 /// The highest uplink limit, which equals the highest throttle of a move.
 const UPLINK_BYTES_PER_S_MAX: u64 = 1 << 40;
@@ -22,7 +22,7 @@ pub const fn zone_rule_name(rule: ZoneRule) -> &'static str {
     SECOND_ZONE_WORDS[rule as usize]
 }
 
-/// The settings after an operator's request.
+/// Applies an operator's request to the zone settings, and validates them.
 pub(super) fn tuned_zones(now: ZoneSettings, tuning: &ZoneTuning) -> ChangeResult<ZoneSettings> {
     let word = tuning.second_zone.as_deref().unwrap_or(zone_rule_name(now.rule));
     let mut rules = [ZoneRule::Ignored, ZoneRule::Counted, ZoneRule::Required].into_iter();
@@ -67,7 +67,7 @@ pub(crate) fn is_second_zone_unenforced(layout: &Layout) -> bool {
         && healthy_budget(layout, Vec::new()).zones == 0
 }
 
-/// What to do if the rule keeps this layout from surviving the loss of a zone, or cannot achieve that.
+/// Advises on `--second-zone` if its setting keeps the layout from surviving a zone's loss, or cannot achieve that.
 pub(crate) fn zone_advice(layout: &Layout) -> Option<String> {
     if is_second_zone_unenforced(layout) {
         return Some(

@@ -7,7 +7,7 @@ use holdfast_objects::server::load::{RequestKind, RequestOutcome};
 use super::COUNTED_WITHIN;
 use super::page::MetricsPage;
 
-/// Begins the name of every family that names buckets.
+/// The prefix of every metric family that names buckets.
 pub(super) const FAMILY_PREFIX: &str = "holdfast_bucket_";
 
 pub(super) fn write_requests(page: &mut MetricsPage, backend: &Backend) {
@@ -15,7 +15,7 @@ pub(super) fn write_requests(page: &mut MetricsPage, backend: &Backend) {
     let mut requests = Vec::new();
     for (bucket, counters) in &buckets {
         for (kind, counts) in RequestKind::NAMES.into_iter().zip(counters.requests) {
-            // A kind in use has all its outcomes, because Prometheus misses the first increase of a new series.
+            // A request kind in use shows all outcomes, because Prometheus misses a new series' first increase.
             if counts != [0; 3] {
                 let outcomes = RequestOutcome::NAMES.into_iter().zip(counts);
                 requests.extend(outcomes.map(|(outcome, count)| ([bucket.as_str(), kind, outcome], count)));

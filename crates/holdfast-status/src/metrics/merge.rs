@@ -15,7 +15,7 @@ struct Family<'a> {
     samples: String,
 }
 
-/// The families for which `is_shown` holds, from the page of each worker.
+/// Merges the workers' metrics pages, keeping the families for which `is_shown` holds.
 pub(super) fn merge(pages: &BTreeMap<String, String>, is_shown: impl Fn(&str) -> bool) -> String {
     let mut families = BTreeMap::<&str, Family<'_>>::new();
     for (worker, page) in pages {

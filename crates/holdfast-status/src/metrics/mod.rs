@@ -42,7 +42,7 @@ pub use orphans::OrphanGauge;
 /// default.
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The page of this server. `request_counters` is the text of the counters that the front ends keep.
+/// Writes this server's metrics page. `request_counters` returns the text of the front ends' counters.
 pub async fn server_page(
     backend: &Arc<Backend>,
     watch: &WatchState,
@@ -57,7 +57,7 @@ pub async fn server_page(
     page.0
 }
 
-/// The sizes of buckets and users. They are counted in the whole cluster, so a machine shows them only once.
+/// Writes the metrics on the sizes of buckets and users. They cover the whole cluster, so a machine shows them once.
 pub async fn sizes_page(backend: &Backend, caller: &Caller) -> String {
     let mut page = MetricsPage(String::new());
     buckets::write_sizes(&mut page, backend).await;
@@ -65,14 +65,14 @@ pub async fn sizes_page(backend: &Backend, caller: &Caller) -> String {
     page.0
 }
 
-/// The pages of a machine's workers, by their names, as one.
+/// Merges the metrics pages of a machine's workers, given by their names, into one.
 pub fn merged_page(pages: &BTreeMap<String, String>, names_buckets: bool) -> String {
     merge::merge(pages, |family| {
         names_buckets || !family.starts_with(buckets::FAMILY_PREFIX)
     })
 }
 
-/// What this server shows to everybody.
+/// Writes the metrics that this server shows without credentials.
 async fn anonymous_page(
     backend: &Arc<Backend>,
     watch: &WatchState,
@@ -177,7 +177,7 @@ fn write_health(page: &mut MetricsPage, view: &ClusterView, health: &HealthSumma
     );
 }
 
-/// Members in maintenance are counted separately, so that they raise no alarm. A member without a
+/// A member's state in the metrics. Maintenance is a state of its own, so that it raises no alarm. A member without a
 /// connection is down, even if gossip reports it as up.
 fn state_label(member: &MemberStatus) -> &'static str {
     match member.state {

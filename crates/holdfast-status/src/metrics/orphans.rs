@@ -11,15 +11,14 @@ use holdfast_objects::backend::Backend;
 use super::page::MetricsPage;
 use crate::disk_reading::{DiskReading, READ_WITHIN};
 
-/// How long a count is cached. Counting reads a row for each index shard, and anybody may read the
-/// metrics as often as they like.
+/// How long a count of orphans is cached. It reads a row for each index shard, and anybody may scrape at any rate.
 const COUNTED_EVERY: Duration = Duration::from_secs(10);
-/// How long an operator waits for a count: as long as for any other read.
+/// How long an operator waits for a count of orphans: as long as for any other read.
 const COUNTED_WITHIN: Duration = Duration::from_secs(20);
 
 type OrphansByBucket = BTreeMap<BucketId, ObjectCount>;
 
-/// The last count, which is `None` if the disk could not be read.
+/// The last count of orphans, which is `None` if the disk could not be read.
 #[derive(Default)]
 pub struct OrphanGauge(DiskReading<Option<OrphansByBucket>>);
 
@@ -30,7 +29,7 @@ impl OrphanGauge {
         counted.ok_or(ReadFault::Overloaded)?.ok_or(ReadFault::Damaged)
     }
 
-    /// While the disk is slow, the page has the last count, so that an alert does not end.
+    /// Writes the metric of orphans. While the disk is slow it repeats the last count, so that an alert does not end.
     pub(super) async fn write(&self, page: &mut MetricsPage, backend: &Arc<Backend>) {
         self.0.fresh(COUNTED_EVERY, READ_WITHIN, counter(backend)).await;
         if let Some((_, Some(orphans))) = self.0.latest() {

@@ -5,13 +5,13 @@ use std::fmt::{Display, Write};
 pub(crate) struct MetricsPage(pub(crate) String);
 
 impl MetricsPage {
-    /// A family with one sample.
+    /// Writes a metric family with one sample.
     pub(crate) fn single(&mut self, name: &str, help: &str, value: impl Display) {
         self.head(name, help);
         let _ = writeln!(self.0, "{name} {value}");
     }
 
-    /// A family with one sample for each value of a label.
+    /// Writes a metric family with one sample for each value of a label.
     pub(crate) fn labelled<'a, V: Display>(
         &mut self,
         name: &str,
@@ -27,7 +27,7 @@ impl MetricsPage {
         );
     }
 
-    /// A family with one sample for each combination of the values of several labels.
+    /// Writes a metric family with one sample for each combination of the values of several labels.
     pub(crate) fn with_labels<'a, V: Display, const N: usize>(
         &mut self,
         name: &str,
@@ -35,7 +35,7 @@ impl MetricsPage {
         labels: [&str; N],
         samples: impl IntoIterator<Item = ([&'a str; N], V)>,
     ) {
-        // Two members may have the same name, and Prometheus refuses a series that comes twice.
+        // Removes duplicates: two members may have the same name, and Prometheus refuses a repeated series.
         let samples = std::collections::BTreeMap::from_iter(samples);
         if !samples.is_empty() {
             self.head(name, help);

@@ -5,12 +5,12 @@ use std::fs;
 use super::page::MetricsPage;
 use crate::stats::memory_bytes;
 
-/// Linux reports times in these ticks, whatever the kernel's own rate is.
+/// The clock ticks per second in which `/proc` reports times, whatever the kernel's own rate is.
 const TICKS_PER_S: f64 = 100.0;
 
 pub(crate) fn write(page: &mut MetricsPage) {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the program's name in parentheses, which may contain spaces.
+    // Fields are counted from the last `)`, because the second is the program's name, which may contain spaces.
     let field = |number: usize| {
         stat.rsplit_once(')')?
             .1

@@ -15,7 +15,7 @@ use zones::{ZoneLink, zone_links};
 
 /// Most members whose hints are reported, those with the most hints first.
 const HOMES_MAX: usize = 8;
-/// The statistics must fit into a datagram, so only the metrics have the links to further zones.
+/// Most zones in a node's statistics, which must fit into a datagram. The metrics have the links to all zones.
 const ZONES_MAX: usize = 4;
 
 /// Requests in a time window.
@@ -24,7 +24,7 @@ pub struct StatsWindow<'a> {
     pub over: Duration,
 }
 
-/// Shorter windows give no useful rates.
+/// The shortest window for which rates are reported. Shorter ones give no useful figures.
 const OVER_MIN: Duration = Duration::from_millis(250);
 
 /// What a node reports about itself. Rates are null if the measured time is too short

@@ -17,8 +17,7 @@ static BYTES_IN: AtomicU64 = AtomicU64::new(0);
 static BYTES_OUT: AtomicU64 = AtomicU64::new(0);
 static TOOK: [AtomicU64; BUCKETS] = [const { AtomicU64::new(0) }; BUCKETS];
 
-/// Operations that are not counted in the histogram: they last as long as somebody listens, or
-/// nobody waits for them.
+/// Operations that the latency histogram omits: they last as long as somebody listens, or nobody waits for them.
 const UNTIMED: [&str; 6] = ["events", "stream", "top", "overview", "console", "-"];
 
 /// A finished request.
@@ -31,7 +30,7 @@ pub struct FinishedRequest<'a> {
     pub took: Duration,
 }
 
-/// Counts a request.
+/// Adds a finished request to the counters and the latency histogram.
 pub fn count(request: FinishedRequest<'_>) {
     BYTES_IN.fetch_add(request.bytes_in, Ordering::Relaxed);
     BYTES_OUT.fetch_add(request.bytes_out, Ordering::Relaxed);
@@ -44,7 +43,7 @@ pub fn count(request: FinishedRequest<'_>) {
     TOOK[bucket_of(took_us)].fetch_add(1, Ordering::Relaxed);
 }
 
-/// Returns the bucket of a duration: its highest bit gives the octave, and the next two bits the quarter.
+/// Returns a duration's histogram bucket: its highest bit gives the octave, and the next two bits the quarter.
 fn bucket_of(took_us: u64) -> usize {
     let took_us = took_us.max(4);
     let octave = took_us.ilog2();
@@ -52,13 +51,13 @@ fn bucket_of(took_us: u64) -> usize {
     ((octave as usize - 2) * 4 + quarter as usize).min(BUCKETS - 1)
 }
 
-/// Returns the exclusive upper bound of a bucket.
+/// Returns the exclusive upper bound of a histogram bucket.
 fn bound_us(bucket: usize) -> u64 {
     let (octave, quarter) = (bucket / 4 + 2, bucket as u64 % 4);
     (4 + quarter + 1) << (octave - 2)
 }
 
-/// A reading, or the difference of two.
+/// A reading of the request counters, or the difference of two readings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestStats {
     pub requests: u64,
@@ -68,7 +67,7 @@ pub struct RequestStats {
     took: [u64; BUCKETS],
 }
 
-/// Everything since the process started.
+/// Reads the request counters, which cover the time since the process started.
 pub fn request_stats() -> RequestStats {
     RequestStats {
         requests: REQUESTS.load(Ordering::Relaxed),
@@ -80,7 +79,7 @@ pub fn request_stats() -> RequestStats {
 }
 
 impl RequestStats {
-    /// The difference to an earlier reading.
+    /// Subtracts an earlier reading of the request counters.
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
             requests: self.requests.saturating_sub(earlier.requests),

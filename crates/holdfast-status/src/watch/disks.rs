@@ -22,22 +22,22 @@ use crate::health::{PATH_BYTES_MAX, ReportedDisk};
 use crate::host_disks::{IdleCause, IdleDisk};
 use crate::wording::bounded_text;
 
-/// Limits an error, and the advice on it.
+/// The maximum length of an idle directory's error, and of the advice on it.
 const TEXT_BYTES_MAX: usize = 240;
-/// Limits a directory as JSON. The rest of a datagram is for the fields around it.
+/// The maximum size of an idle directory as JSON. The rest of a datagram is for the fields around it.
 const DISK_BYTES_MAX: usize = FRONTEND_DATAGRAM_BYTES_MAX - 80;
-/// The reports of a host's workers arrive together, and should cause one request.
+/// Minimum interval between requests for one idle list, because the reports of a host's workers arrive together.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// A node repeats every second that its disk hangs. Once that ends, the disk has answered or the process is gone.
+/// How long a hung disk's report is valid. Its node repeats it each second until the disk answers or the process ends.
 const HANG_VALID_FOR: Duration = Duration::from_secs(10);
 
-/// The idle lists that the members' reports name, by their hash.
+/// The lists of idle directories that the members' reports name, by their hash.
 #[derive(Default)]
 pub(super) struct IdleLists(BTreeMap<u64, IdleList>);
 
 struct IdleList {
     asked_at: Instant,
-    /// Empty until the first part has arrived.
+    /// The list's directories, each `None` until it arrives. Empty until the first has arrived.
     parts: Vec<Option<IdleDisk>>,
 }
 
@@ -47,7 +47,7 @@ impl IdleLists {
         parts.is_some_and(|parts| !parts.is_empty() && parts.iter().all(Option::is_some))
     }
 
-    /// Whether to ask for a list that a report has named. If so, it counts as asked for.
+    /// Whether to request a list of idle directories that a report has named. If so, it is marked as requested.
     pub(super) fn should_ask(&mut self, hash: u64, now: Instant) -> bool {
         let is_recent = |list: &IdleList| now.duration_since(list.asked_at) < ASK_AGAIN_AFTER;
         if self.is_complete(hash) || self.0.get(&hash).is_some_and(is_recent) {
@@ -113,7 +113,7 @@ impl FailureReporter {
             }),
             has_launcher: self.0.disks.idle.is_some(),
         });
-        // Nobody can ask again, so we send it twice.
+        // Sends the failure report twice, because a datagram may be lost, and nobody can ask for it again.
         for _ in 0..2 {
             self.0.send_datagram(None, &message.encode());
         }
@@ -195,7 +195,7 @@ fn run_of(member: &MemberStatus) -> Option<u64> {
     member.facts.as_ref().map(|facts| facts.run)
 }
 
-/// What a report says of this list. `None` if it is empty.
+/// The hash by which a report names a list of idle directories. `None` if the list is empty.
 pub(super) fn hash_of(disks: &[IdleDisk]) -> Option<u64> {
     let json = serde_json::to_vec(disks).ok().filter(|_| !disks.is_empty())?;
     let hash = blake3::hash(&json);
@@ -212,7 +212,7 @@ fn parts_of(disks: Vec<IdleDisk>) -> impl Iterator<Item = IdleListPart> {
     })
 }
 
-/// Truncates the texts until the entry fits a datagram. JSON escaping can double their length, so one cut may not suffice.
+/// Truncates an idle directory's texts until it fits a datagram. JSON can double their length, so it may cut again.
 fn bounded(disk: &IdleDisk) -> IdleDisk {
     let cut = |bytes_max| IdleDisk {
         path: bounded_text(&disk.path, PATH_BYTES_MAX),

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_objects::server::EventNotice;
 
-/// Number of events kept of each kind.
+/// How many recent events are kept about nodes, and how many about keys.
 const KEPT_MAX: usize = 100;
 
 /// Recent events. Events about single keys are kept separately, because there are many and they

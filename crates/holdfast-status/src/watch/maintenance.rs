@@ -14,7 +14,7 @@ use super::WatchState;
 
 const HOURS_PER_DAY: u64 = 24;
 const CHECKS_PER_HOUR: u32 = 60;
-/// Keeps the short days of tests from causing a busy loop.
+/// The shortest interval between checks of maintenance marks, so that the short days of tests cause no busy loop.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(state: Arc<WatchState>) {

@@ -17,15 +17,13 @@ use super::WatchState;
 use crate::disk_reading::READ_WITHIN;
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
-/// A gateway must poll the cluster for the wrapped keys. The interval is long, so that an unused cluster
-/// stays idle.
+/// How often a gateway polls the cluster for the wrapped keys. It is long, so that an unused cluster stays idle.
 const GATEWAY_READS_EVERY: Duration = Duration::from_secs(60);
-/// How long a replacement of the key waits for reports. We ask again once a second, because a datagram may
-/// be lost.
+/// How long a replacement of the master key waits for reports. We ask again each second, as a datagram may be lost.
 const REPORTS_WITHIN: Duration = Duration::from_secs(4);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// Runs until it is dropped.
+/// Watches the master key until the task is dropped.
 pub(super) async fn run(state: Arc<WatchState>) {
     let (keyring, node) = (&state.backend.keyring, state.backend.server.node());
     let mut changes = node
@@ -36,7 +34,7 @@ pub(super) async fn run(state: Arc<WatchState>) {
     loop {
         state.read_master_key_file().await;
         let mut report = keyring.last_report();
-        // The file may have changed for a replacement that this gateway has not seen yet.
+        // A changed key file makes a gateway refresh at once, as it may belong to a replacement that it has not seen.
         let is_due = last.as_ref() != Some(&report) || read_at.is_none_or(|at| at.elapsed() >= GATEWAY_READS_EVERY);
         if node.is_none() && is_due {
             read_at = keyring.refresh().await.ok().map(|()| Instant::now());
@@ -64,7 +62,7 @@ pub(super) async fn run(state: Arc<WatchState>) {
     }
 }
 
-/// Operators' filters and queries name this target, so it does not follow the path of the module.
+/// The log target of the master key. Operators' filters name it, so it does not follow the path of the module.
 const LOG_TARGET: &str = "holdfast_api::status::watch::master_key";
 
 fn log(state: MasterKeyState) {
@@ -84,7 +82,7 @@ fn log(state: MasterKeyState) {
 }
 
 impl WatchState {
-    /// Brings the keyring's last report up to date.
+    /// Reads the master key file, which updates the keyring's last report.
     pub(super) async fn read_master_key_file(&self) {
         if self.backend.keyring.has_file() {
             let backend = Arc::clone(&self.backend);

@@ -25,7 +25,7 @@ use crate::host_disks::IdleDisk;
 /// datagram.
 const NAME_BYTES_MAX: usize = 240;
 
-/// Most requests in a datagram.
+/// Most sampled requests in one datagram.
 pub(super) const REQUESTS_MAX: usize = 3;
 
 /// A message between API servers.
@@ -33,11 +33,11 @@ pub(super) const REQUESTS_MAX: usize = 3;
 pub(super) enum WatchMessage {
     /// The sender has watching clients and wants statistics.
     Watching,
-    /// Statistics of the sender.
+    /// The sender's statistics of its load.
     Stats(Value),
-    /// Requests that the sender answered.
+    /// A sample of the requests that the sender answered.
     Requests(Vec<Value>),
-    /// An event of the sender.
+    /// A cluster event that the sender has seen.
     Happened(Value),
     /// A console session was ended.
     SignedOut(String),
@@ -51,7 +51,7 @@ pub(super) enum WatchMessage {
     /// The sender lacks the list of idle directories that the receiver's report names.
     IdleWanted,
     IdlePart(IdleListPart),
-    /// The sender ends, because its disk has failed.
+    /// The sender is stopping because its disk has failed.
     Failed(FailureReport),
     /// The sender wants the receiver's load for the next seconds.
     LoadWanted,
@@ -71,9 +71,9 @@ pub(super) enum WatchMessage {
 /// Some entries of one window of a member's load.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct LoadPart {
-    /// The parts of one window have the same number.
+    /// The window's number, which all its parts share.
     pub(super) window: u64,
-    /// The length of the window.
+    /// The length of the window, in milliseconds.
     pub(super) ms: u64,
     pub(super) index: usize,
     pub(super) parts: usize,
@@ -83,14 +83,14 @@ pub(super) struct LoadPart {
 /// One of the idle directories of the sender's host.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct IdleListPart {
-    /// The hash of the whole list, as in the sender's report.
+    /// The hash of the whole list of idle directories, as in the sender's report.
     pub(super) hash: u64,
     pub(super) index: u8,
     pub(super) count: u8,
     pub(super) disk: IdleDisk,
 }
 
-/// The last report of a member.
+/// The last report of a member whose disk has failed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct FailureReport {
     pub(super) disk: IdleDisk,
@@ -222,7 +222,8 @@ fn verbs() -> Object {
     one_of([PUT, GET, DELETE])
 }
 
-/// A [`SampledRequest`]. `None` if bucket and key are too long, and for the usage history, which the console itself reads.
+/// Converts a sample into a [`SampledRequest`]. `None` if bucket and key are too long, and for the usage history, which
+/// the console itself reads.
 pub(super) fn request(sample: &RequestSample, via: NodeId, ring: &PreferenceLists) -> Option<Value> {
     if sample.bucket.len() + sample.key.len() > NAME_BYTES_MAX || sample.bucket == HiddenBucket::Usage.name() {
         return None;

@@ -48,7 +48,7 @@ use top::TopWindows;
 pub use disks::FailureReporter;
 pub use messages::SampledRequest;
 
-/// Most frames queued for a slow client: some seconds of a busy cluster.
+/// Most server-sent events queued for a slow client: some seconds of a busy cluster.
 const FRAMES_KEPT_MAX: usize = 512;
 
 /// How long a member's report is valid.
@@ -62,7 +62,7 @@ pub type CurrentCertificate = Box<dyn Fn() -> Option<CertificateValidity> + Send
 
 /// The sessions of the console. Their sign-outs travel between the nodes in the datagrams of this module.
 pub trait SignOuts: Send + Sync {
-    /// The ids of sessions that are signed out here from now on.
+    /// Subscribes to the ids of sessions that are signed out on this server from now on.
     fn subscribe_sign_outs(&self) -> broadcast::Receiver<String>;
 
     /// Signs out a session that was signed out on another node.
@@ -79,7 +79,7 @@ struct PeerReports {
     failures: BTreeMap<NodeId, ReceivedFailure>,
     /// The members that have saved their load since this server last asked them to.
     load_saved: BTreeSet<NodeId>,
-    /// The load figures that those members could not save.
+    /// The load figures that members could not save to the usage history.
     load_unsaved: Vec<UnsavedLoad>,
     size_samples: sizes::SizeSamples,
 }
@@ -90,10 +90,10 @@ pub struct ClusterWatch {
     tasks: [AbortHandle; 4],
 }
 
-/// State shared by the task and the connected clients.
+/// State shared by the watch task and the connected clients.
 pub struct WatchState {
     backend: Arc<Backend>,
-    /// `None` after shutdown was requested.
+    /// The channel of server-sent events to the clients. `None` after shutdown was requested.
     frames: Mutex<Option<broadcast::Sender<SseFrame>>>,
     reports: Mutex<PeerReports>,
     report_arrived: watch::Sender<()>,
@@ -102,7 +102,7 @@ pub struct WatchState {
     /// The latest overview, and when it was finished. The lock is held while the next one is computed.
     overview: tokio::sync::Mutex<Option<(Instant, Overview)>>,
     store_size: DiskReading<Option<u64>>,
-    /// The keyring keeps the result.
+    /// The reading of the master key file. It has no value, because the keyring keeps the result.
     master_key_file: DiskReading<()>,
     certificate: CurrentCertificate,
     disks: HostDisks,
@@ -111,7 +111,7 @@ pub struct WatchState {
 }
 
 impl ClusterWatch {
-    /// Starts the task. Call it within a tokio runtime.
+    /// Starts the tasks of the watch service. Call it within a tokio runtime.
     pub fn begin(
         backend: Arc<Backend>,
         sessions: Arc<dyn SignOuts>,
@@ -200,7 +200,7 @@ impl WatchState {
         self.frames.lock()
     }
 
-    /// Does nothing on a gateway, which is no member and has no peers.
+    /// Sends a datagram to one member or to all. Does nothing on a gateway, which has no peers.
     fn send_datagram(&self, to: Option<NodeId>, message: &[u8]) {
         if let Some(node) = self.backend.server.node() {
             node.send_datagram(to, message);

@@ -29,13 +29,13 @@ use crate::layout_change::{member_names, named_buckets};
 use crate::room::{RoomEstimate, estimate_room, forecast};
 use crate::wording::{counted, dead_bytes_text};
 
-/// Readers share an overview for this long after it was finished, so their number does not decide the cluster's work.
+/// How long readers share a finished overview, so that their number does not decide the cluster's work.
 const REUSED_FOR: Duration = Duration::from_secs(1);
-/// The overview shows what it has after this time, because it is wanted most when a part of the cluster hangs.
+/// Timeout for the overview's reads. It then shows what it has, as it is wanted most when the cluster partly hangs.
 const READ_WITHIN: Duration = Duration::from_secs(3);
 /// How long a reader waits for the servers to save their load.
 const SAVED_WITHIN: Duration = Duration::from_secs(1);
-/// A save that takes longer is given up, so that requests for saves cannot pile up.
+/// Timeout for saving this server's load, so that requests for saves cannot pile up.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const SAMPLED_WITHIN: Duration = Duration::from_secs(2);
 const BUCKETS_LISTED: usize = 10;
@@ -51,7 +51,7 @@ impl WatchState {
         overview
     }
 
-    /// `None` on a gateway, and if no disk is known.
+    /// Estimates how many more bytes fit into the cluster. `None` on a gateway, and if no disk is known.
     pub(crate) fn room(&self, health: &HealthSummary, counts: &[(String, ObjectCount)]) -> Option<RoomEstimate> {
         let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.cached_registry());
         estimate_room(
@@ -62,7 +62,7 @@ impl WatchState {
         )
     }
 
-    /// Saves this server's load, and tells the member that wants it.
+    /// Saves this server's load to the usage history, and notifies the member that asked for it.
     pub(super) fn save_load_for(self: &Arc<Self>, member: NodeId) {
         let state = Arc::clone(self);
         tokio::spawn(async move {
@@ -107,13 +107,13 @@ impl WatchState {
     }
 
     async fn current_counts(&self) -> Option<BucketCounts> {
-        // A node answers from its own registry, so that it needs no majority.
+        // A node lists the buckets from its cached registry, so that it needs no majority.
         let buckets = match self.backend.server.node() {
             Some(_) => self.backend.cached_registry().buckets().cloned().collect(),
             None => timeout(READ_WITHIN, self.backend.all_buckets()).await.ok()?.ok()?,
         };
         let counts = count_buckets(&self.backend, &buckets, READ_WITHIN).await;
-        // Without a code, the sizes of objects do not change the room.
+        // Samples object sizes only if a bucket has an erasure code, because only then do they affect the room.
         if counts.counted.iter().any(|(name, _)| self.code_text(name).is_some()) {
             let _ = timeout(SAMPLED_WITHIN, self.sample_sizes(&counts.counted)).await;
         }

@@ -9,7 +9,7 @@ use holdfast_core::types::erasure::PieceStats;
 
 use crate::health::PieceReport;
 
-/// Nothing tells that a failed check is over. It is reported for this long, and a lasting cause renews it.
+/// How long a failed check of pieces is reported. Nothing signals its end, and a lasting cause renews it.
 const REPORTED_FOR: Duration = Duration::from_secs(3_600);
 
 /// A counter's value, and since when it has had it.
@@ -36,7 +36,7 @@ pub(super) struct PieceMeter {
 }
 
 impl PieceMeter {
-    /// `None`: nothing is wrong.
+    /// Turns the counters into a report on this node's pieces, or `None` if nothing is wrong.
     pub(super) fn read(&mut self, stats: PieceStats, now: Instant) -> Option<PieceReport> {
         let stay_s = if stats.strays == 0 {
             self.strays_dropped = Unchanged::default();

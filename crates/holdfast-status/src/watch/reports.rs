@@ -38,13 +38,13 @@ const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
 /// After a preview has asked for sizes, reports include the size of the store for this long.
 const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
-/// An older size of the store is not reported. It is from an earlier preview, or the disk hangs.
+/// How long a measured size of the store is reported. An older one is from an earlier preview, or the disk hangs.
 const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
 /// Limits the members that a report lists as not caught up, because it must fit into one datagram.
 const NOT_CAUGHT_UP_MAX: usize = 8;
-/// Limits the drives of one volume that a report lists, for the same reason.
+/// Limits the drives of one volume that a report lists, because it must fit into one datagram.
 const DRIVE_IDS_MAX: usize = 6;
-/// Limits the returning nodes that a report lists, for the same reason.
+/// Limits the returning nodes that a report lists, because it must fit into one datagram.
 const RETURNING_MAX: usize = 4;
 
 /// Identifies the running kernel, which the containers of a machine share. Empty outside Linux.
@@ -69,7 +69,7 @@ impl MemberReports {
         received.filter(|(_, report)| member.facts.as_ref().is_none_or(|facts| facts.run == report.run))
     }
 
-    /// The hash of the idle list that a member has reported, and when that arrived.
+    /// The hash of the list of idle directories that a member has reported, and when that report arrived.
     pub(super) fn idle_list(&self, member: &MemberStatus) -> Option<(Instant, u64)> {
         let (at, report) = self.current(member)?;
         Some((*at, report.idle_list?))
@@ -103,7 +103,7 @@ impl WatchState {
         (view, health)
     }
 
-    /// Refreshes the reports unless they may be reused. Those that were just asked for may still be on their way.
+    /// Refreshes the members' reports unless they may be reused. Just requested ones may still be on their way.
     pub(super) async fn refresh_old_reports(&self, view: &ClusterView) {
         let reusable = ASK_AGAIN_AFTER..REUSED_PER_MEMBER * view.members.len() as u32;
         let asked_at = self.reports().members.asked_at;
@@ -175,7 +175,7 @@ impl WatchState {
         (self.certificate)()
     }
 
-    /// Asks all members, unless that was just done. Returns when they were asked.
+    /// Asks all members for their reports, unless that was just done. Returns when they were asked.
     pub(super) fn ask_for_reports(&self) -> Instant {
         let asked_at = &mut self.reports().members.asked_at;
         asked_at.take_if(|at| at.elapsed() >= ASK_AGAIN_AFTER);
@@ -241,7 +241,7 @@ impl WatchState {
         });
     }
 
-    /// Reads what this node's report needs of a disk. The report itself never waits, and takes the latest values.
+    /// Reads from the disk what this node's report needs. The report itself never waits, and uses the latest values.
     pub(super) async fn read_for_report(&self, view: &ClusterView) {
         let disk = self.backend.server.node().and_then(NodeControl::disk);
         if let Some(disk) = disk.filter(|_| self.is_size_wanted(view)) {
@@ -297,7 +297,7 @@ impl WatchState {
         clear_recorded_backups(&self.backend);
         let mut returning = node.running().map(NodeRuntime::returning_nodes).unwrap_or_default();
         returning.retain(|one| view.members.iter().any(|member| member.id == one.former && !member.up));
-        // Those that still need the operator's word come first, because the list is cut.
+        // Returning nodes that still need the operator's approval come first, because the list is cut.
         returning.sort_by_key(|one| one.is_approved);
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
@@ -347,8 +347,7 @@ impl WatchState {
         }
     }
 
-    /// Measuring the store visits every segment file, so it is done only for a preview, and while some member
-    /// refills its disk.
+    /// Whether to measure the store, which visits every segment file: only for a preview, and while a member refills.
     fn is_size_wanted(&self, view: &ClusterView) -> bool {
         let wanted_at = self.reports().members.size_wanted_at;
         let is_filling = |member: &MemberStatus| member.up && view.trust_of(member) == Some(Trust::Filling);
@@ -372,13 +371,13 @@ impl WatchState {
     }
 }
 
-/// A hash of the device and of the running kernel. Without Linux's boot id,
-/// equal devices of two machines count as one, so the estimate of the room errs on the safe side.
+/// Identifies a file system by a hash of its device and of the running kernel. Without Linux's boot id, equal devices
+/// of two machines count as one, so the estimate of the room errs on the safe side.
 fn file_system_id(device: u64) -> Option<u32> {
     device_id(&device.to_be_bytes())
 }
 
-/// Without the boot id there are none, because equal names on two machines would lower the failure budget.
+/// Hashes devices into drive ids. Empty without a boot id: equal names on two machines would lower the failure budget.
 fn drive_ids(devices: &[String]) -> Vec<u32> {
     let known = devices.iter().filter(|_| !BOOT_ID.is_empty()).take(DRIVE_IDS_MAX);
     known.filter_map(|device| device_id(device.as_bytes())).collect()

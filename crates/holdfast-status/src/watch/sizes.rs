@@ -10,16 +10,16 @@ use holdfast_core::wire::request::ObjectCount;
 use super::WatchState;
 use crate::layout_change::shares::BucketBytes;
 
-/// Smaller buckets hardly affect the estimate, so their mean object size is used instead of a sample.
+/// How many of the largest buckets are sampled. Smaller ones hardly affect the room, so their mean size is used.
 const SAMPLED_BUCKETS_MAX: usize = 16;
 /// A bucket is sampled again once its objects or its bytes have changed by this fraction.
 const RESAMPLED_AT_ONE_IN: u64 = 20;
 
-/// Each sample with the count of its bucket at that time.
+/// The sample of object sizes of each bucket, with the bucket's count at that time.
 pub(super) type SizeSamples = BTreeMap<String, (ObjectCount, SizeSample)>;
 
 impl WatchState {
-    /// Stores each sample as soon as it is read, so a caller's timeout loses no finished work.
+    /// Samples the object sizes of the largest buckets. Each sample is stored at once, so a timeout loses no work.
     pub(super) async fn sample_sizes(&self, counts: &[(String, ObjectCount)]) {
         let mut largest = Vec::from_iter(counts.iter().filter(|(_, count)| count.bytes > 0));
         largest.sort_by_key(|(_, count)| Reverse(count.bytes));

@@ -20,9 +20,9 @@ use crate::json::events::EventFormatter;
 use crate::stats::requests::{RequestStats, request_stats};
 use crate::stats::{StatsWindow, node_stats};
 
-/// Interval between two batches of requests.
+/// The watch task's tick: the interval between two batches of sampled requests.
 const TICK: Duration = Duration::from_millis(250);
-/// Ticks between two statistics.
+/// Ticks between two publications of this node's statistics.
 const STATS_EVERY: u32 = 8;
 /// After a client connects, the first statistics come earlier. The first view comes one tick later,
 /// when other nodes have reported theirs.
@@ -37,7 +37,7 @@ const REQUESTS_PER_TICK: usize = 10;
 /// Most events of this node sent per tick. Further ones are only counted.
 const EVENTS_PER_TICK: usize = 20;
 
-/// Runs until shutdown is requested.
+/// Runs the watch task until shutdown is requested.
 pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<dyn SignOuts>) {
     let node = state.backend.server.node();
     let mut datagrams = node.map_or_else(|| stream::pending().boxed(), |node| node.datagrams());
@@ -79,7 +79,7 @@ pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<dyn SignOuts>) {
             },
         }
     }
-    // Ends the streams of all clients.
+    // Dropping the sender ends the streams of all clients.
     *state.frames() = None;
 }
 
@@ -100,10 +100,10 @@ struct WatchTask {
     sessions: Arc<dyn SignOuts>,
     node: NodeId,
     ring: Option<PreferenceLists>,
-    /// Nodes with watching clients, and when they expire.
+    /// Nodes with watching clients, and when each one's subscription expires.
     watchers: BTreeMap<NodeId, Instant>,
     ticks: u32,
-    /// Requests that this node answered, and those that others reported.
+    /// Sampled requests that this node answered (`own`), and those that other nodes reported (`others`).
     own: Vec<Value>,
     others: Vec<Value>,
     events: usize,
@@ -139,7 +139,7 @@ impl WatchTask {
         self.before = (Instant::now(), request_stats());
     }
 
-    /// No client is watching any more.
+    /// Resets the task, because no client is watching any more.
     fn go_idle(&mut self) {
         self.ticks = 0;
         self.own.clear();
@@ -225,7 +225,7 @@ impl WatchTask {
         if is_listened_to && self.ticks.is_multiple_of(WATCHING_EVERY) {
             self.state.send_datagram(None, &WatchMessage::Watching.encode());
         }
-        // The answers arrive before the next view.
+        // Asks for reports one tick early, so that they arrive before the next view is sent.
         if is_listened_to && (self.ticks == 0 || self.ticks % STATS_EVERY == STATS_EVERY - 1) {
             self.state.ask_for_reports();
             let state = Arc::clone(&self.state);
@@ -255,7 +255,7 @@ impl WatchTask {
         }
     }
 
-    /// A watcher shows only [`REQUESTS_PER_TICK`] requests, so about that many members send theirs in each tick.
+    /// Whether this member sends its samples in this tick. About [`REQUESTS_PER_TICK`] do, as a watcher shows no more.
     fn has_turn_to_send_requests(&self) -> bool {
         self.ring.as_ref().is_none_or(|ring| {
             let index = ring.members.partition_point(|member| *member < self.node);

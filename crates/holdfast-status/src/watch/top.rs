@@ -21,21 +21,21 @@ use super::messages::{LoadPart, WatchMessage};
 use crate::json::NodeNames;
 
 const WINDOW: Duration = Duration::from_secs(2);
-/// A window is current until the next one is overdue. A reader also waits this long for a member's first window.
+/// How long a window of load is current: until the next is overdue. A reader waits as long for a member's first.
 const WINDOW_VALID_FOR: Duration = Duration::from_secs(3);
-/// A member measures for this long after it was last asked.
+/// A member measures its load for this long after it was last asked.
 const WANTED_FOR: Duration = Duration::from_secs(7);
-/// Readers share one request to the members for this long.
+/// Readers share one request for the members' load for this long.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(500);
-/// What a datagram needs besides its entries.
+/// The bytes that a datagram of load needs apart from its entries.
 const PART_HEAD_BYTES: usize = 100;
-/// The length of each list in the answer.
+/// Most entries in each list of `holdfast top`.
 const LISTED_MAX: usize = 25;
 
 #[derive(Default)]
 pub(super) struct TopWindows {
     asked_at: Option<Instant>,
-    /// The members that want this server's windows, each with the time when that ends.
+    /// The members that want this server's windows of load, each with the time when its request expires.
     wanted_by: BTreeMap<NodeId, Instant>,
     /// The window of each member that has arrived in part, and the indexes of those parts.
     arriving: BTreeMap<NodeId, (LoadPart, BTreeSet<usize>)>,
@@ -44,7 +44,7 @@ pub(super) struct TopWindows {
 }
 
 impl WatchState {
-    /// The current load. It takes one window if nobody has asked lately.
+    /// Returns the cluster's current load. That takes one window if nobody has asked lately.
     pub async fn top(self: &Arc<Self>) -> TopLoad {
         let (view, began) = (self.backend.server.view(), Instant::now());
         let gateway = self.backend.server.node().is_none();
@@ -86,7 +86,7 @@ impl WatchState {
         }
     }
 
-    /// Starts to measure, unless this server does so already.
+    /// Sends this server's load to `member` for a while, and starts measuring it if necessary.
     pub(super) fn measure_load_for(self: &Arc<Self>, member: NodeId) {
         let mut windows = self.top.lock();
         if windows.wanted_by.is_empty() {
@@ -96,7 +96,7 @@ impl WatchState {
         windows.wanted_by.insert(member, Instant::now() + WANTED_FOR);
     }
 
-    /// Runs exactly as long as `wanted_by` has an entry.
+    /// Sends each window of load to the members in `wanted_by`, for exactly as long as that has an entry.
     async fn send_windows(self: Arc<Self>) {
         let own = self.backend.server.view().node;
         let mut began = Instant::now();
@@ -131,7 +131,7 @@ impl WatchState {
 }
 
 impl TopWindows {
-    /// Returns whether the part has completed its window.
+    /// Stores a part of a member's window of load, and returns whether the window is now complete.
     fn receive(&mut self, from: NodeId, part: LoadPart) -> bool {
         let index = part.index;
         let (window, mut indexes) = match self.arriving.remove(&from) {
@@ -154,7 +154,7 @@ impl TopWindows {
     }
 }
 
-/// A window without requests has one empty part, which shows that the member answers.
+/// Splits a window of load into datagrams. Without requests it has one empty part, to show that the member answers.
 fn split_window(window: u64, length: Duration, entries: Vec<LoadEntry>) -> Vec<LoadPart> {
     let (mut groups, mut group, mut bytes) = (Vec::new(), Vec::new(), PART_HEAD_BYTES);
     for entry in entries {

@@ -10,7 +10,7 @@ use holdfast_objects::admin::identity::NameChange;
 
 use crate::problem::{ApiResult, Problem};
 
-/// Whether the field `state` enables. `None` if it is absent.
+/// Parses the field `state`: `true` for enabled, `false` for disabled, and `None` if it is absent.
 pub(super) fn enables(state: Option<&str>) -> ApiResult<Option<bool>> {
     match state {
         None => Ok(None),
@@ -24,7 +24,7 @@ pub(super) const fn state_name(is_enabled: bool) -> &'static str {
     if is_enabled { ENABLED } else { DISABLED }
 }
 
-/// The policies or groups of a new user or group.
+/// Builds the change that gives a new user or group its policies or groups.
 pub(super) fn adding(add: Vec<String>) -> NameChange {
     NameChange {
         add,
@@ -32,7 +32,7 @@ pub(super) fn adding(add: Vec<String>) -> NameChange {
     }
 }
 
-/// The inline policies of a new user or group.
+/// Builds the change that gives a new user or group its inline policies.
 pub(super) fn adding_inline(texts: BTreeMap<String, String>) -> BTreeMap<String, Option<String>> {
     texts.into_iter().map(|(name, text)| (name, Some(text))).collect()
 }
@@ -60,7 +60,7 @@ impl ChangeNotes {
         self.names("removed inline", removed.map(String::as_str).collect());
     }
 
-    /// `verbs` are for the references that were added, and for those that were removed.
+    /// Notes the added and the removed references to policies or groups, with one of the `verbs` for each.
     pub(super) fn references(
         &mut self,
         verbs: [&str; 2],

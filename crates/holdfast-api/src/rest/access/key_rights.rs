@@ -15,7 +15,7 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
 use crate::problem::{ApiResult, Problem};
 
-/// The text of a valid policy. `None` if no field is set.
+/// Returns the validated policy text for the requested rights, or `None` if no field is set.
 pub(crate) fn policy_of(wanted: KeyRights, backend: &Backend) -> ApiResult<Option<Arc<str>>> {
     if wanted.rights.is_none() && (wanted.buckets.is_some() || wanted.prefix.is_some() || wanted.until.is_some()) {
         return Err(Problem::bad_request(
@@ -67,7 +67,7 @@ pub(crate) fn until_s(text: &str) -> ApiResult<u64> {
     future_s("until", text)
 }
 
-/// The time in a field of a request, in Unix seconds.
+/// Parses a future time in a request's field into Unix seconds.
 pub(crate) fn future_s(field: &str, text: &str) -> ApiResult<u64> {
     match WrittenTime::parse_with_zone(text).map(|time| time.unix_ms() / 1_000) {
         Some(until_s) if until_s > unix_ms() / 1_000 => Ok(until_s),

@@ -122,13 +122,13 @@ pub(crate) async fn create(
 
 async fn create_own(app: &RestState, caller: &Caller, query: &NewKeyQuery, body: Body) -> ApiResult<AccessKey> {
     KeyOwner::of(&app.backend, caller)?;
-    // A thief could delay the body until the stolen key is revoked, and then get a new one.
+    // Authenticates again after the body: a thief could delay it until the stolen key is revoked, to get a new one.
     let verifier = &app.authenticator.verifier;
     let ticket = verifier.ticket(caller, LONG_REQUESTS).await?;
     let new: NewKey = document(body).await?;
     let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
     let caller = caller.ok_or_else(revocation)?;
-    // The refusal of a chosen id would reveal the ids of others, and tenants are strangers to each other (rule I6).
+    // Tenants may not choose a key's id or secret: a refusal would reveal the ids of other tenants (rule I6).
     let chooses = new.access_key_id.is_some() || new.secret_access_key.is_some();
     if chooses && caller.user_kind() != Some(UserKind::Shared) {
         caller.require_operator()?;
@@ -291,7 +291,7 @@ async fn change(
     changed(&app.backend, &id, if_it_exists(edited)?).await
 }
 
-/// Leaves a missing key to [`changed`], whose refusal older clients know.
+/// Maps a missing access key to `None`, so that [`changed`] returns the error that older clients know.
 fn if_it_exists(result: AdminResult<AccessKey>) -> ApiResult<Option<AccessKey>> {
     match result {
         Err(AdminError::NoSuch(Kind::Key, _)) => Ok(None),
@@ -336,7 +336,7 @@ fn key_json(key: &AccessKey, warnings: Vec<String>) -> Key {
     }
 }
 
-/// Checks all that does not depend on other keys.
+/// Builds an access key from a request, with all checks that do not depend on other keys.
 fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<AccessKey> {
     if new.name.chars().count() > 256 || new.name.chars().any(char::is_control) {
         return Err(Problem::bad_request(

@@ -61,7 +61,7 @@ async fn policy_list(
         shown.dialect = stored.dialect.name().to_owned();
         (shown.name, shown.policy, shown.description) = (name, stored.text, stored.labels.description);
         list.policies.push(shown);
-        // Thousands of policies take seconds to translate, and other requests share this thread.
+        // Yields, because thousands of policies take seconds to translate, and other requests share this thread.
         tokio::task::coop::consume_budget().await;
     }
     Ok(SortedJson(list))
@@ -118,7 +118,7 @@ pub(crate) async fn set(
     let text = text_of(new.allows, dialect, &app.backend)?;
     let mut labels = None;
     if let Some(description) = new.description {
-        // IAM may have given the policy a path and tags, which stay.
+        // Keeps the path and the tags that IAM may have given the policy.
         let old = match identities.policy(&name).await {
             Err(AdminError::NoSuch(..)) => Labels::default(),
             found => found?.labels,
@@ -139,7 +139,7 @@ pub(crate) async fn set(
 
 fn text_of(mut allows: KeyRights, dialect: Dialect, backend: &Backend) -> ApiResult<String> {
     if allows.until.is_some() {
-        // An end is a `Deny`, which would also refuse what the other policies of a user allow.
+        // `until` becomes a `Deny`, which would also refuse what the other policies of a user allow.
         return Err(Problem::bad_request(
             "a named policy cannot have `until`",
             "give the end to a key or a role instead",

@@ -15,7 +15,7 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchName, ReadFaults, WriteFaults};
 use crate::rest::{App, By};
 
-/// The stored form has a type of its own, so that a change of the REST API cannot change it.
+/// Converts a provider into its stored type, which is separate so that a change of REST cannot change it.
 fn stored_provider(from: ProviderDetails) -> providers::ProviderConfig {
     providers::ProviderConfig {
         issuer: from.issuer,
@@ -32,7 +32,7 @@ fn stored_provider(from: ProviderDetails) -> providers::ProviderConfig {
     }
 }
 
-/// Leaves out the client's secret.
+/// Converts a stored OpenID provider for REST, without the client's secret.
 fn provider_json(from: providers::ProviderConfig) -> ProviderDetails {
     let mut shown = ProviderDetails::default();
     providers::ProviderConfig {

@@ -89,7 +89,7 @@ pub(crate) async fn replace(
     app.backend.require_node("secrets")?;
     let verifier = &app.authenticator.verifier;
     verifier.require_private(&caller.source)?;
-    // A thief could delay the body until the stolen secret is replaced, and then choose the next secret.
+    // Authenticates again after the body: a thief could delay it past a replacement, and choose the next secret.
     let ticket = verifier.ticket(&caller, LONG_REQUESTS).await?;
     let new: NewSecret = document(body).await?;
     let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;

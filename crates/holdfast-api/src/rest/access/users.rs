@@ -63,7 +63,7 @@ fn user_list(reports: Vec<UserReport>) -> SortedJson<UserDetailsList> {
     SortedJson(list)
 }
 
-/// The answer to a change, which is stored by now.
+/// Builds the response to a change of a user. The change is stored by now, so a failure here has an unknown state.
 async fn changed(
     backend: &Backend,
     operator: Operator,
@@ -76,7 +76,7 @@ async fn changed(
     }
 }
 
-/// A quota for a mistyped name would limit nobody, so the user must exist.
+/// Reads a user that must exist, because a quota for a mistyped name would limit nobody.
 async fn existing(backend: &Backend, operator: Operator, name: &str) -> ApiResult<StoredUser> {
     check_user_name(name)?;
     Ok(Identities::of(backend, operator).user(name).await?)
@@ -257,7 +257,7 @@ pub(crate) async fn set_quota(
     body: Body,
 ) -> ApiResult<SortedJson<UserDetailsList>> {
     let operator = caller.require_operator()?;
-    // A forgotten body must not remove the quota.
+    // Rejects an empty body, because a forgotten one must not remove the quota.
     let new = document::<Option<UserQuotaJson>>(body).await?;
     let new =
         new.ok_or_else(|| Problem::bad_request("the body has no quota", "send the limits, or {} to remove them"))?;
@@ -290,7 +290,7 @@ pub(crate) async fn set_key_limit(
     body: Body,
 ) -> ApiResult<SortedJson<UserDetailsList>> {
     let operator = caller.require_operator()?;
-    // A forgotten body must not lift the limit.
+    // Rejects an empty body, because a forgotten one must not lift the limit.
     let new = document::<Option<KeyLimit>>(body).await?;
     let new = new.ok_or_else(|| Problem::bad_request("the body has no limit", "send it, or {} for the default"))?;
     let user = existing(&app.backend, operator, &name).await?;

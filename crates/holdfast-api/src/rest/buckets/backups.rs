@@ -31,9 +31,9 @@ use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NotT
 use crate::rest::{App, By};
 use crate::validation::create_bucket_request;
 
-/// Room for about 100,000 access keys with small policies.
+/// The maximum size of a document with access keys. It fits about 100,000 keys with small policies.
 pub(super) const ACCESS_BYTES_MAX: usize = 64 << 20;
-/// Room for a policy and every kind of configuration at their limits.
+/// The maximum size of a bucket's definition. It fits a policy and every kind of configuration at their limits.
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
 
 fn backup_status(history: &BackupHistory) -> SortedJson<BackupStatus> {
@@ -59,7 +59,7 @@ fn restored_bucket(outcome: RestoreOutcome) -> SortedJson<RestoredBucket> {
 #[derive(Serialize, ToSchema)]
 #[schema(as = BackupSettings)]
 pub(crate) struct SettingsAnswer {
-    // A new field in the client's released type would break programs that construct it.
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     settings: BackupSettings,
     /// By the name of an encryption key, a hash that tells it from other keys of that name. Absent before release 0.5.0

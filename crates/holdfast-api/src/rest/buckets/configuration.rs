@@ -44,7 +44,7 @@ fn kind_names() -> Object {
 }
 
 impl OfKind {
-    /// A team that may do everything in its bucket must not raise its own quota.
+    /// Finds the kind of configuration to change. A quota needs an operator, so that a team cannot raise its own.
     fn to_change(&self, caller: &Caller) -> ApiResult<&'static ConfigurationKind> {
         if self.kind == QUOTA.name {
             caller.require_operator()?;
@@ -125,7 +125,7 @@ pub(crate) async fn read(
     let stored = app.backend.configuration_document(&bucket, kind).await?;
     let mut answer = answer(&app, &bucket, kind, stored.as_deref())?;
     if kind.name == NOTIFICATION.name {
-        // The rules must stay readable even if the event queue cannot be read.
+        // Omits the backlog on error: the rules must stay readable even if the event queue cannot be read.
         answer.0.backlog = backlog_of(&app.backend, &bucket).await.ok();
     }
     Ok(answer)

@@ -72,7 +72,7 @@ pub(crate) async fn change(State(app): App, caller: By, body: Body) -> ApiResult
             *flag = wanted.unwrap_or(*flag);
         }
     };
-    // Stored keys may stand against this change, so it comes first, and its refusal changes nothing.
+    // The defaults change before the ownership: stored object keys may refuse them, and a refusal changes nothing.
     let defaults = change_defaults(&app.backend, operator, &edit).await?;
     if let Some(ownership) = ownership {
         set_default_ownership(&app.backend, operator, ownership).await?;

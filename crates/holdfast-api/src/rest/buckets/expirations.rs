@@ -39,7 +39,7 @@ struct Forecast {
 }
 
 impl Forecast {
-    /// Adds the objects after `from`. If time runs out, returns the key from which to continue.
+    /// Adds the objects after `from` to the forecast. If time runs out, returns the key from which to continue.
     async fn add(
         &mut self,
         backend: &Backend,

@@ -75,7 +75,7 @@ fn import_status(report: ImportReport) -> ImportStatus {
     }
 }
 
-/// The name must be one that clients can use, so that no request reaches a hidden bucket.
+/// Checks that a bucket's name is one that clients can use, so that no request reaches a hidden bucket.
 fn check_name(bucket: &str) -> ApiResult<()> {
     create_bucket_request::validate(bucket, &CreateBucket::default())
 }
@@ -122,7 +122,7 @@ pub(crate) async fn start(
         )
         .naming_route());
     }
-    // Other stores allow more names than Holdfast does, but the name must stay one segment of a path.
+    // Other stores allow more bucket names than Holdfast does, but the source's must stay one segment of a path.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !(3..=255).contains(&source.bucket.len()) || !source.bucket.bytes().all(is_plain) {
         return Err(Problem::bad_request(

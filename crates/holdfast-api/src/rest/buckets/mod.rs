@@ -187,7 +187,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
 }
 
 /// All buckets
-// The client's type of this name is released, and can get no further field.
+// Duplicates the client's type `Buckets`, which is released and can get no further field.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Buckets {
     status: Success,

@@ -92,7 +92,7 @@ pub(crate) async fn change(
         (Some(user), None, None, None, None) => {
             let operator = caller.require_operator()?;
             caller.source.audit(|record| record.subject = format!("{user:.64}"));
-            // The present owner cannot deny this action to the operator.
+            // Opens the bucket for `PutBucketPolicy`, which the present owner cannot deny to the operator.
             let bucket = open("PutBucketPolicy").await?;
             give_bucket(backend, operator, &bucket, (!user.is_empty()).then_some(&user)).await?
         }

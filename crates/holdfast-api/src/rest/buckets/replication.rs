@@ -1,4 +1,4 @@
-//! Replicated buckets: show how far they have come, and order a pass.
+//! Replicated buckets: show their progress, and order a replication pass.
 
 use std::collections::BTreeMap;
 

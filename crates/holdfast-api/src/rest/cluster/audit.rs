@@ -91,7 +91,7 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
         }
     };
     let reads = options.reads.unwrap_or(true);
-    // Somebody who only corrects the target must not delete old records by that.
+    // Keeps the stored retention by default, so that correcting the target does not delete old records.
     let keep_days = match options.keep_days {
         Some(days) => days,
         None => kept_days(&AuditSetting::read(backend).await?),

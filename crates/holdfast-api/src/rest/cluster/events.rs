@@ -67,7 +67,7 @@ pub(crate) async fn follow(
     Ok(response)
 }
 
-/// Formats one event.
+/// Formats one cluster event as a server-sent event.
 fn line(event: &Value) -> String {
     format!("data: {event}\n\n")
 }

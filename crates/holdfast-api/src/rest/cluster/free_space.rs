@@ -17,7 +17,7 @@ use crate::rest::App;
 #[derive(Serialize, ToSchema)]
 #[schema(as = FreeingSpace)]
 pub(crate) struct FreeingAnswer {
-    // A new field in the client's released type would break programs that construct it.
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     begun: FreeingSpace,
     /// The part of `bytes` that is known to stay until absent members return or are removed, or until hints are delivered

@@ -34,7 +34,7 @@ const BODY_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Serialize, ToSchema)]
 #[schema(as = LayoutStatus)]
 pub(crate) struct LayoutAnswer {
-    // A new field in the client's released type would break programs that construct it.
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     state: LayoutStatus,
     /// Whether a write waits for a second zone: `off`, `wait` or `require`
@@ -53,7 +53,7 @@ pub(crate) struct LayoutAnswer {
 pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<LayoutAnswer>> {
     caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
-    // Members and progress must belong to the same layout.
+    // Retries if the layout changed meanwhile, because members and progress must belong to the same layout.
     let (layout, (view, health)) = loop {
         let seen = (node.layout(), app.watch.state().current_health().await);
         if seen.0.stamp() == node.layout().stamp() {
@@ -137,7 +137,7 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
     let mut request: ChangeWithZones = document(body).await?;
     pin_request(&mut request.change, &node.layout(), &members_up(&app.backend))?;
     let (_, preview) = plan(&app, &request.change, &request.zones).await?;
-    // `ChangePreviewed` describes this answer, but its released `change` cannot hold the settings of zones.
+    // The JSON is built by hand: the released `change` of `ChangePreviewed` cannot hold the settings of zones.
     Ok(SortedJson(
         json!({ "status": Success::Success, "change": request, "preview": preview }),
     ))

@@ -77,7 +77,7 @@ async fn found(
     Ok(SortedJson(located))
 }
 
-/// Computes a key's location.
+/// Computes a key's position on the ring, its partition and its preference list.
 pub(crate) async fn located(
     app: &RestState,
     caller: &Caller,

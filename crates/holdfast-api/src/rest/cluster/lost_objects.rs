@@ -61,10 +61,10 @@ pub(super) async fn lost_keys_json(backend: &Backend, lost: Vec<lost_objects::Lo
 }
 
 async fn lost_key_json(backend: &Backend, from: lost_objects::LostKey) -> LostKeyJson {
-    // The report is more useful without the name of an imported version than not at all.
+    // If an imported version's name cannot be read, the report uses our own id instead of failing.
     let name = backend.version_name(&from.bucket, &from.key, from.version).await;
     let name = name.ok().flatten().unwrap_or(own_name(from.version));
-    // A null version needs its id, too, if the bucket has versions: deleting just the key would hide the current one.
+    // With versioning, a null version is listed with its id too: deleting just the key would hide the current version.
     let registry = backend.cached_registry();
     let is_plain = registry
         .bucket(&from.bucket)

@@ -99,7 +99,8 @@ fn named_members(layout: &Layout, name: &str) -> ApiResult<(Vec<NodeId>, Option<
     })
 }
 
-/// A member in maintenance counts as away although it is up, because it may be stopped at any moment.
+/// Returns the warning, if any, against stopping these members. A member in maintenance counts as away although it is
+/// up, because it may be stopped at any moment.
 async fn warning_of_stop(app: &RestState, layout: &Layout, stopping: &[NodeId]) -> Option<String> {
     let (view, health) = app.watch.state().current_health().await;
     let facts = app.backend.server.node()?.running()?.code_facts();

@@ -1,4 +1,4 @@
-//! `/metrics` for Prometheus. [`holdfast_status::metrics`] writes the page; a worker adds those of its siblings.
+//! `/metrics` for Prometheus. [`holdfast_status::metrics`] writes the page; a worker adds the other workers' pages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -66,7 +66,8 @@ pub(crate) async fn read(
 pub struct OwnMetrics(pub(crate) Weak<RestState>);
 
 impl OwnMetrics {
-    /// The page names buckets, so it must not reach a client as it is. Empty after the front ends have ended.
+    /// Returns this worker's metrics page, or an empty one after the front ends have stopped. The page names buckets,
+    /// so it must not reach a client as it is.
     pub async fn page(&self) -> String {
         match self.0.upgrade() {
             Some(app) => own_page(&app, true).await,
@@ -75,7 +76,7 @@ impl OwnMetrics {
     }
 }
 
-/// The pages of all workers as one.
+/// Merges the metrics pages of all workers into one.
 async fn gathered_page(app: &RestState, siblings: &dyn Siblings, names_buckets: bool) -> String {
     let (own, others) = tokio::join!(own_page(app, names_buckets), siblings.metrics());
     let view = app.backend.server.view();

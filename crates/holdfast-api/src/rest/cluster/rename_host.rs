@@ -16,7 +16,7 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By};
 
-/// The same limit as for `holdfast server --host`.
+/// The maximum length of a host's name, as for `holdfast server --host`.
 const HOST_BYTES_MAX: usize = 253;
 
 /// Rename a host

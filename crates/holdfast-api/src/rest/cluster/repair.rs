@@ -48,7 +48,7 @@ pub(crate) struct RepairQuery {
 #[derive(Serialize, ToSchema)]
 #[schema(as = RepairTold)]
 pub(crate) struct RepairAnswer {
-    // A new field in the client's released type would break programs that construct it.
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     status: RepairStatus,
     /// Up to a hundred objects that lack a copy or fragment which a member could not store, as on a full disk
@@ -96,7 +96,7 @@ pub(crate) async fn begin(
     Ok((StatusCode::ACCEPTED, SortedJson(begun)))
 }
 
-/// The audit comes last, because the repair may bring back records that name chunks.
+/// Checks the objects' chunks once the repair has ended, because the repair may bring back records that name chunks.
 async fn audit_afterwards(backend: Arc<Backend>, operator: Operator, number: u64) {
     while let Some(report) = backend.server.node().map(|node| node.repair_report()) {
         if !report.is_running {

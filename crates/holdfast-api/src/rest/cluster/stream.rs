@@ -42,7 +42,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 pub(crate) async fn follow(State(app): App, Extension(caller): Extension<Caller>, request: Parts) -> ApiResult {
     let revoked = Arc::clone(&app.authenticator).revoked(caller, request).await?;
     let state = app.watch.state();
-    // The first view must not be based on stale reports.
+    // Refreshes the members' reports, so that the stream's first view is not stale.
     state.refresh_reports(&app.backend.server.view()).await;
     let (past, frames) = state.listen();
     let now = format!("event: view\ndata: {}\n\n", state.view());

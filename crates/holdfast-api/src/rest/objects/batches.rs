@@ -31,13 +31,13 @@ use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, Read
 use crate::rest::{App, By};
 use crate::validation::object::{validate_key, version_of};
 
-/// As in S3's `DeleteObjects`.
+/// Most objects in one batch, as in S3's `DeleteObjects`.
 const OBJECTS_MAX: usize = 1_000;
-/// Enough concurrent moves to share disk syncs. Each may hold the buffers of a read and of a write.
+/// Concurrent moves in a batch: enough to share disk syncs. Each may hold the buffers of a read and of a write.
 const CONCURRENT_MOVES: usize = 8;
-/// What one failure takes in an answer, apart from its keys.
+/// The bytes that one failure takes in a batch's response, apart from its keys.
 const FAILURE_BYTES: usize = 512;
-/// Proxies and browsers give up on a silent request after 30 s or more, and a large copy takes longer.
+/// The longest silence in a move's response. Proxies and browsers give up after 30 s or more; large copies take longer.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Delete many objects
@@ -75,7 +75,7 @@ pub(crate) async fn delete(
     let mut results: Vec<ApiResult<()>> = Vec::with_capacity(keys.len());
     let (mut accepted, mut indexes) = (Vec::new(), Vec::new());
     for (index, (&(key, version, _), judged)) in keys.iter().zip(judged).enumerate() {
-        // An impossible id was judged as if the request named no version, so it must not reach the deletion.
+        // Rejects an impossible version id before the deletion, because it was authorized as if no version were named.
         let can_exist = version.is_none_or(|version| is_possible(version, Some(&bucket)));
         let result = judged.map_err(Problem::from);
         let result = result.and_then(|()| can_exist.then_some(()).ok_or_else(Problem::invalid_version));
@@ -154,7 +154,7 @@ async fn move_each(backend: &Backend, caller: &Caller, bucket: &str, batch: &Mov
             replaces: batch.replace,
         };
         let moved = operations::move_object(backend, caller, wanted).await;
-        // The copy and the deletion record themselves once they have happened.
+        // Audits only failures, because the copy and the deletion write their own audit records.
         if let Err(MoveError::NotCopied(error) | MoveError::NotDeleted(error)) = &moved {
             (access::audit_key(backend, caller, "MoveObject", (bucket, wanted.key), Some(error))).await;
         }
@@ -203,11 +203,12 @@ fn check_count(count: usize) -> ApiResult<()> {
     ))
 }
 
-/// The moves run concurrently. If they replace objects, one could overwrite what another has yet to copy, or has copied.
+/// Validates a batch of moves. With `replace`, no key may appear twice: the moves run concurrently, so one could
+/// overwrite what another has yet to copy, or has copied.
 fn check_moves(bucket: &str, batch: &MoveBatch) -> ApiResult<()> {
     check_count(batch.objects.len())?;
     let to_bucket = batch.to_bucket.as_deref().unwrap_or(bucket);
-    // Each failure would repeat the name, however long it is.
+    // Rejects an invalid bucket name at once, because each failure would repeat it, however long it is.
     if check_bucket_name(bucket).and(check_bucket_name(to_bucket)).is_err() {
         return Err(Problem::bad_request(
             "the bucket or `to_bucket` is no valid name of a bucket",
@@ -249,7 +250,7 @@ fn outcome(bucket: String, results: impl Iterator<Item = (String, ApiResult<()>)
     }
 }
 
-/// JSON allows white space before a document, so it keeps the connection alive until the outcome is known.
+/// Keeps the connection alive with spaces, which JSON allows before a document, until the outcome is known.
 fn spaces_until(work: BoxFuture<'static, Bytes>) -> Body {
     let rest = stream::unfold(Some(work), |work| async {
         let mut work = work?;

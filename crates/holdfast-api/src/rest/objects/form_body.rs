@@ -19,11 +19,11 @@ use tokio::time::timeout;
 
 use crate::problem::{ApiResult, Problem};
 
-/// Limits the framing bytes before the file, and again after it. A browser sends a few hundred.
+/// Limits a form's framing bytes before its file, and again after it. A browser sends a few hundred.
 const FRAMING_BYTES_MAX: usize = 64 * 1024;
 /// Framing goes to the parser in pieces of this size, so that little of the file is counted as framing.
 const FRAMING_PIECE_BYTES: usize = 8 * 1024;
-/// How long the framing may take to arrive.
+/// How long the part of a form before or after its file may take to arrive.
 const FRAMING_WITHIN: Duration = Duration::from_secs(60);
 
 /// The body of a form. The parser reads from a clone.
@@ -50,7 +50,7 @@ impl FormBody {
         })))
     }
 
-    /// Runs a step of the parser that reads no file.
+    /// Runs a step of the form's parser that reads no file data, under the limits for framing.
     pub(crate) async fn outside_file<T>(&self, step: impl Future<Output = Result<T, MultipartError>>) -> ApiResult<T> {
         self.bounded(step).await?.map_err(|error| {
             Problem::bad_request(
@@ -60,7 +60,7 @@ impl FormBody {
         })
     }
 
-    /// Reads what follows the last boundary.
+    /// Reads and discards what follows the form's last boundary.
     pub(crate) async fn read_to_end(&self) -> ApiResult<()> {
         let rest = self.clone().try_for_each(|_| std::future::ready(Ok(())));
         self.bounded(rest).await?.map_err(Problem::incomplete_body)

@@ -80,7 +80,7 @@ pub(crate) async fn read(
     Ok(with_context((status, SortedJson(info)).into_response(), &token))
 }
 
-/// Like S3's `x-amz-expiration`, the time is left out if the rules or the tags cannot be read.
+/// Returns when an object expires. As for S3's `x-amz-expiration`, `None` if the rules or the tags cannot be read.
 async fn expiry_ms(object: ObjectRef<'_>, sibling: &Sibling) -> Option<u64> {
     let rules = object
         .backend()

@@ -313,7 +313,7 @@ pub(crate) async fn put_part(
     };
     let put = async { object.put_part(upload, number, incoming(&headers, body)?).await };
     let UploadPart { etag, size, .. } = put.await.map_err(|mut problem| {
-        // Clients of this route expect this error code for a wrong Content-MD5.
+        // Clients of this route expect `bad_request`, not `bad_digest`, for a wrong Content-MD5.
         if problem.error == "bad_digest" && headers.contains_key("content-md5") {
             problem.error = "bad_request";
         }

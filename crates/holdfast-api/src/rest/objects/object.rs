@@ -190,7 +190,7 @@ async fn look(
             let choices = SortedJson(choices(key_info(object, &got, &token)));
             (StatusCode::MULTIPLE_CHOICES, count, choices).into_response()
         }
-        // A put with the context of a deleted key is not concurrent with the deletion.
+        // The 404 carries the context, so that a put with it is not concurrent with the key's deletion.
         ChosenSibling::Missing => Problem::from(object.absence(&got.record)).into_response(),
     };
     Ok(with_context(response, &token))
@@ -313,7 +313,7 @@ pub(crate) async fn delete(
     Ok(written(StatusCode::OK, object, &object.delete(options).await?.outcome))
 }
 
-/// The response to a write.
+/// Builds the REST response to a write, with the causal context in a header.
 pub(crate) fn written(status: StatusCode, object: ObjectRef<'_>, outcome: &PutOutcome) -> Response {
     let token = object.token(&outcome.context);
     with_context((status, SortedJson(write_result(object, outcome, &token))), &token)

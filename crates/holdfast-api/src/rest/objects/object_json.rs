@@ -19,7 +19,7 @@ use crate::json::{NodeNames, clock, dot_text, time, version};
 #[derive(Serialize, ToSchema)]
 #[schema(as = Written)]
 pub(crate) struct WriteAnswer {
-    // A new field in the client's released type would break programs that construct it.
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     copies: WriteResultJson,
     /// Present if all copies that have synced the write are in one zone, although writes wait for a second one. Gateways
@@ -42,7 +42,7 @@ fn is_in_one_zone(layout: &Layout, outcome: &PutOutcome) -> bool {
     zones.len() == 1 && layout.serving().any(|member| !zones.contains(&member.zone))
 }
 
-/// Converts the result of a write.
+/// Converts the result of a write into REST's JSON.
 pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &str) -> WriteAnswer {
     let names = NodeNames::of(object.backend());
     let hinted = outcome.hinted.iter().map(|(home, stand_in)| HintedJson {
@@ -74,7 +74,7 @@ pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &
     }
 }
 
-/// Converts the result of a read, without the bodies.
+/// Converts the result of a read into REST's JSON, without the bodies.
 pub(crate) fn key_info(object: ObjectRef<'_>, got: &GetOutcome, token: &str) -> KeyInfo {
     let names = NodeNames::of(object.backend());
     KeyInfo {

@@ -151,7 +151,7 @@ impl WriteQuery {
             context: context_of(object, headers::value(request, CONTEXT).as_deref()).await?,
             w: self.w,
             wait_all: self.wait.is_some(),
-            // `inputs.rs` has refused the conditions that the route does not take.
+            // Parses every kind of condition, because `inputs.rs` has refused those that the route does not support.
             condition: object.condition(WriteConditions::of_deletion(request)?),
             ..object.write_options(caller.principal(), operation, id.as_deref())
         })
@@ -278,10 +278,10 @@ async fn put_form(
     };
     info.set_target(bucket, &key);
     validate_key(&key)?;
-    // The key may be the name of the file, so the request cannot be authorized sooner.
+    // A form is authorized only now, because its key may be the name of its file.
     let bucket = access::open_bucket(backend, caller, bucket, WantedAction::put_with(&key, &headers)).await?;
     refuse_unkept(field.headers(), |_| false)?;
-    // The form's content type is not the file's.
+    // Stores the file's content type, not that of the form.
     headers.remove(header::CONTENT_TYPE);
     if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
         headers.insert(header::CONTENT_TYPE, kind);
@@ -301,7 +301,7 @@ async fn put_form(
             "send one file and no other fields; nothing was stored",
         ));
     }
-    // The parser stops at the last boundary, but a signed hash is compared at the end of the body.
+    // Reads past the last boundary, where the parser stops, because a signed hash is checked at the body's end.
     body.read_to_end().await?;
     let put = object.commit(received, kept, options).await?;
     Ok(written(StatusCode::CREATED, object, &put.outcome))
@@ -312,7 +312,7 @@ pub(crate) fn incoming(
     headers: &HeaderMap,
     body: Body,
 ) -> ApiResult<IncomingBody<impl Stream<Item = ApiResult<Bytes>> + use<>>> {
-    // hyper has refused a length that is no number.
+    // Errors in `Content-Length` need no handling, because hyper has refused a length that is no number.
     let length = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok()?.parse().ok());

@@ -66,7 +66,7 @@ pub(crate) async fn replace(
     Query(version): Query<VersionQuery>,
     body: Body,
 ) -> ApiResult<SortedJson<ObjectTagsJson>> {
-    // A forgotten body must not remove the tags.
+    // Rejects an empty body, because a forgotten one must not remove the tags.
     let new = document::<Option<NewObjectTags>>(body).await?;
     let new = new.ok_or_else(|| Problem::bad_request("the body has no tags", "send `tags`; {} removes all"))?;
     let (tags, version) = (Tags::for_object(new.tags.into_iter().collect())?, version.id()?);

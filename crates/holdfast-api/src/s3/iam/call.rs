@@ -20,13 +20,13 @@ pub(super) struct IamCall<'a> {
 }
 
 impl IamCall<'_> {
-    /// `UserName`, or else the user who sends the request.
+    /// The user that an IAM request is about: `UserName`, or else the user who sends it.
     pub(super) fn user_name(&self) -> IamResult<&str> {
         let name = self.request.get("UserName").or_else(|| self.caller.user());
         Ok(name.ok_or_else(|| ValidationError.because("Send a UserName, because your access key has no user."))?)
     }
 
-    /// These labels, with the path, description and tags that the request sets.
+    /// Returns `labels` with the path, description and tags that the IAM request sets.
     pub(super) fn edited(&self, mut labels: Labels) -> Labels {
         if let Some(path) = self.request.path("Path").or_else(|| self.request.path("NewPath")) {
             labels.path = path;
@@ -43,7 +43,7 @@ impl IamCall<'_> {
         self.request.page("Tags", &tags, &|key, value| Value::tag(key, value))
     }
 
-    /// Terraform sends the new name also when it changes only the path.
+    /// Refuses a new name, unless it equals the old one: Terraform sends it also when it changes only the path.
     pub(super) fn refuse_renaming(&self, name: &str, parameter: &str) -> IamResult<()> {
         if self.request.get(parameter).is_none_or(|new| new == name) {
             return Ok(());
@@ -64,7 +64,7 @@ pub(super) fn if_exists<T>(result: AdminResult<T>) -> IamResult<Option<T>> {
     }
 }
 
-/// IAM deletes nothing that has dependents. `remaining` says of each kind of them whether any are left.
+/// Refuses to delete what still has dependents, as IAM does. `remaining` says for each kind whether any are left.
 pub(super) fn refuse_dependents(name: &str, remaining: &[(bool, &str)]) -> IamResult<()> {
     let Some((_, what)) = remaining.iter().find(|(remains, _)| *remains) else {
         return Ok(());
@@ -92,7 +92,7 @@ impl From<SignerError> for IamError {
 impl From<OperationError> for IamError {
     fn from(error: OperationError) -> Self {
         let mut error = S3Error::from(error);
-        // Terraform changes one user in parallel, and every SDK retries a 503.
+        // Contention becomes a 503, because Terraform changes one user in parallel, and every SDK retries a 503.
         if error.code == ConditionalRequestConflict {
             error.code = ServiceUnavailable;
         }

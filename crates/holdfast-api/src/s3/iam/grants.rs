@@ -43,7 +43,7 @@ pub(super) async fn attach(call: &IamCall<'_>) -> IamResult<Elements> {
     write(call, &change).await
 }
 
-/// The policy itself is not read, so that one that has gone can be detached.
+/// Detaches a policy without reading it, so that a deleted one can be detached, too.
 pub(super) async fn detach(call: &IamCall<'_>) -> IamResult<Elements> {
     let name = PolicyArn::parse(call.request.text("PolicyArn"))?.name;
     if !read(call).await?.policies.contains_key(name) {
@@ -79,7 +79,7 @@ async fn read_inline(call: &IamCall<'_>) -> IamResult<String> {
     Ok(text.ok_or_else(|| NoSuchEntity.because(format!("{holder} has no inline policy {name}. List its policies.")))?)
 }
 
-/// `None` deletes the policy.
+/// Sets the inline policy that `PolicyName` names, or deletes it if `text` is `None`.
 async fn write_inline(call: &IamCall<'_>, text: Option<&str>) -> IamResult<Elements> {
     let mut change = IdentityChange::default();
     let name = call.request.text("PolicyName");

@@ -9,7 +9,7 @@ use holdfast_s3::iam::{Elements, Entity, EntityKind, Value};
 use super::call::{IamCall, IamResult, if_exists, refuse_dependents};
 use super::users;
 
-/// A group that has gone is still listed for its members, so that they can be removed from it.
+/// Describes a group for IAM. A deleted group is still listed for its members, so that they can leave it.
 fn describe_reference(name: &str, group: Option<&StoredGroup>) -> Value {
     let no_tags = BTreeMap::new();
     let entity = Entity {
@@ -93,7 +93,7 @@ pub(super) async fn remove_user(call: &IamCall<'_>) -> IamResult<Elements> {
         change.groups.remove.push(name.to_owned());
         call.identities.change_user(user_name, &change).await?;
     } else {
-        // Removing a user who is no member succeeds, but a mistyped group must not pass for that.
+        // Removing a user who is no member succeeds, but only if the group exists, so that a typo is noticed.
         call.identities.group(name).await?;
     }
     Ok(Vec::new())

@@ -22,7 +22,7 @@ fn elements(key: &AccessKey) -> Elements {
     ]
 }
 
-/// As in REST, the key is the subject. It is recorded only if it exists, because an unknown id may be a secret.
+/// Makes the access key the audit record's subject, as in REST. It must exist, as an unknown id may be a secret.
 fn audit(call: &IamCall<'_>, key: &AccessKey) {
     let detail = format!("UserName {}", key.user.as_deref().unwrap_or_default());
     (call.caller.source).audit(|record| (record.subject, record.detail) = (key.id.clone(), detail));
@@ -49,7 +49,7 @@ async fn named_key(call: &IamCall<'_>) -> IamResult<AccessKey> {
 }
 
 pub(super) async fn create(call: &IamCall<'_>) -> IamResult<Elements> {
-    // A key for an unknown name would imply a tenant with full access.
+    // The user must exist, because a key for an unknown name would imply a tenant with full access.
     let name = call.user_name()?;
     let user = call.identities.user(name).await?;
     let key = new_key(None, None, Some(name))?;
@@ -85,7 +85,7 @@ pub(super) async fn list(call: &IamCall<'_>) -> IamResult<Elements> {
     Ok((call.request).page("AccessKeyMetadata", &keys, &|_, key| Value::Structure(elements(key))))
 }
 
-/// An empty list of the credentials of another kind.
+/// Returns an empty list for a kind of credentials that Holdfast does not have.
 pub(super) async fn list_none(call: &IamCall<'_>, element: &'static str) -> IamResult<Elements> {
     if let Some(name) = call.request.get("UserName") {
         call.identities.user(name).await?;

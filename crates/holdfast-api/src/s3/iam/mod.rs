@@ -29,7 +29,7 @@ use super::sts::read_form;
 use crate::http::{AccessLogEntry, RequestBody};
 use call::{IamCall, IamError, IamResult};
 
-/// The operation in the logs while the action is not known.
+/// The operation's name in the logs while the IAM action is not known yet.
 const ANY_ACTION: &str = "Iam";
 const SWITCHED_OFF: &str = "The IAM API is turned off in this cluster. An operator turns it on with `holdfast cluster \
                             defaults --admin-apis on`.";
@@ -92,7 +92,7 @@ impl S3App {
     }
 }
 
-/// The first name of a request is the subject of its audit record, and the others are the detail.
+/// Audits the names in an IAM request: the first is the record's subject, and the others are its detail.
 fn audit_names(request: &IamRequest, source: &RequestSource) {
     source.audit(|record| {
         let parameters = ["UserName", "GroupName", "PolicyName", "PolicyArn"];

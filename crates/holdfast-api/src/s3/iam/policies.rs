@@ -61,7 +61,7 @@ pub(super) async fn named_policy<'a>(call: &'a IamCall<'_>) -> IamResult<(&'a st
     Ok((name, policy))
 }
 
-/// IAM shows the built-in policies as AWS's own, which cannot be changed.
+/// Returns the named policy unless it is built in. IAM shows those as AWS's own, which cannot be changed.
 async fn changeable_policy<'a>(call: &'a IamCall<'_>) -> IamResult<(&'a str, StoredPolicy)> {
     let (name, policy) = named_policy(call).await?;
     if built_in(name).is_some() {
@@ -112,7 +112,7 @@ pub(super) async fn list_entities(call: &IamCall<'_>) -> IamResult<Elements> {
     let all_groups = call.identities.groups().await?;
     let all_users = call.identities.users().await?;
     let mut uses = call.identities.policy_uses().await?;
-    // The three lists share one marker, so each name gets its kind as a prefix.
+    // The lists of groups, users and roles share one marker, so each name gets its kind as a prefix.
     let mut holders: Vec<(String, Option<Value>)> = Vec::new();
     let mut add = |kind: &str, name: &str, path: &str, value: Value| {
         if call.request.get("EntityFilter").is_none_or(|only| only == kind) && call.request.selects_path(path) {
@@ -199,7 +199,7 @@ pub(super) async fn create_version(call: &IamCall<'_>) -> IamResult<Elements> {
     Ok(vec![("PolicyVersion", Value::Structure(version(&policy)))])
 }
 
-/// Serves the actions that have a `VersionId`. None of them has anything to change.
+/// Serves the IAM actions that have a `VersionId`. None changes anything, because a policy has one version.
 pub(super) async fn use_version(call: &IamCall<'_>) -> IamResult<Elements> {
     let (name, policy) = named_policy(call).await?;
     let id = version_id(&policy);

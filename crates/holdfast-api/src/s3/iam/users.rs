@@ -31,7 +31,7 @@ pub(super) async fn create(call: &IamCall<'_>) -> IamResult<Elements> {
 pub(super) async fn get(call: &IamCall<'_>) -> IamResult<Elements> {
     let user = match call.request.get("UserName").or_else(|| call.caller.user()) {
         Some(name) => describe(name, &call.identities.user(name).await?),
-        // Tools ask this to learn the account. The root key has no user, and gets the ARN that STS gives it.
+        // Tools call `GetUser` to learn the account. The root key has no user, and gets the ARN that STS gives it.
         None => describe(call.caller.principal(), &StoredUser::implied_tenant()),
     };
     Ok(vec![("User", user)])

@@ -26,7 +26,7 @@ use crate::s3::body::DecodedBody;
 use crate::s3::memory_budget::RECEIVE_WITHIN;
 
 const VERSION: u8 = 3;
-/// The operation in the logs while the call is not known.
+/// The operation's name in the logs while the MinIO admin call is not known yet.
 const ANY_CALL: &str = "MinioAdmin";
 const REPLICATE: &str = "holdfast bucket set BUCKET --replicate-to REMOTE/BUCKET";
 
@@ -50,7 +50,7 @@ const COMMANDS: [(&str, &str); 13] = [
 impl S3App {
     /// Whether the request is for the admin API, and not for an object in a bucket named `minio`.
     pub(in crate::s3) async fn is_minio_admin(&self, request: &S3Head) -> bool {
-        // A presigned URL is for an object. Its holder chooses the body and the user agent, and must manage nothing.
+        // A presigned URL is no admin call: its holder chooses the body and the user agent, and must manage nothing.
         let is_presigned = |name| request.parameter(name).is_some();
         if versioned_call(request).is_none() || is_presigned("X-Amz-Signature") || is_presigned("Signature") {
             return false;
@@ -59,7 +59,7 @@ impl S3App {
         if has("user-agent", "madmin") || matches!(Box::pin(self.backend.has_bucket(BUCKET)).await, Ok(false)) {
             return true;
         }
-        // minio-py names itself alike in both of its clients, but only the admin client signs for an empty region.
+        // minio-py's S3 and admin clients have one user agent, but only the admin client signs for an empty region.
         has("authorization", "//s3/aws4_request")
             && !matches!(self.backend.cluster_defaults().await, Ok(defaults) if !defaults.admin_apis)
     }
@@ -94,7 +94,7 @@ impl S3App {
         *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
         headers::set(response.headers_mut(), "content-type", "application/json");
         if is_config_applied {
-            // Without it, mc asks for a restart.
+            // Without this header, mc asks for a restart.
             headers::set(response.headers_mut(), "x-minio-config-applied", "true");
         }
         response
@@ -119,7 +119,7 @@ impl S3App {
             return Err(not_served(path, switch));
         }
         if version != VERSION {
-            // Newer Go clients try version 4 first, and fall back on this status.
+            // Newer Go clients try version 4 first, and fall back to version 3 on a 426.
             let message = "This server has version 3 of the admin API. Send the request to /minio/admin/v3/";
             return Err(MinioError::new(
                 StatusCode::UPGRADE_REQUIRED,
@@ -156,7 +156,7 @@ fn versioned_call(request: &S3Head) -> Option<(u8, &str)> {
     Some((version.parse().ok()?, call))
 }
 
-/// mc prints the message. `why` leads up to the command.
+/// The error, which mc prints, that names the Holdfast command for an unserved call. `why` precedes the command.
 fn not_served(path: &str, why: &str) -> MinioError {
     let known = COMMANDS.iter().find(|(word, _)| path.contains(word));
     let command = known.map_or("holdfast --help", |(_, command)| command);

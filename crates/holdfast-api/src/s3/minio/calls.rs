@@ -12,9 +12,9 @@ use super::input::{CallInput, Reply};
 use super::{policies, service_accounts as accounts, settings, users};
 use Sealed::{Answer, Both, Nothing, Request};
 
-/// Three times the size of the largest policy. The connection limit bounds the total of such bodies.
+/// The maximum body of an admin call: three times the largest policy. The connection limit bounds their total.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// Leaves room for tens of thousands of names. Only operators may send them.
+/// The maximum body of a change of group members. It fits tens of thousands of names, and only operators send it.
 const MEMBERS_BYTES_MAX: usize = 1 << 20;
 pub(super) const SET_CONFIG: &str = "set-config-kv";
 
@@ -31,15 +31,15 @@ pub(super) enum Sealed {
 
 pub(super) struct AdminCall {
     pub(super) method: &'static str,
-    /// What follows `/minio/admin/v3/`.
+    /// The part of the call's path that follows `/minio/admin/v3/`.
     pub(super) path: &'static str,
-    /// The operation in logs and metrics.
+    /// The call's name in logs and metrics.
     pub(super) name: &'static str,
     pub(super) sealed: Sealed,
     pub(super) run: Handler,
     pub(super) success: StatusCode,
     pub(super) body_bytes_max: usize,
-    /// Whether a user may make it for its own keys.
+    /// Whether a user may make this call for its own keys.
     is_for_users: bool,
 }
 

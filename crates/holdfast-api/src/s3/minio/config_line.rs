@@ -25,7 +25,7 @@ const WITHOUT_MEANING: [&str; 12] = [
     "storage_class",
     "subnet",
 ];
-/// All keys of `api` are listed, so that a misspelt restriction is refused.
+/// All keys of MinIO's subsystem `api`. They are listed so that a misspelt restriction is refused.
 const API_KEYS: [&str; 21] = [
     "cors_allow_origin",
     "root_access",
@@ -49,9 +49,9 @@ const API_KEYS: [&str; 21] = [
     "sync_events",
     "transition_workers",
 ];
-/// The keys whose values may have spaces.
+/// The keys of MinIO's configuration whose values may have spaces.
 const TEXT_KEYS: [&str; 3] = ["auth_token", "comment", "cors_allow_origin"];
-/// Maps the start of a refused subsystem's name to the next step.
+/// Maps the start of a refused MinIO subsystem's name to advice on what to do instead.
 const COUNTERPARTS: [(&str, &str); 4] = [
     ("identity_", "Sign in by OpenID Connect: see `holdfast oidc --help`"),
     ("policy_", "Give each user policies: see `mc admin policy --help`"),
@@ -59,7 +59,7 @@ const COUNTERPARTS: [(&str, &str); 4] = [
     ("audit_", "Set up the audit log: see `holdfast audit --help`"),
 ];
 
-/// `SUBSYSTEM[:TARGET] KEY=VALUE…`
+/// A line of MinIO's configuration: `SUBSYSTEM[:TARGET] KEY=VALUE…`.
 pub(super) struct ConfigLine<'a> {
     pub(super) subsystem: &'a str,
     pub(super) target: Option<&'a str>,
@@ -68,7 +68,7 @@ pub(super) struct ConfigLine<'a> {
 
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct ServerChange {
-    /// The cluster's new default origins.
+    /// The cluster's new default CORS origins.
     pub(super) cors_origins: Option<Vec<String>>,
     /// The names of the settings that have no effect.
     pub(super) ignored: Vec<String>,
@@ -91,7 +91,7 @@ impl<'a> ConfigLine<'a> {
         })
     }
 
-    /// mc drops the shell's quotes, so a text runs up to the next of the `keys`.
+    /// Parses the line's assignments. mc drops the shell's quotes, so a text value runs up to the next of the `keys`.
     pub(super) fn fields(&self, keys: &[&'static str]) -> MinioResult<BTreeMap<&'static str, String>> {
         let mut fields: Vec<(&'static str, String)> = Vec::new();
         for word in self.assignments.split(' ').filter(|word| !word.is_empty()) {

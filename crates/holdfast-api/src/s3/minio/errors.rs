@@ -35,7 +35,7 @@ impl MinioError {
         Self::new(StatusCode::BAD_REQUEST, KEY_NOT_ALLOWED, message)
     }
 
-    /// Terraform's provider for MinIO looks for the words "service account does not exist".
+    /// The error for a missing service account. Terraform's MinIO provider matches "service account does not exist".
     pub(super) fn no_such_service_account() -> Self {
         let message = "The service account does not exist. See `mc admin accesskey ls`";
         Self::new(StatusCode::NOT_FOUND, "XMinioInvalidIAMCredentials", message)

@@ -1,4 +1,4 @@
-//! What the handler of an admin call gets: its client, its parameters and its opened body.
+//! What the handler of a MinIO admin call gets: its client, its parameters and its decrypted body.
 
 use holdfast_objects::access::Caller;
 use holdfast_objects::admin::identity::Identities;
@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 
 use super::errors::{MinioError, MinioResult};
 
-/// Clients choose the texts of an audit record, so they are cut.
+/// The texts of an audit record are cut to this length, because clients choose them.
 const AUDITED_BYTES_MAX: usize = 1_024;
 
-/// The body of a successful answer, before it is sealed.
+/// The body of a successful admin call's response, before it is encrypted.
 pub(super) type Reply = MinioResult<String>;
 
 pub(super) struct CallInput<'a> {
@@ -40,7 +40,7 @@ impl CallInput<'_> {
         pairs.map(|(_, value)| value).collect()
     }
 
-    /// The parser's own message is left out, because it may quote a secret.
+    /// Parses the body as JSON. The error omits the parser's own message, which may quote a secret.
     pub(super) fn json<T: DeserializeOwned>(&self) -> MinioResult<T> {
         serde_json::from_slice(self.body).map_err(|error| {
             let (line, column) = (error.line(), error.column());
@@ -50,14 +50,14 @@ impl CallInput<'_> {
         })
     }
 
-    /// Neither text may hold a secret.
+    /// Sets the subject and the detail of the call's audit record. Neither may hold a secret.
     pub(super) fn audit(&self, subject: &str, detail: &str) {
         let cut = |text: &str| text[..text.floor_char_boundary(AUDITED_BYTES_MAX)].to_owned();
         *self.audited.lock() = [cut(subject), cut(detail)];
     }
 }
 
-/// Clients send an unset field as an empty text, as `null`, or not at all.
+/// Maps an empty field to `None`, because clients send an unset one as an empty text, as `null`, or not at all.
 pub(super) fn given(field: Option<String>) -> Option<String> {
     field.filter(|text| !text.is_empty())
 }

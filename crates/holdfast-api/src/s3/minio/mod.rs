@@ -39,7 +39,7 @@ const BUCKET: &str = "minio";
 const METRICS_PATHS: [&str; 3] = ["prometheus/metrics", "v2/metrics/", "metrics/v3"];
 
 impl S3App {
-    /// Answers probes, and refuses to listen for events. Returns `None` for any other request.
+    /// Answers MinIO's health probes, and refuses to listen for events. Returns `None` for any other request.
     pub(super) fn answer_as_minio(
         &self,
         request: &S3Head,
@@ -75,7 +75,7 @@ impl S3App {
         if !is_scrape || !matches!(Box::pin(self.backend.has_bucket(BUCKET)).await, Ok(false)) {
             return Ok(());
         }
-        // Prometheus shows only the status of an answer.
+        // Logs the advice once, because Prometheus shows only the status of a response.
         LOGGED.call_once(|| {
             warn!(
                 "a client asks for MinIO's metrics. Holdfast's have other names: scrape /metrics at the port of REST and \
@@ -89,7 +89,7 @@ impl S3App {
     }
 
     fn probe(&self, probe: &str, request: &S3Head, connection: &ConnectionInfo) -> S3Result<Response<Body>> {
-        // A 200 would tell an orchestrator that it may stop this node.
+        // Refuses the maintenance probe, because a 200 would tell an orchestrator that it may stop this node.
         if request.parameter("maintenance") == Some("true") {
             return Err(NotImplemented
                 .because("This probe cannot tell whether a node may be stopped. Use `holdfast cluster status`."));

@@ -31,7 +31,7 @@ pub(super) async fn add(input: &CallInput<'_>) -> Reply {
     Ok(String::new())
 }
 
-/// A stored text is valid JSON, so it can be embedded as it was sent.
+/// Returns a named policy. Its stored text is valid JSON, so it is embedded as it was sent.
 pub(super) async fn info(input: &CallInput<'_>) -> Reply {
     let name = input.required("name")?;
     let policy = input.identities()?.policy(name).await?;
@@ -78,7 +78,7 @@ pub(super) async fn attach(input: &CallInput<'_>, is_attach: bool) -> Reply {
             ));
         }
     };
-    // MinIO refuses this, so a script's later steps would otherwise run with other rights than there.
+    // Refuses a disabled group, as MinIO does, or a script's later steps would run with other rights than there.
     if let Holder::Group(name) = holder
         && !input.identities()?.group(name).await?.is_enabled
     {
@@ -106,7 +106,7 @@ pub(super) async fn attach(input: &CallInput<'_>, is_attach: bool) -> Reply {
     Ok(json!({ field: changed, "updatedAt": time(unix_ms()) }).to_string())
 }
 
-/// The older call, which replaces all attachments.
+/// Serves MinIO's older call, which replaces all policies of a user or group.
 pub(super) async fn set(input: &CallInput<'_>) -> Reply {
     let name = input.required("userOrGroup")?;
     let holder = match input.required("isGroup")? {
@@ -123,7 +123,7 @@ pub(super) async fn set(input: &CallInput<'_>) -> Reply {
     Ok(String::new())
 }
 
-/// Returns what the holder had before and after. `named` is for the audit record.
+/// Changes a user's or group's policies, and returns its grants before and after. `named` is for the audit record.
 async fn change_policies(
     input: &CallInput<'_>,
     holder: Holder<'_>,
@@ -150,7 +150,7 @@ async fn change_policies(
     }
 }
 
-/// Who has which policies. Without a question, it lists the holders of every policy.
+/// Lists which users and groups have which policies. Without a filter, it lists the holders of every policy.
 pub(super) async fn entities(input: &CallInput<'_>) -> Reply {
     let identities = input.identities()?;
     let [users, groups, policies] = ["user", "group", "policy"].map(|name| input.repeated(name));

@@ -11,16 +11,16 @@ use tokio::sync::Mutex;
 
 use super::errors::MinioResult;
 
-/// One operator may take half of these, which is three times what Terraform sends at once.
+/// Places for operators in the derivation queue. One may take half, three times what Terraform sends at once.
 const OPERATOR_PLACES: usize = 64;
 const USER_PLACES: usize = 16;
-/// One tenant may take half of the places.
+/// Lets one tenant take at most half of the places in the derivation queue.
 const SHARE_FACTOR: usize = 1;
 
 pub(super) struct DerivationQueue {
     operator_places: FairPool,
     user_places: FairPool,
-    /// A user takes this before it waits for `turn`.
+    /// A user acquires this lock before it waits for `turn`, so that at most one user is ahead of an operator.
     user_turn: Arc<Mutex<()>>,
     turn: Arc<Mutex<()>>,
 }
@@ -41,7 +41,7 @@ impl DerivationQueue {
         }
     }
 
-    /// Refuses at once if the queue is full.
+    /// Reserves a place in the derivation queue, or fails at once if the queue is full.
     pub(super) fn enter(&self, tenant: Tenant, is_operator: bool) -> MinioResult<QueuePlace> {
         let places = if is_operator {
             &self.operator_places
@@ -68,7 +68,7 @@ impl DerivationQueue {
             Some(Arc::clone(&self.user_turn).lock_owned().await)
         };
         let turn = Arc::clone(&self.turn).lock_owned().await;
-        // The thread owns the turns, because dropping this future does not stop it.
+        // The blocking thread owns the lock guards, because dropping this future does not stop the derivation.
         let running = tokio::task::spawn_blocking(move || {
             let _turns = (turn, user_turn);
             derive()

@@ -15,20 +15,20 @@ const SALT_BYTES: usize = 32;
 const NONCE_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 const FRAGMENT_BYTES: usize = 16 << 10;
-/// Begins the associated data of the last fragment. Those of the others begin with 0.
+/// The first byte of the associated data of a sealed body's last fragment. For the other fragments it is 0.
 const LAST_FRAGMENT: u8 = 0x80;
 const ARGON2_MEMORY_KIB: u32 = 64 << 10;
 const ARGON2_PASSES: u32 = 1;
 const ARGON2_LANES: u32 = 4;
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(8_192).unwrap();
 
-/// Each has the value of its byte in the header.
+/// The key derivation and cipher of a sealed body. Each variant has the value of its byte in the header.
 #[derive(Clone, Copy)]
 enum Algorithm {
     Argon2Aes = 0,
-    /// Go clients choose it on processors without AES instructions.
+    /// Argon2 with ChaCha20, which Go clients choose on processors without AES instructions.
     Argon2ChaCha = 1,
-    /// Go clients that were built for FIPS 140 choose it.
+    /// PBKDF2 with AES, which Go clients choose if they were built for FIPS 140.
     Pbkdf2Aes = 2,
 }
 
@@ -40,13 +40,13 @@ pub(super) struct KeyRecipe {
 }
 
 impl KeyRecipe {
-    /// For the answer to a request that is not sealed itself.
+    /// The recipe for sealing the response to a request that is not sealed itself.
     pub(super) const fn with_salt(salt: [u8; SALT_BYTES]) -> Self {
         let algorithm = Algorithm::Argon2Aes;
         Self { salt, algorithm }
     }
 
-    /// `None` if the body is too short to be a sealed one, or names an unknown algorithm.
+    /// Reads the recipe from a sealed body. `None` if the body is too short, or names an unknown algorithm.
     pub(super) fn of(sealed: &[u8]) -> Option<Self> {
         let (salt, rest) = sealed.split_first_chunk::<SALT_BYTES>()?;
         let (algorithm, rest) = rest.split_first()?;
@@ -59,7 +59,7 @@ impl KeyRecipe {
         (rest.len() >= NONCE_BYTES + TAG_BYTES).then_some(Self { salt: *salt, algorithm })
     }
 
-    /// Blocks its thread, and holds 64 MiB until it returns. `None` if that memory cannot be allocated.
+    /// Derives the key, which blocks the thread and needs 64 MiB. `None` if that memory cannot be allocated.
     pub(super) fn derive(self, secret: &str) -> Option<SealingKey> {
         let (mut key, secret) = ([0; 32], secret.as_bytes());
         if matches!(self.algorithm, Algorithm::Pbkdf2Aes) {
@@ -79,7 +79,7 @@ pub(super) struct SealingKey {
 }
 
 impl SealingKey {
-    /// `None` if the body was sealed with another secret, or has been changed.
+    /// Decrypts a body. `None` if it was sealed with another secret, or has been changed.
     pub(super) fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, fragments) = sealed.get(SALT_BYTES + 1..)?.split_first_chunk::<NONCE_BYTES>()?;
         let (cipher, mut plain) = (FragmentCipher::new(self, *nonce), Vec::new());
@@ -92,7 +92,7 @@ impl SealingKey {
         (count > 0).then_some(plain)
     }
 
-    /// The nonce must be random.
+    /// Encrypts a body. The nonce must be random.
     pub(super) fn seal(&self, nonce: [u8; NONCE_BYTES], plain: &[u8]) -> Vec<u8> {
         let cipher = FragmentCipher::new(self, nonce);
         let mut sealed = self.recipe.salt.to_vec();

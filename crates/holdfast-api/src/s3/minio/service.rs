@@ -25,13 +25,13 @@ use super::input::CallInput;
 use super::queue::{DerivationQueue, QueuePlace};
 use super::sealing::{KeyRecipe, SealingKey};
 
-/// Between a gateway and a node, this and [`AdminAnswer`] travel as a line of JSON and the body.
+/// An admin call. Between gateway and node, it and its [`AdminAnswer`] travel as a line of JSON and the body.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AdminRequest {
     /// The path of the call.
     pub(super) call: String,
     pub(super) query: String,
-    /// Identifies the client. It becomes invalid when the client's secret is replaced.
+    /// The ticket that identifies the client. It becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
     /// The facts about the client's request that policy conditions test. A gateway of release 0.4.0 omits this field.
     #[serde(default)]
@@ -43,7 +43,7 @@ pub(super) struct AdminRequest {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct AdminAnswer {
     pub(super) status: u16,
-    /// This and the next two fields are for the audit record.
+    /// The error code for the audit record, which also gets `subject` and `detail`.
     pub(super) error: String,
     pub(super) subject: String,
     pub(super) detail: String,
@@ -69,7 +69,7 @@ pub(in crate::s3) struct MinioAdmin {
 }
 
 impl MinioAdmin {
-    /// It answers gateways for as long as it lives.
+    /// Starts the admin service, which answers gateways' forwarded calls for as long as it lives.
     pub(in crate::s3) fn start(authenticator: Authenticator) -> Arc<Self> {
         let queue = DerivationQueue::new();
         let admin = Arc::new(Self { authenticator, queue });
@@ -88,7 +88,7 @@ impl MinioAdmin {
         let outcome = Box::pin(self.try_execute(call, request, source, &audited)).await;
         let mut answer = outcome.unwrap_or_else(AdminAnswer::from);
         let [subject, detail] = audited.into_inner();
-        // The answer to a forwarded request already has the subject and detail that the node recorded.
+        // An empty subject changes nothing: a forwarded call's response already has what the node recorded.
         if !subject.is_empty() {
             (answer.subject, answer.detail) = (subject, detail);
         }
@@ -145,7 +145,7 @@ impl MinioAdmin {
         })
     }
 
-    /// The client, with the rights that it has now.
+    /// Authorizes the call again, and returns the client with the rights that it has now.
     async fn authorized(
         &self,
         call: &AdminCall,
@@ -167,7 +167,7 @@ impl MinioAdmin {
         key.ok_or_else(|| ServiceUnavailable.because(message).into())
     }
 
-    /// A gateway may ask only for changes that it could make itself if it had the secret.
+    /// Runs a call that a gateway has forwarded. It may ask only for changes that it could make if it had the secret.
     async fn execute_forwarded(&self, message: &[u8]) -> MinioResult<AdminAnswer> {
         let (head, body) = parted(message);
         let request: AdminRequest = serde_json::from_slice(head).map_err(|_| ReadFault::Damaged)?;

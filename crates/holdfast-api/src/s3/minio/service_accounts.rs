@@ -21,7 +21,7 @@ use super::input::{CallInput, Reply, given};
 use super::users::enabled_user;
 use crate::json::time;
 
-/// The body of both a creation and an update, which puts `new` before the names.
+/// The body that creates or updates a service account. An update puts `new` before the field names.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AccountFields {
@@ -80,7 +80,7 @@ impl<'a> ManagedKeys<'a> {
         Ok(Self::All { identities, root_id })
     }
 
-    /// The service accounts of one parent, or of all. Those of a user come from memory, because scripts ask for each.
+    /// Lists the service accounts of one parent, or all. A user's come from memory, as scripts ask for each user.
     async fn accounts(&self, parent: Option<&str>) -> MinioResult<Vec<AccessKey>> {
         let mut keys = match (self, parent) {
             (Self::All { identities, root_id }, Some(user)) if user != root_id.as_str() => {
@@ -157,7 +157,7 @@ pub(super) async fn add(input: &CallInput<'_>) -> Reply {
     let key = match &keys {
         ManagedKeys::All { identities, .. } if is_of_root => identities.create_key(key).await?,
         ManagedKeys::All { identities, .. } => {
-            // Through `create_key`, a misspelled name would become a tenant.
+            // Looks up the user first, because with `create_key` a misspelled name would become a tenant.
             let user = enabled_user(input, parent).await?;
             identities.create_key_of(&user, key).await?
         }
@@ -176,7 +176,7 @@ pub(super) async fn info(input: &CallInput<'_>) -> Reply {
     account["policy"] = as_sent.as_deref().or(key.policy.as_deref()).unwrap_or_default().into();
     account["userProvider"] = "builtin".into();
     if let (None, Value::Object(fields)) = (key.expires_s, &mut account) {
-        // Only in lists does MinIO write the epoch for never.
+        // Omits the expiry of a key that has none, because MinIO writes the epoch for "never" only in lists.
         fields.remove("expiration");
     }
     Ok(account.to_string())
@@ -190,7 +190,7 @@ pub(super) async fn list(input: &CallInput<'_>) -> Reply {
     Ok(json!({ "accounts": accounts }).to_string())
 }
 
-/// mc asks for all users unless it is given names. A client that is no operator then gets its own user.
+/// Lists service accounts by user. mc asks for all users by default; a client that is no operator gets its own.
 pub(super) async fn list_by_user(input: &CallInput<'_>) -> Reply {
     let (keys, named) = (ManagedKeys::of(input).await?, input.repeated("users"));
     let own = keys.parent(input, None)?;
@@ -268,7 +268,7 @@ fn is_service_account(key: &AccessKey) -> bool {
     key.user.as_deref() != Some(key.id.as_str())
 }
 
-/// Clients write "no policy" as a document without a version and without statements. With a version, it allows nothing.
+/// Whether a document is the clients' "no policy": no version and no statements. With a version, it allows nothing.
 fn is_blank(policy: &Value) -> bool {
     let is_unset = |(name, value): (&String, &Value)| match name.as_str() {
         "Version" => value.as_str() == Some(""),
@@ -278,7 +278,7 @@ fn is_blank(policy: &Value) -> bool {
     policy.as_object().is_some_and(|fields| fields.iter().all(is_unset))
 }
 
-/// The epoch and Go's zero time, which lies before it, mean never.
+/// Parses a key's expiration into Unix seconds. The epoch and Go's zero time, which lies before it, mean never.
 fn expiry_s(text: &str) -> MinioResult<Option<u64>> {
     match WrittenTime::parse_with_zone(text).map(|time| time.unix_ms() / 1_000) {
         Some(0) => Ok(None),

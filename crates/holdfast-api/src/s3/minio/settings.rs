@@ -23,11 +23,11 @@ use super::config_line::ConfigLine;
 use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply};
 
-/// Buckets that are not counted by then are missing from the sums.
+/// Timeout for counting the objects of all buckets. Buckets that are not counted in time are missing from the sums.
 const COUNTED_WITHIN: Duration = Duration::from_secs(5);
-/// The id in the ARN of a target without a name.
+/// The id in the ARN of a webhook target without a name.
 const DEFAULT_TARGET: &str = "_";
-/// The keys of MinIO's `notify_webhook`. Those of the queue have no effect, because the cluster queues events itself.
+/// The keys of MinIO's `notify_webhook`. `queue_*` have no effect, because the cluster queues events itself.
 const WEBHOOK_KEYS: [&str; 8] = [
     "enable",
     "endpoint",
@@ -60,7 +60,7 @@ pub(super) async fn set_quota(input: &CallInput<'_>) -> Reply {
     let (name, wanted) = (input.required("bucket")?, WantedAction::on_bucket(QUOTA.put_action));
     input.audit(name, &format!("{} bytes", bytes.unwrap_or(0)));
     let bucket = access::open_bucket(input.backend, input.caller, name, wanted).await?;
-    // MinIO has no limit of objects, so this call keeps it.
+    // Keeps the quota's limit of objects, because MinIO's call has no such field.
     let objects = stored_quota(input, &bucket).await?.objects;
     let limits = [("Bytes", bytes), ("Objects", objects)].into_iter();
     let limits = Map::from_iter(limits.filter_map(|(field, limit)| Some((field.to_owned(), json!(limit?)))));
@@ -97,7 +97,7 @@ pub(super) async fn set_config(input: &CallInput<'_>) -> Reply {
     }
 }
 
-/// Applies what has a counterpart, and logs a warning for what has no meaning here. A refusal changes nothing.
+/// Applies MinIO's server settings that have a counterpart, and warns of the others. A refusal changes nothing.
 async fn set_server_config(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
     let operator = input.caller.require_operator()?;
     input.audit(line.subsystem, "");
@@ -162,7 +162,7 @@ fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>
         (webhook.url, webhook.token, webhook.ca) = (url.clone(), None, None);
     }
     if let Some(token) = fields.get("auth_token") {
-        // The sender puts this scheme before every token.
+        // Strips `Bearer`, because the webhook's sender puts it before every token.
         let token = token.strip_prefix("Bearer ").unwrap_or(token);
         webhook.token = (!token.is_empty()).then(|| token.to_owned());
     }
@@ -174,7 +174,7 @@ fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>
     }
 }
 
-/// Scripts restart MinIO to apply its configuration. Here every change holds at once, so nothing restarts.
+/// Accepts a restart and does nothing. Scripts restart MinIO to apply settings, which here take effect at once.
 pub(super) fn restart(input: &CallInput<'_>) -> Reply {
     if input.required("action")? != "restart" {
         let message = "This is Holdfast, which clients cannot stop or freeze. Send its process SIGTERM";
@@ -199,7 +199,7 @@ pub(super) async fn data_usage(input: &CallInput<'_>) -> Reply {
         "objectsTotalSize": total.bytes,
         "bucketsCount": counts.counted.len() + counts.uncounted,
         "bucketsUsageInfo": Map::from_iter(by_bucket),
-        // `holdfast import` would otherwise take a store that answers this call for MinIO.
+        // Without `isHoldfast`, `holdfast import` would take a store that answers this call for MinIO.
         "isHoldfast": true,
     });
     Ok(usage.to_string())
@@ -207,7 +207,7 @@ pub(super) async fn data_usage(input: &CallInput<'_>) -> Reply {
 
 pub(super) async fn server_info(input: &CallInput<'_>) -> Reply {
     let webhooks = webhooks::names(input.backend.client_for(input.caller.require_operator()?)).await?;
-    // MinIO leaves the region out unless one is set. Rules may have any region here.
+    // Omits the default region from ARNs, as MinIO does unless one is set. Event rules may name any region here.
     let region = Some(input.backend.region.as_str()).filter(|region| *region != "us-east-1");
     let arn = |name: &String| format!("arn:minio:sqs:{}:{name}:webhook", region.unwrap_or_default());
     let buckets = input.backend.all_buckets().await?;
@@ -215,7 +215,7 @@ pub(super) async fn server_info(input: &CallInput<'_>) -> Reply {
     let (total, view) = (counts.total(), input.backend.server.view());
     let servers = view.members.iter().map(|member| {
         let is_timed = member.up && member.since_ms > 0;
-        // Members do not report their releases.
+        // Only this node's release is shown, because members do not report theirs.
         let release = if member.id == view.node {
             env!("CARGO_PKG_VERSION")
         } else {

@@ -74,7 +74,7 @@ pub(super) async fn remove(input: &CallInput<'_>) -> Reply {
     input.audit(name, "");
     refuse_own_user(input, name)?;
     let warnings = input.identities()?.delete_user(name).await?;
-    // The answer has no place for them.
+    // The warnings go into the audit record, because the response has no place for them.
     input.audit(name, &warnings.join("; "));
     Ok(String::new())
 }
@@ -94,7 +94,7 @@ pub(super) async fn set_group_status(input: &CallInput<'_>) -> Reply {
     Ok(String::new())
 }
 
-/// Adding creates the group, and removing nobody deletes it.
+/// Changes a group's members. Adding some creates the group, and removing an empty list deletes it.
 pub(super) async fn update_members(input: &CallInput<'_>) -> Reply {
     let (identities, wanted) = (input.identities()?, input.json::<MembersChange>()?);
     let (group, members) = (wanted.group, wanted.members.unwrap_or_default());
@@ -105,7 +105,7 @@ pub(super) async fn update_members(input: &CallInput<'_>) -> Reply {
     }
     let verb = if wanted.is_remove { "remove" } else { "add" };
     input.audit(&group, &format!("{verb} {}", members.join(", ")));
-    // Each membership is a write of its own, and a wrong name must change nothing.
+    // Checks all members first: each membership is a separate write, and a wrong name must change nothing.
     for member in &members {
         identities.user(member).await?;
     }
@@ -147,7 +147,8 @@ pub(super) async fn list_groups(input: &CallInput<'_>) -> Reply {
     Ok(json!(Vec::from_iter(groups.into_iter().map(|(name, _)| name))).to_string())
 }
 
-/// MinIO gives a disabled user neither policies nor keys. Here it would otherwise have more rights once it is enabled.
+/// Reads a user, and refuses a disabled one. MinIO gives such a user neither policies nor keys, so here it would have
+/// more rights once it is enabled.
 pub(super) async fn enabled_user(input: &CallInput<'_>, name: &str) -> MinioResult<StoredUser> {
     let user = input.identities()?.user(name).await?;
     if !user.is_enabled {
@@ -157,7 +158,7 @@ pub(super) async fn enabled_user(input: &CallInput<'_>, name: &str) -> MinioResu
     Ok(user)
 }
 
-/// As in MinIO, an operator cannot lock itself out by one call.
+/// Refuses a call about the caller's own user, so that, as in MinIO, an operator cannot lock itself out.
 fn refuse_own_user(input: &CallInput<'_>, name: &str) -> MinioResult<()> {
     if input.caller.user() == Some(name) {
         return Err(MinioError::invalid(

@@ -22,11 +22,11 @@ const READ: u8 = 1;
 const WRITE: u8 = 2;
 const READ_NAMED_VERSION: u8 = 3;
 const READ_CURRENT_VERSION: u8 = 4;
-/// Length of the MAC at the end.
+/// Length of the MAC at the end of a grant.
 const CODE_BYTES: usize = 16;
 /// Longest name of a bucket or access key. Real ones are much shorter.
 const NAME_BYTES_MAX: usize = 255;
-/// Longer grants are rejected unread.
+/// The maximum size of a grant. Longer ones are rejected unread.
 const BYTES_MAX: usize = 144 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + TOKEN_CHARS_MAX;
 
 /// The operation that a grant allows, and its expiry.
@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 144 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + TOKEN_CHARS_
 pub(crate) struct Grant {
     /// Who requested the grant: a ticket ([`holdfast_objects::access::tickets`]).
     pub(crate) principal: String,
-    /// Expiry, in Unix milliseconds.
+    /// When the grant expires, in Unix milliseconds.
     pub(crate) expires_ms: u64,
     /// Name of the bucket when the grant was made.
     pub(crate) bucket: String,
@@ -42,7 +42,7 @@ pub(crate) struct Grant {
     pub(crate) bucket_id: BucketId,
     /// Key of the object.
     pub(crate) key: String,
-    /// The operation allowed.
+    /// The operation that the grant allows.
     pub(crate) may: GrantedOperation,
 }
 
@@ -51,18 +51,18 @@ pub(crate) struct Grant {
 pub(crate) enum GrantedOperation {
     /// Read one part of one sibling.
     Read {
-        /// The version.
+        /// The version of the object that may be read.
         version: VersionId,
         /// Whether the client has named the version. That needs another right than reading the current one.
         is_named: bool,
-        /// The sibling.
+        /// The dot of the sibling that may be read.
         dot: Dot,
-        /// The part, without checksums.
+        /// The part that may be read, without its checksums.
         part: ManifestPart,
     },
     /// Send one part of an upload.
     Write {
-        /// The upload.
+        /// The upload to which the part belongs.
         upload: UploadId,
         /// The part's number.
         number: u16,
@@ -78,7 +78,6 @@ pub(crate) enum GrantedOperation {
 pub(crate) enum GrantError {
     /// The MAC is wrong, or the grant is malformed.
     Forged,
-    /// The grant has expired.
     Expired,
 }
 
@@ -100,7 +99,7 @@ impl Grant {
         let split = bytes.len().checked_sub(CODE_BYTES).ok_or(GrantError::Forged)?;
         let (grant, code) = bytes.split_at(split);
         let expected = node.grant_code(grant);
-        // BLAKE3 hashes compare in constant time.
+        // Compares BLAKE3 hashes of the MACs, because those compare in constant time.
         if blake3::hash(code) != blake3::hash(&expected) {
             return Err(GrantError::Forged);
         }

@@ -24,7 +24,7 @@ pub(crate) use grant::Grant;
 /// Prefix of the paths that accept grants. They accept no other credentials.
 pub(crate) const PATH: &str = "/v1/transfers/";
 
-/// The grant in a request.
+/// Reads and verifies the grant in a request's `Authorization` header.
 pub(crate) fn grant_of(backend: &Backend, request: &Parts) -> ApiResult<Grant> {
     let text = request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let Some(text) = text.and_then(|text| text.strip_prefix("Grant ")) else {

@@ -98,7 +98,7 @@ pub(in crate::rest) async fn read(
     let mut response_headers = HeaderMap::with_capacity(4);
     let kind = HeaderValue::from_static("application/octet-stream");
     response_headers.insert(header::CONTENT_TYPE, kind);
-    // A part has neither ETag nor date, so no `If-Range` matches.
+    // A range with `If-Range` is ignored, because a part has neither an ETag nor a date that could match.
     let range = holdfast_s3::encoding::headers::value(&headers, header::RANGE)
         .filter(|_| !headers.contains_key(header::IF_RANGE));
     let (status, range) = cut(range.as_deref(), &mut response_headers, part.size)?;

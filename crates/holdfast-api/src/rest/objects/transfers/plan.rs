@@ -37,7 +37,7 @@ use crate::rest::query::Query;
 
 /// Default and maximum lifetime of a grant, in seconds.
 const EXPIRES_S_MAX: u64 = 600;
-/// Most chunks, or parts, that a page lists before it ends.
+/// Most chunks, and most parts, that one page of a download plan lists.
 const PAGE_CHUNKS: usize = 1_024;
 const PAGE_PARTS_MAX: usize = 256;
 /// Most parts of an upload for which one request returns grants.
@@ -79,7 +79,7 @@ pub(in crate::rest) struct WriteOptions {
     expires_s: Option<u64>,
 }
 
-/// The nodes of a response, without duplicates.
+/// The nodes that a transfer plan names, without duplicates.
 struct NodeTable<'a> {
     view: &'a ClusterView,
     order: Vec<NodeId>,
@@ -87,7 +87,7 @@ struct NodeTable<'a> {
 }
 
 impl<'a> NodeTable<'a> {
-    /// The node that answers is always included.
+    /// Creates the table of nodes, which always includes the node that answers.
     fn new(view: &'a ClusterView) -> Self {
         let mut nodes = Self {
             view,

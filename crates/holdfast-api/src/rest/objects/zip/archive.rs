@@ -29,9 +29,9 @@ use super::names::EntryNames;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::RestState;
 
-/// Records and bodies are sent together in pieces of at least this size.
+/// A zip's records and bodies are sent together in pieces of at least this size.
 const PIECE_BYTES: usize = 64 << 10;
-/// Records that are read at a time, to hide the latency of other members.
+/// How many objects' records a zip download reads concurrently, to hide the latency of other members.
 const RECORDS_AHEAD: usize = 16;
 /// After so many bytes, the records that were read ahead are read again. Otherwise a slow download could use a record
 /// that is hours old, and whose chunks are gone.
@@ -44,7 +44,7 @@ const LEFT_OUT_BYTES_MAX: usize = 64 << 10;
 /// hyper drops the up to 400 KiB that it has not written when it sees the error.
 const PADDING_BYTES: usize = 1 << 20;
 
-/// Whose objects are read.
+/// The bucket and folder from which a zip is made, and the caller whose rights apply.
 pub(super) struct ZipSource {
     pub(super) app: Arc<RestState>,
     pub(super) caller: Caller,
@@ -104,9 +104,9 @@ impl<'a> ZipArchive<'a> {
         if self.sent_bytes > 0 {
             let (bucket, cause) = (&self.source.bucket, &problem.message);
             tracing::warn!(bucket, cause, "a zip download was cut off");
-            // A reader of streams would take zeros after an entry for the end. Within an entry they are an invalid block.
+            // Pads within an entry, as an invalid block: a streaming reader takes zeros after an entry for the end.
             self.begin_entry(CUT_OFF_NAME, 0, unix_ms());
-            // The last object may be a zip itself, whose end record would pass for ours.
+            // Pads with zeros, because the last object may be a zip itself, whose end record would pass for ours.
             for _ in 0..PADDING_BYTES / PIECE_BYTES {
                 self.pending.put_bytes(0, PIECE_BYTES);
                 self.flush().await;
@@ -168,7 +168,7 @@ impl<'a> ZipArchive<'a> {
                     break;
                 }
             }
-            // A refusal needs no input or output, so a long run of them would keep the thread.
+            // Yields, because a refusal does no I/O, so a long run of refusals would block the thread.
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -225,7 +225,7 @@ impl<'a> ZipArchive<'a> {
         let piece = self.pending.split().freeze();
         if !piece.is_empty() {
             self.sent_bytes += piece.len() as u64;
-            // The response owns both this future and the receiver, so the channel cannot be closed.
+            // The send cannot fail, because the response owns both this future and the channel's receiver.
             let _ = self.pieces.send(Ok(piece)).await;
         }
     }

@@ -14,9 +14,10 @@ use http::StatusCode;
 use crate::problem::{ApiResult, Problem};
 use crate::validation::object::validate_key;
 
-/// The memory of an entry beside its name, while the archive is written.
+/// The memory that a zip entry needs apart from its name, while the archive is written.
 const ENTRY_BYTES: usize = 96;
-/// Three quarters of a tenant's memory for answers, so that it can still list. It holds 200,000 names of 29 bytes.
+/// Most memory for a zip's directory: three quarters of a tenant's memory for responses, so that it can still list.
+/// That holds 200,000 names of 29 bytes.
 const CONTENTS_BYTES_MAX: usize = 24 << 20;
 
 /// The objects of one archive.
@@ -30,7 +31,7 @@ pub(super) struct ZipContents {
 }
 
 impl ZipContents {
-    /// `selection` has names in `folder`. Those that end in a slash are subfolders. Without any, all is selected.
+    /// Lists the objects that `selection` names in `folder`, or all if it is empty. A final slash marks a subfolder.
     pub(super) async fn list(
         backend: &Backend,
         caller: &Caller,
@@ -43,7 +44,7 @@ impl ZipContents {
             contents.add_folder(backend, caller, bucket, folder, "").await?;
         }
         selection.sort_unstable();
-        // In this order, what a subfolder contains follows it directly.
+        // Drops names inside a selected subfolder, which follow it directly in sorted order.
         selection.dedup_by(|name, before| name == before || (before.ends_with('/') && name.starts_with(&**before)));
         for name in selection {
             validate_key(&name)?;

@@ -22,20 +22,20 @@ const BLOCK_BYTES: u64 = u16::MAX as u64;
 const BLOCK_HEADER_BYTES: u64 = 5;
 const VERSION_CLASSIC: u16 = 20;
 const VERSION_ZIP64: u16 = 45;
-/// Unix, so that the modes below apply.
+/// The zip field "version made by". It names Unix, so that the entries' file modes apply.
 const MADE_BY: u16 = 3 << 8 | VERSION_ZIP64;
 const FILE_ATTRIBUTES: u32 = 0o100_644 << 16;
-/// The low bit is the directory flag of MS-DOS.
+/// A folder's Unix mode, and in the low byte the directory flag of MS-DOS.
 const FOLDER_ATTRIBUTES: u32 = 0o040_755 << 16 | 0x10;
 
-/// What the records say of an entry, besides its name.
+/// What a zip's records say about an entry, apart from its name.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ZipEntry {
-    /// Where its local header begins.
+    /// The offset in the archive at which the entry's local header begins.
     pub(super) offset: u64,
     pub(super) size: u64,
     pub(super) modified_s: u32,
-    /// Known once the body has been sent.
+    /// The CRC-32 of the entry's body, which is known once the body has been sent.
     pub(super) crc: u32,
 }
 
@@ -70,7 +70,7 @@ impl ZipEntry {
     }
 
     pub(super) fn put_descriptor(&self, out: &mut BytesMut) {
-        // Even an empty body needs a last block.
+        // Even an empty body needs a final deflate block.
         if self.size == 0 {
             put_block_header(0, out);
         }
@@ -90,7 +90,7 @@ impl ZipEntry {
         self.put_shared_fields(self.crc, [self.deflated_size(), self.size], out);
         out.put_u16_le(name.len() as u16);
         out.put_u16_le(extra.len() as u16);
-        // The comment's length, the disk's number and the internal attributes.
+        // Zeros for the comment's length, the disk's number and the internal attributes.
         out.put_bytes(0, 6);
         let is_folder = name.ends_with('/');
         out.put_u32_le(if is_folder { FOLDER_ATTRIBUTES } else { FILE_ATTRIBUTES });
@@ -103,7 +103,7 @@ impl ZipEntry {
         self.size + BLOCK_HEADER_BYTES * self.size.div_ceil(BLOCK_BYTES).max(1)
     }
 
-    /// Whether the descriptor has sizes of 8 bytes. Java 17 expects those exactly when it has read more than 4 bytes can count.
+    /// Whether the data descriptor has 8-byte sizes. Java 17 expects them exactly when the length overflows 4 bytes.
     fn is_large(&self) -> bool {
         self.deflated_size() > IN_ZIP64
     }
@@ -120,7 +120,7 @@ impl ZipEntry {
         }
     }
 
-    /// The time of MS-DOS has no zone, so Info-ZIP's field `UT` repeats it in Unix seconds.
+    /// Encodes an entry's extra fields: zip64's, and Info-ZIP's `UT` with Unix seconds, as MS-DOS time has no zone.
     fn extra_fields(&self, zip64: &[u64]) -> Vec<u8> {
         let mut extra = Vec::new();
         if !zip64.is_empty() {
@@ -134,7 +134,7 @@ impl ZipEntry {
     }
 }
 
-/// Begins the next block of a body that has `left_bytes` to go.
+/// Begins the next deflate block of a body that has `left_bytes` to go.
 fn put_block_header(left_bytes: u64, out: &mut BytesMut) {
     let (is_last, length) = (left_bytes <= BLOCK_BYTES, left_bytes.min(BLOCK_BYTES) as u16);
     out.put_u8(is_last.into());
@@ -142,16 +142,16 @@ fn put_block_header(left_bytes: u64, out: &mut BytesMut) {
     out.put_u16_le(!length);
 }
 
-/// The records after the central directory, which lies at `directory` and has `count` entries.
+/// Writes the records that end a zip. Its central directory lies at `directory` and has `count` entries.
 pub(super) fn put_end(count: u64, directory: std::ops::Range<u64>, out: &mut BytesMut) {
     let directory_bytes = directory.end - directory.start;
     if count >= u16::MAX.into() || directory.end >= IN_ZIP64 {
         out.put_slice(b"PK\x06\x06");
-        // The length of the rest of this record.
+        // 44 is the length of the rest of the zip64 end record.
         out.put_u64_le(44);
         out.put_u16_le(MADE_BY);
         out.put_u16_le(VERSION_ZIP64);
-        // The two numbers of disks come first.
+        // The leading 0 fills the two disk numbers of the zip64 end record.
         for value in [0, count, count, directory_bytes, directory.start] {
             out.put_u64_le(value);
         }
@@ -170,7 +170,7 @@ pub(super) fn put_end(count: u64, directory: std::ops::Range<u64>, out: &mut Byt
     out.put_u16_le(0);
 }
 
-/// The date and time of MS-DOS, in UTC. Its years begin in 1980.
+/// Converts Unix seconds into the date and time of MS-DOS, in UTC. Its years begin in 1980.
 fn dos_time(unix_s: u32) -> u32 {
     const START_OF_1980_S: u32 = 315_532_800;
     let text = amz_date(unix_s.max(START_OF_1980_S).into());

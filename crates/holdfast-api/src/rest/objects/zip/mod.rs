@@ -73,7 +73,7 @@ pub(crate) async fn download(
     let (sender, mut receiver) = mpsc::channel(1);
     let writer = async move {
         ZipArchive::new(&source, &sender).send(&contents.paths).await;
-        // This moves all of the contents into the future, so that their memory stays charged until here.
+        // The `drop` moves all of `contents` into the future, so that its memory stays reserved until the zip is sent.
         drop(contents);
     };
     let writer = writer.boxed().into_stream().filter_map(|()| future::ready(None));

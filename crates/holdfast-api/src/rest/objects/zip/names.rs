@@ -13,11 +13,11 @@ use holdfast_text::escape::escape_control;
 
 /// Names the entries of one archive.
 pub(super) struct EntryNames<'a> {
-    /// All paths, sorted.
+    /// The paths of all objects in the archive, sorted.
     paths: &'a [Box<str>],
     /// The safe forms of the paths that are not safe themselves.
     repaired: BTreeSet<String>,
-    /// The names that were given to other paths than themselves.
+    /// The entry names that were given out and differ from their objects' paths.
     given: HashSet<String>,
     /// The last number that was tried for a name. Without it, many keys with one safe form would take quadratic time.
     numbers: HashMap<String, u32>,
@@ -37,8 +37,8 @@ impl<'a> EntryNames<'a> {
         }
     }
 
-    /// The name for one of the paths. An empty object whose key ends in a slash is a folder, and `None` if another entry
-    /// is that folder already.
+    /// Returns the entry name for a path. An empty object whose key ends in a slash becomes a folder, or `None` if
+    /// another entry is that folder already.
     pub(super) fn name(&mut self, path: &'a str, size: u64) -> Option<Cow<'a, str>> {
         let safe = safe_path(path);
         match (safe.ends_with('/'), size, safe) {
@@ -81,7 +81,7 @@ impl<'a> EntryNames<'a> {
     }
 }
 
-/// The path with `_` in place of all that an extracting program could take for more than a name.
+/// Replaces by `_` all in a path that an extracting program could interpret as more than a name.
 fn safe_path(path: &str) -> Cow<'_, str> {
     let (inner, slash) = path.strip_suffix('/').map_or((path, ""), |inner| (inner, "/"));
     let safe = inner.split('/').map(safe_segment).collect::<Vec<_>>().join("/") + slash;
@@ -101,7 +101,7 @@ fn safe_segment(segment: &str) -> Cow<'_, str> {
     if segment.contains(is_unsafe) {
         safe = segment.replace(is_unsafe, "_").into();
     }
-    // On Windows, `C:` names a drive.
+    // Replaces a colon after the first letter, because `C:` names a drive on Windows.
     if safe.as_bytes().get(1) == Some(&b':') {
         safe = safe.replacen(':', "_", 1).into();
     }
