@@ -22,7 +22,7 @@ impl<T: Serialize> IntoResponse for SortedJson<T> {
     fn into_response(self) -> Response {
         match serde_json::to_value(self.0) {
             Ok(value) => Json(value).into_response(),
-            // Serialization only fails for maps whose keys are not strings. There are none.
+            // Serialization fails only for maps whose keys are not strings, which no response has.
             Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         }
     }

@@ -19,7 +19,7 @@ use http::StatusCode;
 
 use crate::json::SortedJson;
 
-/// A request that failed.
+/// The error of a REST or gRPC request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,

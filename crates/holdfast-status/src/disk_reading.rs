@@ -14,7 +14,7 @@ pub(crate) struct DiskReading<T>(watch::Sender<ReadingState<T>>);
 
 struct ReadingState<T> {
     under_way_since: Option<Instant>,
-    /// The latest value, and when its reading ended.
+    /// The latest value from the disk, and when its reading ended.
     latest: Option<(Instant, T)>,
 }
 
@@ -28,7 +28,7 @@ impl<T> Default for DiskReading<T> {
 }
 
 impl<T: Clone + Send + Sync + 'static> DiskReading<T> {
-    /// The latest value, and when its reading ended.
+    /// The latest value from the disk, and when its reading ended.
     pub(crate) fn latest(&self) -> Option<(Instant, T)> {
         self.0.borrow().latest.clone()
     }

@@ -25,7 +25,7 @@ use crate::layout_change::shares::{BucketBytes, MemberShares, StorageForm, add_s
 
 /// The longest forecast of how long the room lasts. A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;
-/// A storage form with a smaller share of the bytes is included in the estimate, but not named in the text.
+/// The smallest share of the bytes at which the room's text names a storage form. The estimate includes all.
 const NAMED_WEIGHT_MIN: f64 = 0.02;
 
 /// A member that stores a part of all new data.
@@ -82,7 +82,7 @@ pub(crate) fn estimate_room(
         let is_up = |id: &NodeId| members.get(id).is_some_and(|health| health.is_up);
         let share_up: f64 = shares.iter().filter(|(id, _)| is_up(id)).map(|(_, share)| share).sum();
         let factor = shares.values().sum::<f64>() / share_up;
-        // A member holds at most one copy. One that is down keeps its share, which it gets when it returns.
+        // A running member's share is capped at one copy. One that is down keeps its share for when it returns.
         let present = |id: &NodeId, share: f64| {
             if is_up(id) {
                 (share * factor).min(1.0).max(share)
@@ -187,7 +187,7 @@ fn conversion_growth(layout: &Layout, sizes: &[(Copies, &BucketBytes)]) -> Membe
 }
 
 impl RoomEstimate {
-    /// Says in which form the room is counted, and how much fits in other forms.
+    /// Says which copies or code the room's estimate assumes, and how much fits with other ones.
     pub(crate) fn forms_text(&self) -> String {
         let mut text = match self.assumed[..] {
             [StorageForm::Copies(n)] if self.by_form.is_empty() => {

@@ -29,7 +29,7 @@ pub(crate) fn dead_bytes_text(of_members: impl Iterator<Item = u64>) -> String {
     }
 }
 
-/// Makes a sentence of a clause that begins with our own words, not with a name.
+/// Capitalizes a clause and adds a full stop. The clause must begin with our own words, not with a name.
 pub(crate) fn sentence(clause: &str) -> String {
     let mut text = format!("{clause}.");
     if let Some(initial) = text.get_mut(..1) {

@@ -15,7 +15,6 @@ use super::{Session, SessionCookie, Sessions, is_signed_out, sign_in};
 use crate::http::ApiConfig;
 use crate::problem::Problem;
 
-/// Authenticates REST requests.
 pub(crate) struct RestAuthenticator {
     pub(crate) verifier: Authenticator,
     pub(crate) sessions: Arc<Sessions>,

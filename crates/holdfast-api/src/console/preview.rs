@@ -13,7 +13,7 @@ use http::uri::{PathAndQuery, Uri};
 /// Path prefix of embedded objects.
 pub(crate) const PATH: &str = "/console/preview/";
 
-/// Path prefix of zip downloads. A link cannot send the console's header either.
+/// Path prefix of the console's zip downloads, which exists because a link cannot send the console's header.
 const ZIP_PATH: &str = "/console/zip/";
 
 /// Whether the browser displays the object in the page or downloads it.
@@ -58,7 +58,7 @@ fn with_path(uri: &Uri, path: String) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-/// Content types that are displayed. They contain no code, or `sandbox` keeps it from running.
+/// Content types that the console displays. They contain no code, or `sandbox` keeps it from running.
 const SHOWN: [&str; 21] = [
     "image/png",
     "image/jpeg",

@@ -38,7 +38,7 @@ const CODE_BYTES: usize = 32;
 /// A signed-in session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Session {
-    /// The upper half names the client ([`client_of`]), and the lower half is random.
+    /// The session's id. The upper half names the client ([`client_of`]), and the lower half is random.
     pub(super) id: u128,
     /// Id of the process that began the session.
     process: u64,

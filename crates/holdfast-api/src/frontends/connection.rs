@@ -73,7 +73,7 @@ pub(super) async fn serve(
     let tls_version = match &stream {
         ClientSocket::Tls(stream) if proxies.is_none() => match stream.get_ref().1.protocol_version() {
             Some(ProtocolVersion::TLSv1_3) => Some("1.3"),
-            // rustls speaks no older version.
+            // Any other version is TLS 1.2, because rustls speaks no older one.
             _ => Some("1.2"),
         },
         _ => None,

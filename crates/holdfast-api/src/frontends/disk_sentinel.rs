@@ -74,7 +74,7 @@ impl SentinelDuty {
     }
 }
 
-/// A duplicate of one of the node's sockets.
+/// The disk sentinel's duplicate of one of the node's listening sockets.
 pub(super) struct GuardedSocket {
     pub(super) socket: TcpListener,
     pub(super) tls: Option<Acceptor>,
@@ -129,7 +129,7 @@ async fn watch_disk(
     reporter: &FailureReporter,
     outages: &watch::Sender<Option<DiskOutage>>,
 ) {
-    // The ping that is under way, and the polls that it has missed.
+    // The running ping of the node's runtime, and the number of polls that it has missed.
     let mut ping: Option<(JoinHandle<()>, u32)> = None;
     while let Some(node) = runtime_of(backend) {
         let (wait, failure) = (node.longest_disk_wait(), node.store_failure());

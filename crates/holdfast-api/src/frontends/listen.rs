@@ -92,9 +92,9 @@ impl BindError {
 #[derive(Clone)]
 pub(super) struct ConnectionLimit {
     permits: Arc<Semaphore>,
-    /// Permits that S3 does not use.
+    /// Connection permits that are reserved for REST, so that S3 does not use them.
     reserved_for_rest: usize,
-    /// Permits that REST may use.
+    /// Connection permits that REST may use.
     rest_permits: Arc<Semaphore>,
     rejections: Arc<Semaphore>,
     tls_rejections: Arc<Semaphore>,

@@ -49,7 +49,7 @@ impl Unfit {
     /// Returns why this worker would serve requests worse than another might, or `None` if it is fit.
     pub(super) fn of(backend: &Backend) -> Option<Self> {
         let node = backend.server.node().and_then(NodeControl::running);
-        // The disk comes first, because the readiness check locks the core, which a hung disk may block.
+        // The disk is checked first, because the readiness check locks the core, which a hung disk may block.
         if node.is_some_and(|node| node.is_stopping() || node.longest_disk_wait() >= STALLED_AFTER) {
             return Some(Self::DiskStalled);
         }
@@ -88,7 +88,7 @@ pub(super) struct SharedSocket {
     socket: AsyncFd<TcpListener>,
     /// Connections that may be accepted before the next pause.
     batch_left: usize,
-    /// The size of the next batch. It doubles while the backlog stays filled, so that pauses do not limit the rate.
+    /// The size of the next batch of accepts. It doubles while the backlog is filled, so pauses do not limit the rate.
     batch_next: usize,
     /// When the pause before the next accept ends. It is stored because the caller may cancel an accept and retry.
     pause_ends: Option<Instant>,

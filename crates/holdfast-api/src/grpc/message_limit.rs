@@ -35,7 +35,7 @@ impl MessageLimit {
         self.0.store(SMALL_BYTES_MAX, Ordering::Relaxed);
     }
 
-    /// Removes our limit, so that only tonic's applies.
+    /// Removes our limit on the next message's size, so that only tonic's applies.
     pub(super) fn lift(&self) {
         self.0.store(usize::MAX, Ordering::Relaxed);
     }

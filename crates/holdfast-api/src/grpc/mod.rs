@@ -203,8 +203,7 @@ fn routes(backend: Arc<Backend>, verifier: Authenticator, watch: Arc<WatchState>
         .add_service(versions.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(cluster.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(health.max_decoding_message_size(OPEN_MESSAGE_BYTES_MAX));
-    // Our own build made the descriptors, so they decode. If they did not, the node would serve
-    // without reflection.
+    // Our own build made the protobuf descriptors, so they decode. If not, the node would serve without reflection.
     let routes = match descriptions().build_v1() {
         Ok(reflection) => routes.add_service(reflection.max_decoding_message_size(OPEN_MESSAGE_BYTES_MAX)),
         Err(_) => routes,

@@ -69,7 +69,7 @@ pub(super) async fn put(
     Ok(messages::outcome(object, &put.outcome))
 }
 
-/// Reads the header, which is the first message.
+/// Reads a put's header, which is the first message of its stream.
 async fn first(parts: &mut Parts, idle_timeout: Duration) -> ApiResult<v1::PutHeader> {
     let message = tokio::time::timeout(idle_timeout, parts.message()).await;
     let message = message.map_err(|_| OperationError::Stalled)?;
@@ -84,7 +84,7 @@ async fn first(parts: &mut Parts, idle_timeout: Duration) -> ApiResult<v1::PutHe
     }
 }
 
-/// The bytes in a message after the header.
+/// Returns the body bytes in a put's message after the header.
 fn data(message: Result<v1::PutObjectRequest, Status>) -> ApiResult<Bytes> {
     match message.map_err(|status| broken(&status))?.part {
         Some(Part::Data(bytes)) => Ok(bytes),

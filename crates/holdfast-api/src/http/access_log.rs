@@ -27,7 +27,7 @@ use super::client_io::ResponseGuard;
 use super::request_audit::{AuditedRequest, RequestAudit, RequestEnd};
 use super::request_kind::{kind_of, outcome_of};
 
-/// The target of the access log's lines.
+/// The `tracing` target of the access log's lines.
 pub const ACCESS_TARGET: &str = "access";
 
 /// Bucket names in the log are cut to this length, because a request may name a longer one than any that exists.
@@ -327,7 +327,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
                 this.log_entry.note.count_load(0, steps, None);
                 this.log_entry.bytes_out += bytes;
                 this.log_entry.whole = this.body.is_end_stream();
-                // gRPC reports its status after the body.
+                // Takes the logged status from the trailers, because gRPC reports its status after the body.
                 #[cfg(feature = "grpc")]
                 if let Some(status) = frame.trailers_ref().and_then(super::status_in_trailers) {
                     this.log_entry.set_status(status);

@@ -39,6 +39,5 @@ pub use tls::{TlsError, TlsReloader};
 pub use worker::{SiblingPages, Siblings, WorkerConfig};
 pub(crate) use wrong_port::OtherPort;
 
-/// Log directives to append to the user's filter. At lower levels, these libraries may log the
-/// headers of requests.
+/// Log directives to append to the user's filter. At lower levels, HTTP libraries may log the headers of requests.
 pub const LOG_DIRECTIVES: &str = "hyper=warn,h2=warn,rustls=warn,tower=warn,tonic=warn";

@@ -58,7 +58,7 @@ pub(crate) enum BodyError {
 pub(crate) struct RequestBody {
     inner: Option<Incoming>,
     note: RequestInfo,
-    /// How long the client may pause.
+    /// How long the client may pause while it sends the body.
     idle_timeout: Duration,
     /// When the client's current pause in sending the body began.
     silent_since: Option<Instant>,

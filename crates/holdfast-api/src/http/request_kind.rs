@@ -10,7 +10,7 @@ pub(super) fn kind_of(front_end: &str, operation: &str, method: &Method, path: &
         ("PostObject" | "WriteReplica", _) => RequestKind::Write,
         ("Objects.Delete" | "DeleteObjects", _) => RequestKind::Delete,
         ("Objects.List" | "Versions.List", _) => RequestKind::List,
-        // Removing tags changes an object and deletes none.
+        // Removing tags counts as a write, because it changes an object and deletes none.
         ("DeleteObjectTagging", _) => RequestKind::Write,
         (_, "grpc") => RequestKind::Other,
         (_, "s3") if operation.starts_with("List") && !operation.starts_with("ListBucket") => RequestKind::List,

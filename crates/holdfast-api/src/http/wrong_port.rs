@@ -53,7 +53,7 @@ impl OtherPort {
             takes_ipv4,
         } = self;
         let is_direct = advertised.is_empty() || advertised.ends_with(&format!(":{port}"));
-        // HTTP/2 has the host in the URI.
+        // Falls back to the URI's host, because HTTP/2 has no `Host` header.
         let authority = header(headers, HOST).parse::<Authority>().ok();
         match authority.as_ref().or(uri.authority()).map(Authority::host) {
             // Prefers 127.0.0.1: commands in a container connect to `[::1]`, but ports may be published only for IPv4.

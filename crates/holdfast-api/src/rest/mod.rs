@@ -148,7 +148,6 @@ impl RestApp {
         }
     }
 
-    /// Handles a request.
     pub(crate) async fn handle(
         &self,
         request: Request<Incoming>,

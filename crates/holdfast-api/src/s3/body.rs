@@ -26,9 +26,9 @@ pub(super) struct DecodedBody {
     source: RequestBody,
     declared: DeclaredBody,
     decoded: VecDeque<Bytes>,
-    /// The checksum that came after the data.
+    /// The checksum that came in a trailer after the body's data.
     trailer: Option<String>,
-    /// An upper bound on the length of the data.
+    /// An upper bound on the length of the body's data.
     bytes_max: u64,
 }
 

@@ -20,7 +20,7 @@ use super::dispatch::Call;
 use super::multipart::part_result;
 use super::object_details::add_abort_headers;
 
-/// Concurrent reads for the details of one page: enough to hide the latency of other members.
+/// Concurrent reads of metadata and tags for one page of a listing: enough to hide the latency of other members.
 const DETAIL_READS_MAX: usize = 16;
 
 impl Call {

@@ -102,7 +102,7 @@ impl ClusterHealth<'_> {
         let damaged = std::mem::take(&mut losses.damaged);
         losses.down.extend(&damaged);
         let is_exceeded = !damaged.is_empty() && self.layout.budget(&self.code_facts(), &losses).is_exceeded;
-        // A member that merely lacks a piece is named only if none knows of damage, which is the usual cause.
+        // A member that merely lacks a piece is named only if no member knows of damage, which is the usual cause.
         let known = &damaged & &self.damaged_members();
         is_exceeded.then(|| member_names(self.layout, if known.is_empty() { damaged } else { known }))
     }

@@ -8,7 +8,7 @@ use super::{ClusterHealth, FindingKind, HealthFinding, MemberReport};
 use crate::layout_change::{DriveGroups, SharedDrives};
 use crate::wording::counted;
 
-/// With more shared drives than this, the finding only counts the others.
+/// Most shared drives that the finding names. It only counts the others.
 const DRIVES_NAMED_MAX: usize = 3;
 
 impl ClusterHealth<'_> {

@@ -19,7 +19,7 @@ pub(super) const MOUNT_IT: &str = "If the data are only not mounted there, mount
 pub enum HealthLevel {
     /// Nothing needs attention.
     Good,
-    /// Something needs attention, and the cluster still serves.
+    /// Something needs attention, but the cluster still serves requests.
     Warning,
     /// Requests fail, or data may be lost.
     Alarm,

@@ -12,7 +12,7 @@ use crate::wording::{bytes_text, counted, duration_text, join_names, why_name};
 /// The number of overdue deletions and overwrites that makes a backlog. Fewer are normal: some tombstones stay for good
 /// reasons, such as a tick in the future.
 const OVERDUE_MIN: u64 = 1_000;
-/// This many overdue bytes raise the finding even if they belong to only a few large objects.
+/// This many overdue bytes raise `garbage_backlog`, even if they belong to only a few large objects.
 const OVERDUE_BYTES_MIN: u64 = 1 << 30;
 /// The shortest absence of a member for which held space is forecast. Before that, the writes around its beginning
 /// would look like steady growth.

@@ -103,9 +103,9 @@ pub struct HealthSummary {
     pub findings: Vec<HealthFinding>,
     /// What broke, what is at risk and what to do, or `None` if nothing needs action.
     pub diagnosis: Option<HealthDiagnosis>,
-    /// One short line above the findings.
+    /// The one-line summary above the findings.
     pub headline: String,
-    /// The texts of all findings in one string, for programs that read the field of that name.
+    /// The texts of all findings in one string, for programs that read the JSON field `sentence`.
     pub sentence: String,
     /// What the cluster can still lose. `None` at a gateway.
     pub protection: Option<Protection>,

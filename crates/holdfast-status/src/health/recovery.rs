@@ -79,7 +79,7 @@ pub struct RecoveryPlan {
 /// What the operator should do, and the step that the cluster can take now, if any.
 pub(super) struct NextStep {
     pub(super) action: String,
-    /// Replaces `action` in the answer of `holdfast recover`, while the step waits for hardware.
+    /// What `holdfast recover` says in place of `action`, while the recovery step waits for hardware.
     pub(super) action_in_recovery: Option<String>,
     pub(super) plan: Option<RecoveryPlan>,
     /// Whether the plan should run now. If new hardware should come first, the plan is for an operator who has none.
@@ -407,7 +407,7 @@ impl Outage<'_> {
 }
 
 impl ClusterHealth<'_> {
-    /// The next step while no member is dead.
+    /// The next recovery step while no member is dead.
     pub(super) fn step_without_outage(&self) -> Option<NextStep> {
         if self.absent_members().next().is_some() {
             return None;
@@ -496,7 +496,7 @@ impl ClusterHealth<'_> {
         }
     }
 
-    /// The fixed risks of a step. The REST route appends the warnings of the layout change's preview.
+    /// The fixed risks of a recovery step. The REST route appends the warnings of the layout change's preview.
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
         let is_removal = !matches!(step, RecoveryStep::Add | RecoveryStep::Admit | RecoveryStep::EndRefill);
         let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {

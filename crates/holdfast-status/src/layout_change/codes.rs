@@ -61,7 +61,7 @@ impl WantedCode {
     }
 }
 
-/// Whether a choice has too little parity for the W of a raised default, so that N must return to 3 (rule E1).
+/// Whether an erasure code has too little parity for the W of a raised default, so that N must return to 3 (rule E1).
 fn needs_three_copies(choice: CodeChoice) -> bool {
     choice.code().is_some_and(|code| code.m() == 1)
 }

@@ -152,7 +152,7 @@ pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
         Budget { hosts: 1.., .. } if are_disks => format!(" or {}", counted(budget.hosts as u64, "host", "hosts")),
         _ => String::new(),
     };
-    // The zone comes last and without a comma, because scripts match the beginning of the sentence.
+    // The zone ends the budget's sentence, without a comma, because scripts match the sentence's beginning.
     let names_zone = budget.zones > 0 && budget.disks > 0 && budget.writable_disks == budget.disks;
     let zone = if names_zone { " or 1 zone" } else { "" };
     format!("{beginning}{ending}{zone}.")
@@ -176,7 +176,7 @@ pub(super) fn healthy_budget(layout: &Layout, buckets: Vec<BucketSettings>) -> B
     layout.budget(&facts_of(buckets), &Losses::default())
 }
 
-/// The buckets that can lose less than one with the default quorums. Each kind of quorums is judged only once.
+/// The buckets that survive fewer failures than one with the default quorums. Each set of quorums is judged once.
 fn weaker_buckets<'a>(layout: &Layout, buckets: &[NamedBucket<'a>]) -> Vec<&'a str> {
     let kind = |settings: BucketSettings| (settings.n, settings.r, settings.w);
     let mut verdicts = BTreeMap::from([(kind(layout.default_settings()), false)]);
@@ -195,7 +195,7 @@ fn weaker_buckets<'a>(layout: &Layout, buckets: &[NamedBucket<'a>]) -> Vec<&'a s
     weaker.map(|(name, _)| *name).collect()
 }
 
-/// A clause on what may fail while all requests keep working.
+/// Says in a clause which nodes, disks, hosts or zones may fail while all requests keep working.
 pub(super) fn tolerance_text(layout: &Layout, tolerance: Option<FailureTolerance>) -> String {
     match tolerance {
         None => format!("some requests fail, because too many {}s are down", member_noun(layout)),

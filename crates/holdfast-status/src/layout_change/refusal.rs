@@ -178,7 +178,7 @@ pub(crate) fn what_is_at_risk(
     })
 }
 
-/// What people call a member of this cluster. The plural adds an s.
+/// The word for a member of this cluster, "disk" or "node". The plural adds an s.
 pub(super) const fn member_noun(layout: &Layout) -> &'static str {
     if layout.settings().members_are_disks {
         "disk"

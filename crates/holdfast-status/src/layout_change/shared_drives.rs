@@ -14,7 +14,7 @@ use holdfast_core::types::ids::NodeId;
 use super::refusal::member_noun;
 use crate::wording::counted;
 
-/// The members of each drive that has several.
+/// The members on each drive that several of them share.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct DriveGroups(BTreeSet<BTreeSet<NodeId>>);
 

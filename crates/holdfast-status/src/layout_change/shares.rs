@@ -58,7 +58,7 @@ impl StorageForm {
         }
     }
 
-    /// The bytes on all disks for one byte of objects.
+    /// The storage overhead: the bytes on all disks for one byte of objects.
     pub(crate) fn overhead(self) -> f64 {
         match self {
             Self::Copies(n) => f64::from(n),
@@ -79,7 +79,7 @@ impl StorageForm {
         self.shares_in(layout, layout.partitions())
     }
 
-    /// The part of [`Self::shares`] that lies in these partitions.
+    /// The bytes that each member stores in `partitions`, for one byte of objects in the whole cluster.
     pub(crate) fn shares_in(self, layout: &Layout, partitions: impl Iterator<Item = Partition>) -> MemberShares {
         let mut pieces = BTreeMap::<NodeId, u32>::new();
         let count = |home: &NodeId| *pieces.entry(*home).or_default() += 1;
@@ -143,7 +143,7 @@ pub(crate) fn coded_bytes_min(code: Code) -> u64 {
     u64::from(code.k()) * u64::from(BLOCK_BYTES)
 }
 
-/// Adds `factor` times the shares to a sum.
+/// Adds `factor` times each member's share of the bytes to `sum`.
 pub(crate) fn add_shares(sum: &mut MemberShares, shares: &MemberShares, factor: f64) {
     for (member, share) in shares {
         *sum.entry(*member).or_default() += share * factor;

@@ -143,7 +143,7 @@ pub(super) fn group_sizes<'a>(members: impl Iterator<Item = &'a Member>, group: 
     sizes
 }
 
-/// How many of the largest groups together have at most `members_max` members.
+/// How many of the largest hosts or zones together have at most `members_max` members.
 fn groups_within(sizes: &[u64], members_max: u64) -> u64 {
     let sums = sizes.iter().scan(0, |sum, size| {
         *sum += size;

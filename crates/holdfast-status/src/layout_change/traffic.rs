@@ -67,7 +67,7 @@ impl PlannedChange<'_> {
         groups
     }
 
-    /// Estimates the size of a partition from what the stores hold apart from the `counted` groups.
+    /// Estimates a partition's size from the members' stores, less the bucket groups that are `counted` already.
     fn partition_bytes(&self, n: [u8; 2], counted: &[BucketGroup]) -> Option<u64> {
         let stores: BTreeMap<NodeId, u64> = self
             .members

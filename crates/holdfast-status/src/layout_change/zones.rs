@@ -100,7 +100,7 @@ pub(super) fn with_durable_zones(
     }
     let rows: Vec<BucketSettings> = buckets.iter().map(|(_, row)| *row).collect();
     let zones = healthy_budget(layout, rows).zones as u64;
-    // The budget promises at most one zone. Where no zone has stand-ins, the homes can prove more.
+    // The failure budget promises at most one zone. Without stand-ins within zones, the homes' higher figure holds.
     if zones > 0 && !layout.has_stand_ins_within_zones() {
         return tolerance;
     }

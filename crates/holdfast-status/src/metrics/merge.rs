@@ -20,7 +20,7 @@ pub(super) fn merge(pages: &BTreeMap<String, String>, is_shown: impl Fn(&str) ->
     let mut families = BTreeMap::<&str, Family<'_>>::new();
     for (worker, page) in pages {
         let label = format!("worker=\"{}\"", label_value(worker));
-        // The last family that a comment has named. The samples of a histogram have longer names than their family.
+        // The metric family of the last `HELP` or `TYPE` line. A histogram's samples have longer names than that.
         let mut described = "";
         for line in page.lines() {
             if let Some(comment) = line.strip_prefix("# ") {

@@ -64,7 +64,7 @@ pub(super) enum WatchMessage {
     GiveUpRefill,
     /// Tells the receiver to admit this returning node. Only an operator causes this.
     ApproveReturn(NodeId),
-    /// Precedes `LoadSaved` if the write has failed.
+    /// The load that the sender could not save. It precedes `LoadSaved`.
     LoadUnsaved(UnsavedLoad),
 }
 

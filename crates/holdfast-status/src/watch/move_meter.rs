@@ -13,7 +13,7 @@ use crate::health::MoveReport;
 #[derive(Default)]
 pub(super) struct MoveMeter {
     stamp: (u32, u64),
-    /// The largest remaining work that was sampled in this layout, and when.
+    /// The largest remaining work of the move that was sampled in this layout, and when.
     most_left: Option<(u64, Instant)>,
     /// The latest counts of the move's progress, and since when they have been the same.
     unchanged: Option<([u64; 3], Instant)>,

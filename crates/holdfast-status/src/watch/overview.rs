@@ -145,7 +145,7 @@ impl WatchState {
         }
         let (counts, stored_history) = (counts.unwrap_or_default(), stored_history.unwrap_or_default());
         let total = counts.total();
-        // A sum that lacks a bucket would look like shrinking, so the last sample takes its place.
+        // If a bucket is uncounted, the growth uses the last sample, because a partial sum would look like shrinking.
         let latest = is_counted
             .then(|| (unix_ms(), total.bytes))
             .or(stored_history.samples.last().copied());

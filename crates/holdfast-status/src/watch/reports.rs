@@ -34,7 +34,7 @@ const STATUS_ASKS_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Readers that poll on every node, such as Prometheus, reuse the reports for this time multiplied by the
 /// number of members. So a node sends at most ten requests and ten reports a second for them.
 const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
-/// How long a reader waits for members that are up and do not answer.
+/// How long a reader waits for the reports of members that are up and do not answer.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
 /// After a preview has asked for sizes, reports include the size of the store for this long.
 const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
@@ -115,7 +115,7 @@ impl WatchState {
     /// Asks the members for their reports, and waits a short time for those that are up.
     pub async fn refresh_reports(&self, view: &ClusterView) {
         if self.backend.server.node().is_none() {
-            // A gateway reports only on itself. After a timeout, it judges its key by what it read last.
+            // A gateway reports only on itself. After a timeout, it judges its master key by what it read last.
             let _ = tokio::time::timeout(ANSWERS_WITHIN, self.backend.keyring.refresh()).await;
             return self.read_master_key_file().await;
         }

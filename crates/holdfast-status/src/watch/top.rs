@@ -37,9 +37,9 @@ pub(super) struct TopWindows {
     asked_at: Option<Instant>,
     /// The members that want this server's windows of load, each with the time when its request expires.
     wanted_by: BTreeMap<NodeId, Instant>,
-    /// The window of each member that has arrived in part, and the indexes of those parts.
+    /// Each member's window of load that has arrived in part, and the indexes of those parts.
     arriving: BTreeMap<NodeId, (LoadPart, BTreeSet<usize>)>,
-    /// The last whole window of each member.
+    /// The last complete window of load of each member.
     whole: BTreeMap<NodeId, (Instant, LoadPart)>,
 }
 
@@ -180,7 +180,7 @@ fn split_window(window: u64, length: Duration, entries: Vec<LoadEntry>) -> Vec<L
 
 /// The rates of all members together, with the heaviest names first.
 fn sum_windows<'a>(windows: impl Iterator<Item = &'a LoadPart>) -> BTreeMap<LoadDimension, Vec<LoadRates>> {
-    // The windows differ in length, so each is converted to rates before it is added.
+    // The members' windows differ in length, so each is converted to rates before it is added.
     let mut sums = BTreeMap::<(LoadDimension, &str), ([f64; 5], u64, [u64; 2])>::new();
     for window in windows {
         for entry in &window.entries {

@@ -27,7 +27,7 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By, RestState};
 
-/// A short timeout for the body, so that a thief cannot delay a change until the stolen secret is replaced.
+/// Timeout for a layout change's body, so that a thief cannot delay it until the stolen secret is replaced.
 const BODY_WITHIN: Duration = Duration::from_secs(2);
 
 /// The members, and how far a change is

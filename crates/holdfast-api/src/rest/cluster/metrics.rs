@@ -61,7 +61,7 @@ pub(crate) async fn read(
         .into_response()
 }
 
-/// Writes a worker's own page for another worker, which gathers the pages of all.
+/// Writes a worker's own metrics page for another worker, which gathers the pages of all.
 #[derive(Clone)]
 pub struct OwnMetrics(pub(crate) Weak<RestState>);
 

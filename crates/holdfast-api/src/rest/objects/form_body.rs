@@ -21,12 +21,12 @@ use crate::problem::{ApiResult, Problem};
 
 /// Limits a form's framing bytes before its file, and again after it. A browser sends a few hundred.
 const FRAMING_BYTES_MAX: usize = 64 * 1024;
-/// Framing goes to the parser in pieces of this size, so that little of the file is counted as framing.
+/// A form's framing goes to the parser in pieces of this size, so that little of the file counts as framing.
 const FRAMING_PIECE_BYTES: usize = 8 * 1024;
 /// How long the part of a form before or after its file may take to arrive.
 const FRAMING_WITHIN: Duration = Duration::from_secs(60);
 
-/// The body of a form. The parser reads from a clone.
+/// The body of a multipart form, shared with the parser, which reads from a clone.
 #[derive(Clone)]
 pub(crate) struct FormBody(Arc<Mutex<FormSource>>);
 
@@ -34,7 +34,7 @@ struct FormSource {
     pieces: Fuse<BodyDataStream>,
     /// The rest of the last piece, which the parser has not received yet.
     rest: Bytes,
-    /// Counts framing bytes. `None` while the file is being read.
+    /// Counts the form's bytes outside its file. `None` while the file is being read.
     framing_bytes: Option<usize>,
     /// Whether the parser has yet to parse the last piece.
     has_unparsed_piece: bool,
@@ -104,8 +104,7 @@ impl Stream for FormBody {
         let Some(bytes) = source.framing_bytes else {
             return source.poll_piece(usize::MAX, cx);
         };
-        // The parser reads until the stream is pending. Without this yield, bytes of the file would count
-        // as framing.
+        // Yields once, because the parser reads until the stream is pending, and file bytes would count as framing.
         if std::mem::take(&mut source.has_unparsed_piece) {
             cx.waker().wake_by_ref();
             return Poll::Pending;

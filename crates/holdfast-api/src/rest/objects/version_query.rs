@@ -31,7 +31,7 @@ pub(crate) struct BypassQuery {
     pub(crate) bypass_governance: bool,
 }
 
-/// Reads the time in the input `name`.
+/// Parses the RFC 3339 time in the request's input `name`.
 pub(crate) fn time_of(name: &str, text: &str) -> ApiResult<WrittenTime> {
     WrittenTime::parse_with_zone(text).ok_or_else(|| {
         Problem::bad_request(

@@ -112,7 +112,7 @@ impl<'a> ConfigLine<'a> {
         Ok(fields.into_iter().map(unquoted).collect())
     }
 
-    /// What the line asks of a server in `region`, for any subsystem but `notify_webhook`.
+    /// What a line of MinIO's configuration asks of a server in `region`, for any subsystem but `notify_webhook`.
     pub(super) fn server_change(&self, region: &str) -> MinioResult<ServerChange> {
         let (subsystem, mut change) = (self.subsystem, ServerChange::default());
         let keys: &[&'static str] = match subsystem {

@@ -20,7 +20,7 @@ pub(super) struct CallInput<'a> {
     pub(super) caller: &'a Caller,
     pub(super) query: Parameters,
     pub(super) body: &'a [u8],
-    /// The subject and the detail of the audit record, which a gateway may have to write.
+    /// The subject and the detail of the call's audit record. For a forwarded call, the gateway writes that record.
     pub(super) audited: &'a Mutex<[String; 2]>,
 }
 

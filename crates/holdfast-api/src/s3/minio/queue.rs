@@ -25,7 +25,7 @@ pub(super) struct DerivationQueue {
     turn: Arc<Mutex<()>>,
 }
 
-/// A place in the queue, which is free again when this is dropped.
+/// A place in the queue of key derivations, which is free again when this is dropped.
 pub(super) struct QueuePlace {
     is_operator: bool,
     _share: PoolShare,
@@ -56,7 +56,7 @@ impl DerivationQueue {
         })
     }
 
-    /// Runs a derivation on a blocking thread. `None` if the server is stopping.
+    /// Runs a key derivation on a blocking thread, in its turn. `None` if the server is stopping.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         place: &QueuePlace,

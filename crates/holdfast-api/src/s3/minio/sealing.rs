@@ -32,7 +32,7 @@ enum Algorithm {
     Pbkdf2Aes = 2,
 }
 
-/// The part of a header that, with the secret, determines the key.
+/// The part of a sealed body's header that, with the client's secret, determines the encryption key.
 #[derive(Clone, Copy)]
 pub(super) struct KeyRecipe {
     salt: [u8; SALT_BYTES],
@@ -46,7 +46,7 @@ impl KeyRecipe {
         Self { salt, algorithm }
     }
 
-    /// Reads the recipe from a sealed body. `None` if the body is too short, or names an unknown algorithm.
+    /// Reads salt and algorithm from a sealed body. `None` if it is too short, or names an unknown algorithm.
     pub(super) fn of(sealed: &[u8]) -> Option<Self> {
         let (salt, rest) = sealed.split_first_chunk::<SALT_BYTES>()?;
         let (algorithm, rest) = rest.split_first()?;
@@ -98,7 +98,7 @@ impl SealingKey {
         let mut sealed = self.recipe.salt.to_vec();
         sealed.push(self.recipe.algorithm as u8);
         sealed.extend_from_slice(&nonce);
-        // An empty body has one empty fragment.
+        // An empty body is sealed as one empty fragment.
         let count = plain.len().div_ceil(FRAGMENT_BYTES).max(1);
         let mut fragments = plain.chunks(FRAGMENT_BYTES);
         for number in 1..=count {
@@ -112,11 +112,11 @@ impl SealingKey {
     }
 }
 
-/// The cipher of one body.
+/// The cipher for the fragments of one sealed body.
 struct FragmentCipher {
     key: LessSafeKey,
     nonce: [u8; NONCE_BYTES],
-    /// The tag of an empty fragment with the number 0, which is never sent.
+    /// The authentication tag of an empty fragment with the number 0, which is never sent.
     first_tag: [u8; TAG_BYTES],
 }
 

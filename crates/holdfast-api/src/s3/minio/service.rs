@@ -28,7 +28,7 @@ use super::sealing::{KeyRecipe, SealingKey};
 /// An admin call. Between gateway and node, it and its [`AdminAnswer`] travel as a line of JSON and the body.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AdminRequest {
-    /// The path of the call.
+    /// The path of the MinIO admin call.
     pub(super) call: String,
     pub(super) query: String,
     /// The ticket that identifies the client. It becomes invalid when the client's secret is replaced.

@@ -157,7 +157,7 @@ fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>
             "Holdfast shows no client certificate. Give the webhook an auth_token",
         ));
     }
-    // A stored token cannot be read, so it must not follow the webhook to a new address either.
+    // A new endpoint drops the stored token: nobody may read it, so it must not go to another address either.
     if let Some(url) = fields.get("endpoint").filter(|url| **url != webhook.url) {
         (webhook.url, webhook.token, webhook.ca) = (url.clone(), None, None);
     }

@@ -42,7 +42,7 @@ const PAGE_CHUNKS: usize = 1_024;
 const PAGE_PARTS_MAX: usize = 256;
 /// Most parts of an upload for which one request returns grants.
 const WRITE_PARTS_MAX: u16 = 64;
-/// How many random positions we try in order to find a receiver that is up.
+/// How many random ring positions we try in order to find a running node to receive a part.
 const RECEIVER_DRAWS: usize = 8;
 
 /// Options for reading.

@@ -38,7 +38,7 @@ const RECORDS_AHEAD: usize = 16;
 const AHEAD_BYTES_MAX: u64 = 16 << 20;
 const LEFT_OUT_NAME: &str = "NOT-IN-THIS-ZIP.txt";
 const CUT_OFF_NAME: &str = "THIS-ZIP-IS-INCOMPLETE";
-/// Limits the text that names the objects that were left out.
+/// Limits the text in a zip that names the objects that were left out.
 const LEFT_OUT_BYTES_MAX: usize = 64 << 10;
 /// Zeros that follow a failure. Programs look for the end record in the last 64 KiB of a file (APPNOTE §4.3.16), and
 /// hyper drops the up to 400 KiB that it has not written when it sees the error.
@@ -66,7 +66,7 @@ impl ZipSource {
     }
 }
 
-/// Writes one archive into a channel.
+/// Writes one zip archive into a channel.
 pub(super) struct ZipArchive<'a> {
     source: &'a ZipSource,
     pieces: &'a Sender<ApiResult<Bytes>>,
@@ -232,7 +232,7 @@ impl<'a> ZipArchive<'a> {
 }
 
 impl LeftOut {
-    /// Notes an object that is refused, gone, or encrypted with a customer's key. Returns any other problem.
+    /// Records that a zip omits a refused, deleted or SSE-C object. Returns any other problem as an error.
     fn add(&mut self, path: &str, problem: Problem) -> ApiResult<()> {
         let is_refused = matches!(problem.status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN);
         if !is_refused && problem.error != "no_such_object" {

@@ -14,10 +14,10 @@ use holdfast_s3::encoding::time::amz_date;
 
 /// Marks a field whose value is in the zip64 record.
 const IN_ZIP64: u64 = u32::MAX as u64;
-/// Bit 3: a data descriptor follows the body. Bit 11: the name is UTF-8.
+/// The flags of a zip entry. Bit 3: a data descriptor follows the body. Bit 11: the name is UTF-8.
 const FLAGS: u16 = 1 << 3 | 1 << 11;
 const METHOD_DEFLATE: u16 = 8;
-/// Every block but the last has this size, the largest possible, so an entry's length is known before its body.
+/// The size of every deflate block but the last: the largest possible. So an entry's length is known in advance.
 const BLOCK_BYTES: u64 = u16::MAX as u64;
 const BLOCK_HEADER_BYTES: u64 = 5;
 const VERSION_CLASSIC: u16 = 20;
@@ -41,7 +41,7 @@ pub(super) struct ZipEntry {
 
 impl ZipEntry {
     pub(super) fn put_local_header(&self, name: &str, out: &mut BytesMut) {
-        // Readers take a zip64 field here as the sign that the descriptor has sizes of 8 bytes.
+        // Readers take a zip64 field in the local header as the sign that the data descriptor has 8-byte sizes.
         let (size, zip64) = if self.is_large() {
             (IN_ZIP64, &[0, 0][..])
         } else {
@@ -56,7 +56,7 @@ impl ZipEntry {
         out.put_slice(&extra);
     }
 
-    /// Writes the part of the body that begins at `offset`.
+    /// Writes the part of a zip entry's body that begins at `offset`, as deflate blocks.
     pub(super) fn put_body(&self, mut offset: u64, mut bytes: &[u8], out: &mut BytesMut) {
         while !bytes.is_empty() {
             let in_block = offset % BLOCK_BYTES;

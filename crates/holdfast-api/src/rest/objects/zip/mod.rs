@@ -69,7 +69,7 @@ pub(crate) async fn download(
         bucket,
         folder,
     };
-    // The response polls the writer, so the writer waits for a slow client and ends with the connection.
+    // The response polls the zip's writer, so the writer waits for a slow client and ends with the connection.
     let (sender, mut receiver) = mpsc::channel(1);
     let writer = async move {
         ZipArchive::new(&source, &sender).send(&contents.paths).await;

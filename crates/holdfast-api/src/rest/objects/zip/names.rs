@@ -15,11 +15,11 @@ use holdfast_text::escape::escape_control;
 pub(super) struct EntryNames<'a> {
     /// The paths of all objects in the archive, sorted.
     paths: &'a [Box<str>],
-    /// The safe forms of the paths that are not safe themselves.
+    /// The sanitized forms of the paths that would be unsafe to extract.
     repaired: BTreeSet<String>,
     /// The entry names that were given out and differ from their objects' paths.
     given: HashSet<String>,
-    /// The last number that was tried for a name. Without it, many keys with one safe form would take quadratic time.
+    /// The last suffix number tried for each name. Without it, many keys with one safe form would take quadratic time.
     numbers: HashMap<String, u32>,
 }
 
