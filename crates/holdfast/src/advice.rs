@@ -1,4 +1,4 @@
-//! Turns the errors of the server's crates into failures. Each of them says itself what an operator should do.
+//! Converts the errors of the server's crates into a `Failure`, with each error's own advice for the operator.
 
 use holdfast_api::frontends::BindError;
 use holdfast_node::founding::FoundingError;

@@ -1,4 +1,4 @@
-//! The commands that run a server, or run beside one and read its settings.
+//! The commands that run a server, or run on a server's machine and read its settings.
 //!
 //! Commands and flags keep working in later versions (`docs/reference/compatibility.md`).
 

@@ -22,9 +22,9 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: thread_cache::CachedMiMalloc = thread_cache::CachedMiMalloc;
 
-/// Call this before there are other threads.
+/// Turns off huge pages, and shortens the allocator's purge delay. Call this before there are other threads.
 pub fn configure() {
-    // Without huge pages, only memory in use counts. If the kernel refuses, the process needs more.
+    // Without huge pages, only memory in use is resident. If the kernel refuses, the process merely needs more memory.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     #[cfg(feature = "mimalloc")]
     replace_default(PURGE_DELAY, PURGE_DELAY_DEFAULT_MS, PURGE_DELAY_MS);
@@ -44,12 +44,12 @@ pub fn with_thread_caches(runtime: &mut tokio::runtime::Builder) -> &mut tokio::
 const PURGE_DELAY: i32 = 15;
 #[cfg(feature = "mimalloc")]
 const PURGE_DELAY_DEFAULT_MS: i64 = 1000;
-/// Long enough that the buffers of the next body can use the memory again.
+/// How long mimalloc keeps freed memory: long enough that the buffers of the next body can reuse it.
 #[cfg(feature = "mimalloc")]
 const PURGE_DELAY_MS: i64 = 500;
 
-/// How long a thread stays busy before it returns its memory. Meanwhile the other threads take the other
-/// tasks and clear their caches, whose blocks would keep pages of this thread in use.
+/// How long a thread blocks before it returns its memory. Meanwhile the other threads run the other release tasks and
+/// clear their caches, whose blocks would keep pages of this thread in use.
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// Asks all threads of the runtime to return unused memory. Call it within the runtime.

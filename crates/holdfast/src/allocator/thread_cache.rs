@@ -20,14 +20,14 @@ pub struct CachedMiMalloc;
 /// The alignment of all cached blocks, and the distance between the classes up to [`FINE_BYTES_MAX`].
 const FINE_STEP_BYTES: usize = 16;
 const FINE_BYTES_MAX: usize = 1024;
-/// The distance between larger classes. mimalloc's own sizes are multiples of the two steps, so rounding
-/// up to a class wastes no memory.
+/// The distance between size classes above [`FINE_BYTES_MAX`]. mimalloc's own sizes are multiples of the two steps, so
+/// rounding up to a class wastes no memory.
 const COARSE_STEP_BYTES: usize = 256;
-/// Large enough for the future of a request, and for the buffer into which hyper reads it.
+/// The largest cached block. It fits the future of a request, and the buffer into which hyper reads a request.
 const BLOCK_BYTES_MAX: usize = 8192;
 const FINE_CLASS_COUNT: usize = FINE_BYTES_MAX / FINE_STEP_BYTES;
 const CLASS_COUNT: usize = FINE_CLASS_COUNT + (BLOCK_BYTES_MAX - FINE_BYTES_MAX) / COARSE_STEP_BYTES;
-/// Limits what a thread keeps of one class. More would not stay in the processor's cache.
+/// The most bytes that a thread caches of one size class. More would not stay in the processor's cache.
 const CLASS_BYTES_MAX: usize = 16 << 10;
 
 /// The free blocks of one class, newest first. The first word of each points to the next.
@@ -38,7 +38,7 @@ struct FreeList {
 }
 
 thread_local! {
-    // It has no destructor, because registering one would allocate.
+    // The free lists have no destructor, because registering one would allocate.
     static LISTS: [FreeList; CLASS_COUNT] = const {
         [const { FreeList { newest: Cell::new(ptr::null_mut()), room_bytes: Cell::new(0) } }; CLASS_COUNT]
     };
@@ -48,7 +48,7 @@ thread_local! {
 struct SizeClass(usize);
 
 impl SizeClass {
-    /// `None`: such blocks are not cached. Allocators are never asked for zero bytes.
+    /// The size class of `layout`, or `None` if such blocks are not cached. Allocators are never asked for zero bytes.
     const fn of(layout: Layout) -> Option<Self> {
         let bytes = layout.size();
         if layout.align() > FINE_STEP_BYTES || bytes > BLOCK_BYTES_MAX {
@@ -103,12 +103,12 @@ impl SizeClass {
     }
 }
 
-/// Lets this thread keep blocks. It must call [`disable`] before it ends, or they leak.
+/// Lets this thread cache freed blocks. The thread must call [`disable`] before it ends, or the blocks leak.
 pub fn enable() {
     set_room(CLASS_BYTES_MAX);
 }
 
-/// Frees the blocks of this thread, and keeps no more.
+/// Frees this thread's cached blocks, and turns its cache off.
 pub fn disable() {
     set_room(0);
 }
@@ -118,7 +118,7 @@ fn set_room(bytes: usize) {
     LISTS.with(|lists| lists.iter().for_each(|list| list.room_bytes.set(bytes)));
 }
 
-/// Frees the blocks of this thread.
+/// Frees this thread's cached blocks.
 pub fn clear() {
     for class in (0..CLASS_COUNT).map(SizeClass) {
         while let Some(block) = class.pop() {
@@ -139,7 +139,7 @@ unsafe impl GlobalAlloc for CachedMiMalloc {
         cached.unwrap_or_else(|| unsafe { MiMalloc.alloc(class.map_or(layout, SizeClass::layout)) })
     }
 
-    /// mimalloc knows which of its pages are zero already.
+    /// Bypasses the cache, because mimalloc knows which of its pages are zero already.
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: neither layout is empty.

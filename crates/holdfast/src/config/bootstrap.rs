@@ -18,24 +18,24 @@ use crate::config::resolve::NODE_PORT;
 /// How a node with an empty data directory gets into a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BootstrapMode {
-    /// It founds a cluster of one node.
+    /// The node founds a cluster of one.
     Alone,
-    /// It waits until all members have registered, and founds a cluster with them.
+    /// The node waits until all members have registered, and founds a cluster with them.
     Found {
-        /// This node included.
+        /// The number of founding members, including this node.
         members: u32,
         /// Where to write a second copy of the join token.
         token_file: Option<PathBuf>,
         /// The secret that all nodes share.
         secret_file: Option<PathBuf>,
-        /// Where the cluster may exist already, because this node has only lost its disk.
+        /// Addresses at which the cluster may exist already, in case the founder has only lost its disk.
         seeds: Option<Seeds>,
     },
-    /// It registers with the founder.
+    /// The node registers with the founder.
     Join { seeds: Seeds, credential: Credential },
 }
 
-/// What a joining node proves with that it may join.
+/// A new node's proof that it may join the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Credential {
     /// The founder's join token.
@@ -172,7 +172,7 @@ pub fn check_reachable(
     if several && node_bind.ip().is_unspecified() && !has_name {
         return refuse("add --advertise HOST, the name or address at which they reach this node");
     }
-    // The content of a file of seeds is not known yet.
+    // Checks the first seed only if it is an address, because the content of a seed file is not known yet.
     let joins_elsewhere = matches!(bootstrap_mode, BootstrapMode::Join { seeds, .. } if seeds.first().is_some_and(|first| !is_loopback(first)));
     if joins_elsewhere && node_bind.ip().is_loopback() {
         return refuse(if has_name {

@@ -15,10 +15,10 @@ use holdfast_terminal::failure::Failure;
 use serde::{Deserialize, Deserializer};
 
 const DEFAULT_DIRECTORY: &str = "holdfast-data";
-/// Linux's `PATH_MAX`. It also bounds the work of an expansion.
+/// The longest value of `--data`: Linux's `PATH_MAX`. The limit also bounds the work of a brace expansion.
 const PATTERN_BYTES_MAX: usize = 4_096;
 
-/// The directories that `values` name, in their order. There is at least one.
+/// Expands the values of `--data` into directories, in their order. Returns at least one.
 pub fn data_directories(values: Option<&[PathBuf]>) -> Result<Vec<PathBuf>, Failure> {
     match values {
         None => Ok(vec![PathBuf::from(DEFAULT_DIRECTORY)]),
@@ -89,7 +89,7 @@ fn expand(pattern: &str) -> Result<Vec<PathBuf>, Failure> {
                 pending.extend(choices.iter().rev().map(|choice| format!("{before}{choice}{after}")));
             }
         }
-        // Each pending text yields at least one directory.
+        // Each pending pattern yields at least one directory, so an expansion that is too large is refused early.
         if expanded.len() + pending.len() > MEMBERS_MAX {
             return Err(too_many());
         }
@@ -129,7 +129,7 @@ fn split_items(text: &str) -> Option<(Vec<&str>, &str)> {
     None
 }
 
-/// The values of `1..12`, `01...12` or `b..m`. A range that is too long is cut one past the limit.
+/// Expands a range such as `1..12`, `01...12` or `b..m`. A range that is too long stops one past `MEMBERS_MAX`.
 fn range(text: &str) -> Option<Vec<String>> {
     let (first, last) = text.split_once("...").or_else(|| text.split_once(".."))?;
     let steps = |from: u64, to: u64| {

@@ -6,21 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Command;
 use holdfast_terminal::local_node::has_token_flag;
 
-/// Only the environment file of `holdfast dev` sets it.
+/// The variable that marks a test cluster's shell. Only the environment file of `holdfast dev` sets it.
 const DEV_VARIABLE: &str = "HOLDFAST_PIDS";
 
 pub const DEV_TOKEN_IGNORED: &str = "HOLDFAST_ADMIN_TOKEN is ignored, because this shell has read the environment file of \
     `holdfast dev`. If the token is meant for this cluster, unset HOLDFAST_PIDS";
 
-/// The variables with this prefix that have a value, without those that Kubernetes sets for each
-/// service.
+/// The non-empty environment variables with `prefix`, except those that Kubernetes sets for each service.
 pub fn variables(prefix: &str) -> BTreeMap<String, String> {
     let mut variables = all_variables(prefix);
     variables.retain(|name, value| !describes_service(name, value));
     variables
 }
 
-/// The variables with this prefix that have a value.
+/// The non-empty environment variables whose names begin with `prefix`.
 pub fn all_variables(prefix: &str) -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

@@ -6,7 +6,7 @@ use holdfast_terminal::failure::{Exit, Failure};
 
 use crate::config::NodeSettings;
 
-/// A longer file is not a configuration.
+/// The size limit of a configuration file. A longer file cannot be meant as one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 pub fn read(path: &Path) -> Result<NodeSettings, Failure> {
@@ -24,7 +24,7 @@ const ADVICE: &str =
 #[error("line {line}{}: {problem}", .key.as_ref().map(|key| format!(", {key}")).unwrap_or_default())]
 struct FileError {
     line: usize,
-    /// The key on that line, unless the problem names it.
+    /// The key on the faulty line, or `None` if `problem` already names it.
     key: Option<String>,
     problem: String,
 }
@@ -36,7 +36,7 @@ fn parse(text: &str) -> Result<NodeSettings, FileError> {
         let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
         let written = text.lines().nth(line - 1).unwrap_or_default();
         let key = written.split('=').next().unwrap_or_default().trim();
-        // The message goes on with a list of all keys, which would hide the wrong one.
+        // Cuts off the parser's list of all valid keys, which would hide the wrong key.
         let problem = error.message().split(", expected one of").next().unwrap_or_default();
         let mut problem = problem.replace("unknown field", "unknown key");
         if written.contains(['“', '”', '‘', '’', '\u{A0}']) {

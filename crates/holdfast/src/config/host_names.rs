@@ -8,7 +8,7 @@ use holdfast_terminal::failure::Failure;
 
 use crate::config::NodeSettings;
 
-/// Browsers and curl resolve every name below `localhost` to this machine (RFC 6761 §6.3).
+/// The default domain of websites. Browsers and curl resolve every name below `localhost` to loopback (RFC 6761 §6.3).
 pub const WEBSITE_DOMAIN_DEFAULT: &str = "s3-website.localhost";
 
 pub fn base_domains(settings: &NodeSettings) -> Result<Vec<String>, Failure> {
@@ -18,7 +18,7 @@ pub fn base_domains(settings: &NodeSettings) -> Result<Vec<String>, Failure> {
         .collect()
 }
 
-/// An origin as browsers send it, with at most the one wildcard that CORS rules allow.
+/// Normalises an origin as browsers send it. `None` if it is invalid, or has more than the one `*` that CORS allows.
 pub fn cors_origin(text: &str) -> Option<String> {
     normalized_origin(text).filter(|origin| origin.matches('*').count() <= 1)
 }

@@ -15,7 +15,7 @@ pub fn place(setting: Option<&Path>, directories: &[PathBuf]) -> Result<Option<M
         let advice = "name a directory on the fast device, such as /mnt/flash/holdfast";
         Failure::usage(format!("--metadata {} {why}", path.display()), advice)
     };
-    // Each store records the path as a line of text.
+    // Rejects control characters in the metadata path, because each store records it as a line of text.
     let is_text = |path: &PathBuf| path.to_str().is_some_and(|text| !text.contains(char::is_control));
     let path = absolute(path)
         .ok()

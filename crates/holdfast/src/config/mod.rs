@@ -64,22 +64,22 @@ pub struct ServerArgs {
 /// The complete configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// The data directory of this node. A launcher has none, and must use `directories`.
+    /// This node's data directory. A launcher has no directory of its own, and must use `directories`.
     pub data: PathBuf,
     /// All directories of `--data`: at least one.
     pub directories: Vec<PathBuf>,
-    /// Where the rows of all directories belong (rule K7).
+    /// The setting `--metadata`: where the stores of all data directories keep their rows (rule K7).
     pub metadata: Option<MetadataPlace>,
-    /// `None` unless a launcher has started this node.
+    /// This worker's position among its launcher's disks. `None` unless a launcher has started this node.
     pub worker: Option<DiskSlot>,
-    /// Overrules the part of rule K1 that gives each directory a disk of its own.
+    /// Whether several data directories may share a disk, which rule K1 forbids by default.
     pub allow_shared_disk: bool,
     /// How long a disk operation or a worker may hang (rule K3).
     pub disk_timeout: Duration,
     pub name: String,
     pub zone: String,
     pub host: String,
-    /// `None`: the size of the disk.
+    /// The capacity that this node declares. `None` means the size of the disk.
     pub capacity_bytes: Option<u64>,
     pub s3_bind: SocketAddr,
     pub rest_bind: SocketAddr,
@@ -97,47 +97,47 @@ pub struct ServerConfig {
     pub cors_origins: Vec<String>,
     /// Host names under which the S3 port serves websites.
     pub website_hosts: WebsiteHosts,
-    /// `None`: the S3 and REST ports speak plain HTTP.
+    /// The certificate and key of the S3 and REST ports. With `None`, these ports speak plain HTTP.
     pub tls: Option<TlsFiles>,
     /// Whether the node writes the files of `tls` itself.
     pub tls_auto: bool,
-    /// `None`: accepted, with a warning.
+    /// Whether clients may send secrets over plain HTTP. `None` accepts them, with a warning.
     pub secrets_without_tls: Option<bool>,
     pub trusted_proxies: TrustedProxies,
     pub presigned_v2: bool,
     pub master_key_file: Option<PathBuf>,
     pub lifecycle_day_ms: u64,
     pub usage_day_ms: u64,
-    /// `None`: the cluster's own.
+    /// The admin token from the settings. `None` means the token that the cluster has generated.
     pub admin_token: Option<String>,
-    /// `None`: the cluster's own.
+    /// The root key from the settings. `None` means the key that the cluster has generated.
     pub root_key: Option<RootKey>,
     /// How a new node gets into a cluster. Ignored once the node is a member.
     pub bootstrap: BootstrapMode,
     /// Where a member looks for members that have moved.
     pub seeds: Option<Seeds>,
-    /// The secret that nodes prove to this member when they join.
+    /// The file with the shared secret that joining nodes must prove to this member.
     pub join_secret_file: Option<JoinSecretFile>,
-    /// One command describes a whole store, as `docker run` does: it gives a root key, and neither
-    /// a configuration file nor an address for other nodes.
+    /// Whether one command describes the whole store, as with `docker run`: it gives a root key, and neither a
+    /// configuration file nor an address for other nodes.
     pub is_standalone: bool,
     /// Buckets to create, unless the cluster has ever had them.
     pub first_buckets: Vec<String>,
     /// An access key to create, unless the cluster has ever had it.
     pub first_key: Option<AccessKey>,
     pub provisioning: Provisioning,
-    /// Settings that were corrected, ignored or are doubtful.
+    /// Warnings about settings that were corrected, ignored or are doubtful.
     pub warnings: Vec<String>,
     /// Acknowledge writes before they are on disk.
     pub unsafe_no_sync: bool,
     pub disk_lost: Option<LostDiskAction>,
     pub forgetting: GcSettings,
     pub upkeep: RepairIntervals,
-    /// `None`: chosen by what the machine allows.
+    /// The most client connections at a time. `None` derives the limit from the machine's resources.
     pub connections_max: Option<u64>,
-    /// `None`: chosen by what the machine allows.
+    /// The memory for the bodies of requests in flight. `None` derives it from the machine's resources.
     pub body_memory_bytes: Option<u64>,
-    /// `None`: chosen by what the machine allows.
+    /// The memory for caches. `None` derives it from the machine's resources.
     pub cache_memory_bytes: Option<u64>,
     /// How long requests are still accepted after SIGTERM.
     pub shutdown_delay: Duration,
@@ -157,33 +157,33 @@ impl ServerConfig {
     }
 }
 
-/// Docker and Podman each leave a file, and Kubernetes sets a variable in every pod.
+/// Detects a container by the marker file of Docker or Podman, or the variable that Kubernetes sets in every pod.
 fn is_in_container() -> bool {
     let marks = ["/.dockerenv", "/run/.containerenv"];
     marks.iter().any(|mark| Path::new(mark).exists()) || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
 }
 
-/// Everything that the sources say, secrets included. A launcher sends it to its workers, because
+/// The merged flags, variables and configuration file, secrets included. A launcher sends them to its workers, because
 /// a file may have changed since the start, and a pipe cannot be read again.
 #[derive(Serialize, Deserialize, Debug, Clone)]
 pub struct Sources {
     settings: NodeSettings,
-    /// Expanded only once, because the expansion depends on which paths exist at the time.
+    /// The directories of `--data`, expanded only once, because the expansion depends on which paths exist.
     directories: Vec<PathBuf>,
     /// The id and the secret of a root key from another server's variables, which the settings would refuse as too weak.
     foreign_root: Option<(String, String)>,
     pub provisioning: Provisioning,
     has_file: bool,
-    /// A member no longer needs the settings that brought it into its cluster. The operator may
-    /// have removed some, such as the token. What is left must not keep the node from starting.
+    /// Whether to ignore invalid settings for founding and joining, because the node is a member already. The operator
+    /// may have removed some, such as the token, and the rest must not keep the node from starting.
     ignores_bootstrap: bool,
     warnings: Vec<String>,
 }
 
-/// Completes the settings from another server's variables, and adds warnings. It returns the root key that they give.
+/// A function that completes the settings from another server's variables, adds warnings, and returns their root key.
 pub type ForeignVariables = fn(&mut NodeSettings, &mut Vec<String>) -> Option<RootKey>;
 
-/// Reads all sources. It keeps the caller's `warnings`.
+/// Reads and merges flags, variables, the configuration file and secret files. Keeps the caller's `warnings`.
 pub fn gather(args: ServerArgs, mut warnings: Vec<String>, foreign: ForeignVariables) -> Result<Sources, Failure> {
     let has_file = args.config.is_some();
     let (settings, foreign_root) = merge_sources(args, &mut warnings, foreign)?;
@@ -217,13 +217,13 @@ impl Sources {
         }
     }
 
-    /// These sources for a worker that has located its data directory.
+    /// Replaces the directory at `index` with `data`, where a worker has located its node's files.
     pub fn with_directory(mut self, index: usize, data: &Path) -> Self {
         data.clone_into(&mut self.directories[index]);
         self
     }
 
-    /// Reads no data directory, so a dead disk cannot block it.
+    /// Builds the configuration. Reads no data directory, so a dead disk cannot block the call.
     pub fn resolve(self) -> Result<ServerConfig, Failure> {
         let settings = self.settings;
         let used = if self.ignores_bootstrap {
@@ -233,7 +233,7 @@ impl Sources {
         };
         let mut config = resolve_in(self.directories, used)?;
         config.warnings.extend(self.warnings);
-        // Release 0.1.0 promised that this secret admits no new node after the founding.
+        // By default the cluster secret admits no new node after the founding, as release 0.1.0 promised.
         config.join_secret_file = settings.cluster_secret_file.map(|path| JoinSecretFile {
             path,
             admits_new_nodes: settings.admit_by_secret == Some(true),

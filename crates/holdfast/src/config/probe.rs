@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// How long a command waits for a directory. A hard disk may need most of it to spin up.
+/// How long a command waits for a data directory to answer. A hard disk may need most of this time to spin up.
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What `read` returns for each path. `None`: it has not returned within `timeout`.
+/// Calls `read` on all paths concurrently. A path's result is `None` if its call has not returned within `timeout`.
 pub fn each_within<T: Send + 'static>(paths: &[PathBuf], timeout: Duration, read: fn(&Path) -> T) -> Vec<Option<T>> {
     let mut results: Vec<Option<T>> = paths.iter().map(|_| None).collect();
     for (index, result) in answers_within(paths, timeout, read) {
@@ -19,7 +19,7 @@ pub fn each_within<T: Send + 'static>(paths: &[PathBuf], timeout: Duration, read
     results
 }
 
-/// The index of each path with what `read` returns for it, the fastest first.
+/// Calls `read` on all paths concurrently, and yields each path's index and result as they arrive, until `timeout`.
 pub fn answers_within<T: Send + 'static>(
     paths: &[PathBuf],
     timeout: Duration,

@@ -14,38 +14,38 @@ use serde::{Deserialize, Serialize};
 pub struct Provisioning {
     /// The dialect in which the clients of the other server write their policies.
     pub default_dialect: Dialect,
-    /// A configured secret of the root key replaces the cluster's whenever it differs from that of the last start,
-    /// unless the cluster has other servers.
+    /// Whether a configured secret of the root key replaces the cluster's when it has changed since the last start.
+    /// Does not apply if the cluster has other servers.
     pub follows_root_secret: bool,
-    /// That secret with the white space around it. Release 0.4.0 kept this, so it counts as the same secret.
+    /// The root secret before white space was trimmed. Release 0.4.0 stored this form, so it counts as the same secret.
     pub untrimmed_root_secret: Option<String>,
     /// The name of an encryption key to create, and the master key in base64.
     pub encryption_key: Option<(String, String)>,
-    /// They count only for a new cluster.
+    /// The cluster's defaults, which are applied only to a new cluster.
     pub defaults: Option<ClusterDefaults>,
-    /// The webhooks by name. `None`: it must not exist.
+    /// The webhooks to set up, by name. `None` means that the webhook must not exist.
     pub webhooks: BTreeMap<String, Option<WebhookTarget>>,
     pub public_buckets: Vec<PublicBucket>,
-    /// `None`: the directories beside a nested data directory mean nothing.
+    /// How the directories next to a nested data directory mirror buckets. With `None`, they are ignored.
     pub bucket_directories: Option<BucketDirectories>,
     pub import: Option<DirectoryImport>,
     /// The files of certificate and key for further host names.
     pub further_certificates: Vec<(PathBuf, PathBuf)>,
-    /// Pages may send credentials to the buckets that have no CORS rules.
+    /// Whether web pages may send credentials to the buckets that have no CORS rules.
     pub cors_allows_credentials: bool,
-    /// The machine's name is not for clients, also outside a container.
+    /// Whether clients presumably cannot resolve the machine's name, even outside a container.
     pub has_private_host_name: bool,
-    /// The volume that is being imported, or has been.
+    /// The receipt for the volume that is being imported, or has been imported.
     pub receipt: Option<ImportReceipt>,
     /// Lines for standard error and standard output, which tell scripts that the server is ready.
     pub ready_stderr: String,
     pub ready_stdout: String,
 }
 
-/// A URL and a token.
+/// A webhook's URL, and its optional token.
 pub type WebhookTarget = (String, Option<String>);
 
-/// One of the first buckets, with the policy that it begins with.
+/// A bucket that the server creates at its first start, with the public policy that it begins with.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct PublicBucket {
     pub name: String,
@@ -56,9 +56,9 @@ pub struct PublicBucket {
 /// What becomes of the directory of a deleted bucket.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BucketDirectories {
-    /// It is removed if it is empty, and a new one creates the bucket again.
+    /// The deleted bucket's directory is removed if it is empty. A new directory creates the bucket again.
     Removed,
-    /// It may belong to another program. So it stays, and no directory creates that bucket again.
+    /// The deleted bucket's directory stays, as it may be another program's. No directory creates the bucket again.
     Kept,
 }
 
@@ -73,7 +73,7 @@ pub struct DirectoryImport {
     pub allows_deletions: bool,
     /// The imported buckets that clients have been let into. `None`: no client has been served yet.
     pub served_buckets: Option<BTreeSet<String>>,
-    /// The file that records them, one name a line.
+    /// The file that records `served_buckets`, one name a line.
     pub served_record: PathBuf,
     pub receipt: ImportReceipt,
     /// What the operator can do if the import fails.
@@ -88,6 +88,6 @@ pub struct ImportReceipt {
 }
 
 impl ImportReceipt {
-    /// The second line of the file, if damaged files have stayed behind.
+    /// The second line of an import's receipt if damaged files were not imported.
     pub const INCOMPLETE: &str = "incomplete";
 }

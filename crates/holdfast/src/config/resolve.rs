@@ -26,19 +26,19 @@ pub(super) const REGION: &str = "us-east-1";
 /// The port for other nodes, where an address names none.
 pub const NODE_PORT: u16 = 9002;
 
-/// Half of the 10 s after which `docker stop` kills a process.
+/// How long a node accepts requests after SIGTERM by default: half of the 10 s after which `docker stop` kills it.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 
-/// A disk that takes longer for one operation counts as failed (rule K3).
+/// A disk counts as failed if one operation takes longer than this (rule K3).
 const DISK_TIMEOUT_S: u64 = 60;
 
 pub(super) const NAME_BYTES_MAX: usize = 64;
-/// The longest name in DNS, and of a Kubernetes node. The layouts of all releases hold it.
+/// The longest `--host`: the limit of DNS names and of Kubernetes nodes. The layout format of every release fits it.
 const HOST_BYTES_MAX: usize = 253;
 
-/// Shorter secrets could be guessed by asking a node.
+/// The shortest secret that the settings accept. A shorter one could be guessed by sending requests to a node.
 pub const SECRET_BYTES_MIN: usize = 16;
-/// A row of the registry holds secrets of a limited length.
+/// The longest secret of the first access key, which must fit into a row of the registry.
 const SECRET_BYTES_MAX: usize = 128;
 
 pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
@@ -46,7 +46,7 @@ pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
     resolve_in(directories, settings)
 }
 
-/// The same, where `--data` has been expanded to `directories` already.
+/// Like [`resolve`], for a `--data` that has already been expanded to `directories`.
 pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
     let warnings = slips::correct(&mut settings);
     let bind = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
@@ -271,7 +271,7 @@ fn non_empty(text: &Option<String>) -> Option<String> {
     text.clone().filter(|text| !text.is_empty())
 }
 
-/// Names appear in logs and lists of all nodes. A line break in one could forge a log line.
+/// Validates the name of a node, zone or host. All nodes log such names, so a line break could forge a log line.
 fn name(what: &str, bytes_max: usize, name: String) -> Result<String, Failure> {
     if name.is_empty() || name.len() > bytes_max || name.chars().any(|c| c.is_control() || c.is_whitespace()) {
         return Err(Failure::usage(

@@ -1,4 +1,4 @@
-//! Takes secrets from the files that the settings name.
+//! Reads secrets from the files that the settings name.
 
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::secret_file;
@@ -6,8 +6,8 @@ use holdfast_terminal::input::secret_file;
 use crate::config::NodeSettings;
 
 impl NodeSettings {
-    /// Puts the content of each `…_file` in the place of its secret, and warns of open files. Call it
-    /// once: a pipe cannot be read again.
+    /// Sets each secret from its `…_file` setting, and warns of files that other users can read. Call this only once,
+    /// because a pipe cannot be read again.
     pub fn read_secret_files(mut self, warnings: &mut Vec<String>) -> Result<Self, Failure> {
         for (secret, file) in [
             (&mut self.admin_token, &self.admin_token_file),

@@ -1,5 +1,5 @@
-//! Where a node serves, as it notes that in its data directory at each start. Commands on the same
-//! machine read it, because they cannot see the flags of the node.
+//! The ports on which a node serves, which it records in its data directory at each start. Commands on the same machine
+//! read this record, because they cannot see the node's flags.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use tracing::warn;
 use super::ServerConfig;
 use super::resolve::{REGION, REST_PORT, S3_PORT};
 
-/// In `identity/`, because older releases refuse a data directory with other names in it.
+/// The file of the served ports. It is in `identity/`, because older releases refuse unknown names in a data directory.
 const FILE: &str = "identity/ports.json";
 
 #[derive(Serialize, Deserialize, PartialEq, Eq, Debug)]
@@ -21,7 +21,7 @@ pub struct ServedPorts {
     pub rest: SocketAddr,
     pub tls: bool,
     pub region: String,
-    /// The absolute path of `--tls-cert`. Releases up to 0.4.0 do not note it.
+    /// The absolute path of `--tls-cert`. Releases up to 0.4.0 do not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
 }
@@ -35,12 +35,12 @@ impl ServedPorts {
             region: config.region.clone(),
             certificate: (config.tls.as_ref())
                 .and_then(|tls| std::path::absolute(&tls.certificate).ok())
-                // JSON cannot hold other paths.
+                // JSON cannot hold a path that is not UTF-8.
                 .filter(|path| path.to_str().is_some()),
         }
     }
 
-    /// A node that cannot write the file, as on a full disk, serves all the same.
+    /// Records the ports in the data directory. If that fails, as on a full disk, the node warns and still serves.
     pub fn save(config: &ServerConfig) {
         let ports = Self::of(config);
         if Self::load(&config.data).as_ref() != Some(&ports)
@@ -53,8 +53,8 @@ impl ServedPorts {
         }
     }
 
-    /// What the node has noted, unless the command's own settings differ from the defaults. Those may
-    /// name the ports that a container publishes.
+    /// Loads the ports that the node has recorded. The command's own settings win where they differ from the defaults,
+    /// because they may name the ports that a container publishes.
     pub fn find(config: &ServerConfig) -> Self {
         let set = Self::of(config);
         let Some(noted) = Self::load(&config.data) else {

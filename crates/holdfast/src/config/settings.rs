@@ -471,7 +471,7 @@ pub enum LogFormat {
 }
 
 impl NodeSettings {
-    /// These settings, completed by `other`.
+    /// Fills each setting that is unset here from `other`.
     pub fn or(self, other: Self) -> Self {
         Self {
             data: self.data.or(other.data),
@@ -536,7 +536,7 @@ impl NodeSettings {
         }
     }
 
-    /// These settings without those that only a new node uses, to found or join a cluster.
+    /// Clears the settings that only a new node uses, to found or join a cluster.
     pub fn without_bootstrap(self) -> Self {
         Self {
             found: None,

@@ -94,7 +94,8 @@ fn host(text: &str) -> String {
     }
 }
 
-/// A filter takes an unknown word for the name of a module, and then logs that module alone.
+/// Replaces unknown words in a log filter by `info`, if it names no level. The filter would take such a word for the
+/// name of a module, and log only that module.
 fn log_filter(text: &str) -> String {
     let words = || text.split(',').filter(|word| !word.is_empty());
     if words().any(|word| word.parse::<LevelFilter>().is_ok()) {

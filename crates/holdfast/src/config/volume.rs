@@ -6,23 +6,23 @@
 
 use std::path::{Path, PathBuf};
 
-/// The data directory within a volume of the second layout.
+/// The name of the data directory within a volume, if a node's files are nested.
 pub const NESTED_DIRECTORY: &str = ".holdfast";
 
-/// Whether a node has used this very directory. Directories that are only named like a node's do not count.
+/// Whether a node has used `data` itself. Subdirectories that are merely named like a node's do not count.
 pub fn holds_node(data: &Path) -> bool {
     let has = |name: &&str| data.join(name).exists();
     let begun = ["identity", "identity.founding", "identity.joining", "store"];
     data.join("identity/node.key").is_file() || (data.join("lock").is_file() && begun.iter().any(has))
 }
 
-/// The volume around a data directory of the second layout.
+/// The volume that contains `data`, or `None` unless `data` is a nested `.holdfast` directory.
 pub fn volume_around(data: &Path) -> Option<&Path> {
     let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty());
     parent.filter(|_| data.ends_with(NESTED_DIRECTORY))
 }
 
-/// The configured directory, unless only the other layout holds a node. On a dead disk it may never return.
+/// Finds a node's files: in `configured`, unless only the volume's other layout holds a node. May hang on a dead disk.
 pub fn locate(configured: &Path) -> PathBuf {
     let other = volume_around(configured).map_or_else(|| configured.join(NESTED_DIRECTORY), Path::to_owned);
     if !holds_node(configured) && holds_node(&other) {

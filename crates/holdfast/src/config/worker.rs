@@ -12,13 +12,13 @@ use holdfast_terminal::failure::Failure;
 use crate::config::ServerConfig;
 use crate::config::resolve::{AUTO_TLS_FILE, NAME_BYTES_MAX, NODE_PORT};
 
-/// A node port and a REST port.
+/// Each disk's worker has two ports of its own: a node port and a REST port.
 const PORTS_PER_DISK: usize = 2;
 
 /// A worker's place among the directories of its launcher.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskSlot {
-    /// The position of its directory in `--data`, from 0.
+    /// The position of the worker's directory in `--data`, from 0.
     pub index: usize,
     /// The number of directories, idle ones included.
     pub count: usize,
@@ -49,8 +49,8 @@ impl ServerConfig {
         let data = self.directories[index].clone();
         let (node_host, node_port) = split_port(&self.node_advertise);
         let rest_port = shifted(self.node_bind.port(), 1);
-        // An endpoint with another port than ours is a proxy or a mapped port, and we cannot know
-        // what else it forwards. Any worker can answer for any other there.
+        // An advertised port other than ours belongs to a proxy or a port mapping, whose other ports we cannot know. So
+        // all workers keep that endpoint, where any of them can answer for any other.
         let shared_port = format!(":{}", self.rest_bind.port());
         let rest_advertise = match self.rest_advertise.trim_end_matches('/').strip_suffix(&shared_port) {
             Some(endpoint) => format!("{endpoint}:{rest_port}"),
@@ -72,14 +72,14 @@ impl ServerConfig {
                 rest_bind: SocketAddr::new(self.rest_bind.ip(), rest_port),
                 rest_advertise,
             }),
-            // The launcher logs them, once for all.
+            // The launcher logs the warnings, once for all workers.
             warnings: Vec::new(),
             ..self.clone()
         }
     }
 }
 
-/// Refuses a node port from which the ports of all disks cannot be counted.
+/// Checks that the disks' ports, counted from the node port, exist and include neither the S3 nor the REST port.
 pub fn check_ports(config: &ServerConfig) -> Result<(), Failure> {
     if !config.needs_launcher() {
         return Ok(());
@@ -121,12 +121,12 @@ pub fn check_ports(config: &ServerConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `a-d1` for the first disk of `a`.
+/// The member name of a machine's disk: `a-d1` for the first disk of the machine `a`.
 fn disk_name(machine: &str, index: usize) -> String {
     name_with_suffix(machine, &format!("-d{}", index + 1))
 }
 
-/// A long name is cut, so that the suffix always fits.
+/// Appends `suffix` to a node's name, and truncates the name if both would exceed the length limit.
 pub fn name_with_suffix(name: &str, suffix: &str) -> String {
     let mut name = name.to_owned();
     while name.len() + suffix.len() > NAME_BYTES_MAX {

@@ -42,7 +42,7 @@ fn make() -> Result<(String, String, String), rcgen::Error> {
     node.distinguished_name.push(DnType::CommonName, "localhost");
     node.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     node.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    // OpenSSL's strict mode, the default since Python 3.13, requires this.
+    // OpenSSL's strict mode, the default since Python 3.13, requires the authority key identifier.
     node.use_authority_key_identifier_extension = true;
     let node_key = KeyPair::generate()?;
     let issuer = Issuer::new(authority, &authority_key);

@@ -28,17 +28,17 @@ use crate::server::data_dir::belongs_to_volume;
 
 /// The ports of each node begin at a multiple of this above the port base.
 const PORT_STEP: usize = 10;
-/// How the root key of every test cluster begins.
+/// The prefix of the root access key's id in every test cluster.
 pub const DEV_KEY_PREFIX: &str = "HFDEV";
 const NODES_MAX: usize = 100;
 
 /// The content of `dev.json`.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct DevState {
-    /// Version of this file.
+    /// The format version of `dev.json`.
     pub version: u32,
     pub nodes: usize,
-    /// Data directories of each node.
+    /// The number of data directories of each node.
     #[serde(default = "one_disk")]
     pub disks: usize,
     /// The S3 port of node 0.
@@ -63,7 +63,7 @@ const fn one_disk() -> usize {
 /// A test cluster in its directory.
 #[derive(Debug)]
 pub struct DevCluster {
-    /// Absolute, because the command lines of processes are compared with it.
+    /// The cluster's directory. The path is absolute, because it is compared with the command lines of processes.
     pub dir: PathBuf,
     pub state: DevState,
 }
@@ -116,7 +116,7 @@ impl DevState {
     }
 }
 
-/// The S3 and REST ports, and two for each disk.
+/// The ports reserved for one node: S3, REST and two for each disk, rounded up to a multiple of `PORT_STEP`.
 const fn ports_per_node(disks: usize) -> usize {
     (2 + 2 * disks).next_multiple_of(PORT_STEP)
 }
@@ -168,7 +168,7 @@ fn config_line(key: &str, value: &str) -> Option<String> {
 const ALPHANUMERIC: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
 impl DevCluster {
-    /// `None` if the directory holds no cluster yet.
+    /// Loads the test cluster in `dir`. Returns `None` if the directory holds no cluster yet.
     pub fn load(dir: &Path) -> Result<Option<Self>, Failure> {
         let path = dir.join("dev.json");
         let text = match std::fs::read_to_string(&path) {
@@ -199,7 +199,8 @@ impl DevCluster {
         Ok(Some(cluster))
     }
 
-    /// `dev.json` has the first secrets. The nodes that were up at a replacement have the current ones.
+    /// Reads the newest copy of a secret's file among all disks. `dev.json` has only the initial secrets, and a
+    /// rotation reaches only the nodes that are up.
     fn newest_file(&self, name: &str) -> Option<String> {
         let disks = self.nodes().into_iter().flat_map(|node| node.disks());
         let paths = disks.map(|disk| disk.path.join(name));
@@ -207,7 +208,7 @@ impl DevCluster {
         Some(std::fs::read_to_string(newest).ok()?.trim().to_owned())
     }
 
-    /// Fails if the directory holds no cluster.
+    /// Loads the test cluster in `dir`, and fails if there is none.
     pub fn existing(dir: &Path) -> Result<Self, Failure> {
         Self::load(dir)?.ok_or_else(|| {
             Failure::new(
@@ -271,7 +272,7 @@ impl DevCluster {
         }
     }
 
-    /// Without the nodes that have left the cluster.
+    /// The nodes of the test cluster, except those that have left it.
     pub fn nodes(&self) -> Vec<DevNode> {
         (0..self.state.nodes)
             .map(|index| self.node(index))
@@ -287,8 +288,8 @@ impl DevCluster {
         format!("{}://127.0.0.1:{}", self.state.scheme(), node.rest_port)
     }
 
-    /// An endpoint as people should copy it. Some clients, such as pgBackRest, compare only the DNS
-    /// names of a certificate.
+    /// The endpoint to print for people. With TLS it names `localhost`, because some clients, such as pgBackRest,
+    /// compare only the DNS names of a certificate.
     pub fn for_people(&self, endpoint: &str) -> String {
         if self.state.tls {
             endpoint.replace("127.0.0.1", "localhost")
@@ -303,12 +304,11 @@ impl DevCluster {
     }
 }
 
-/// Locked while nodes are being started or stopped, so that two commands do not start the same
-/// node.
+/// A file lock held while nodes are started or stopped, so that two commands do not start the same node.
 pub struct DevLock(#[expect(dead_code, reason = "locked as long as the file is open")] File);
 
 impl DevLock {
-    /// Fails at once if another command has the lock.
+    /// Locks the cluster's directory. Fails at once if another command holds the lock.
     pub fn take(dir: &Path) -> Result<Self, Failure> {
         let path = dir.join("lock");
         let file = OpenOptions::new()

@@ -20,7 +20,7 @@ use crate::dev::{StartArgs, certificate, env_file, start, stop};
 const NODES: usize = 3;
 const PORT_BASE: u16 = 9000;
 
-/// Runs `dev`.
+/// Runs `holdfast dev` without a subcommand.
 pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
     let temporary = args.data.is_none();
     if temporary && args.detach {
@@ -36,7 +36,7 @@ pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
     let done = run_in(&dir, &args, temporary, json).await;
     match &done {
         Ok(()) if temporary => {
-            // All nodes have been stopped.
+            // After a successful run all nodes have stopped, so their directory can be removed.
             std::fs::remove_dir_all(&dir).map_err(|error| {
                 Failure::io(
                     format!("the temporary directory {} cannot be removed", dir.display()),
@@ -51,7 +51,7 @@ pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
     done
 }
 
-/// Prints a note for people. Programs read standard output.
+/// Prints a note for people on standard error, unless `--json` is given. Standard output is for programs.
 fn print_note(json: bool, text: std::fmt::Arguments<'_>) {
     if !json {
         eprintln!("{text}");
@@ -196,7 +196,7 @@ fn print_ready(
     let bundle = cluster
         .ca_bundle()
         .map(|path| format!(" AWS_CA_BUNDLE={}", quote(&path.to_string_lossy())));
-    // A shell looks for a name without a slash in its PATH, where it would find a program such as `env`.
+    // Prefixes a bare file name with `./`, because the shell's `.` would search PATH and find a program such as `env`.
     let shown_env = args.env_file.as_ref().map(|path| match path.to_string_lossy() {
         name if name.contains('/') => quote(&name),
         name => quote(&format!("./{name}")),
@@ -242,7 +242,7 @@ fn print_ready(
     out.finish()
 }
 
-/// Ctrl-C, or SIGTERM.
+/// The signals that stop a test cluster: Ctrl-C and SIGTERM.
 struct StopSignals {
     int: tokio::signal::unix::Signal,
     term: tokio::signal::unix::Signal,
@@ -265,7 +265,7 @@ impl StopSignals {
     }
 }
 
-/// Prints when a node ends, until interrupted. A thread waits for each process.
+/// Prints a line whenever a node's process ends, until a stop signal arrives. One thread waits for each process.
 async fn watch_nodes(cluster: &DevCluster, started: &mut [StartedNode], mut interrupted: StopSignals, json: bool) {
     let (ends, mut ended) = mpsc::unbounded_channel();
     for entry in started {

@@ -14,7 +14,7 @@ pub struct DevNode {
     pub dir: PathBuf,
     pub s3_port: u16,
     pub rest_port: u16,
-    /// That of its first disk.
+    /// The node port of the node's first disk.
     pub node_port: u16,
     pub disk_count: usize,
 }
@@ -91,7 +91,7 @@ impl DevNode {
     }
 
     pub fn write_config(&self, cluster: &DevCluster, part: &BootstrapRole<'_>) -> Result<(), Failure> {
-        // The server would expand braces in a path that does not exist.
+        // Creates the data directories first, because the server would expand braces in a path that does not exist.
         self.disks().iter().try_for_each(|disk| make_dir(&disk.path))?;
         write_secret(&self.config(), &self.config_text(cluster, part))
     }
@@ -101,7 +101,7 @@ impl DevNode {
         let disks = self.disks();
         let paths: Vec<String> = disks.iter().map(|disk| disk.path.to_string_lossy().into()).collect();
         let (data, host) = match &paths[..] {
-            // The nodes of one host share the throttle for moving data.
+            // Nodes with one disk all get the same host, so that they share one throttle for moving data.
             [only] => (text("data", only), "localhost".to_owned()),
             _ => (format!("data = {}", toml::Value::from(paths)), self.name()),
         };
@@ -118,7 +118,7 @@ impl DevNode {
             text("root_secret_key", &state.secret_key),
             text("admin_token", &state.admin_token),
             text("log_format", "plain"),
-            // All nodes share one disk, so each gets the same share.
+            // All nodes share one disk, so each declares the same capacity.
             text("capacity", "1TB"),
         ];
         if self.disk_count > 1 {
@@ -140,7 +140,7 @@ impl DevNode {
         if state.unsafe_no_sync {
             lines.push("unsafe_no_sync = true".to_owned());
         }
-        // No load balancer stands before a test cluster.
+        // Nodes stop without delay by default, because a test cluster has no load balancer that must notice first.
         if !state.settings.iter().any(|line| line.starts_with("shutdown_delay_s")) {
             lines.push("shutdown_delay_s = 0".to_owned());
         }

@@ -27,7 +27,7 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// `None` if there is no such process.
+    /// Identifies the running process `pid`. Returns `None` if there is no such process.
     pub fn of(pid: i32) -> Option<Self> {
         Some(Self {
             pid,
@@ -53,7 +53,7 @@ impl NodeProcess {
 }
 
 impl DevNode {
-    /// `None` if the node does not run.
+    /// The node's running process, or `None` if the node is stopped.
     pub fn process(&self) -> Option<NodeProcess> {
         self.last_process().filter(|process| process.runs(&self.config()))
     }
@@ -78,13 +78,14 @@ fn start_ticks(pid: i32) -> Option<u64> {
     parse_start_ticks(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// The name of the program is in parentheses, and may contain spaces and parentheses itself. So the
-/// fields are counted from the last one. A zombie counts as ended once its other threads have ended,
-/// because until then the process holds its ports and its data directory.
+/// Reads the start time from the text of `/proc/PID/stat`, or returns `None` if the process has ended. A zombie counts
+/// as ended only once its other threads have, because until then it holds its ports and its data directory.
+///
+/// Fields are counted from the last `)`, because the program's name may itself contain spaces and parentheses.
 fn parse_start_ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
-    // These are fields 3, 20 and 22.
+    // State, thread count and start time are fields 3, 20 and 22 of `/proc/PID/stat`.
     let (state, threads, start_ticks) = (fields.next()?, fields.nth(16)?, fields.nth(1)?);
     if matches!(state, "Z" | "X" | "x") && matches!(threads, "0" | "1") {
         return None;
@@ -96,7 +97,7 @@ fn command_line(pid: i32) -> Option<Vec<u8>> {
     std::fs::read(format!("/proc/{pid}/cmdline")).ok()
 }
 
-/// An emulator such as qemu-user puts words of its own before the program's.
+/// Whether a command line runs `server` with `config`. An emulator such as qemu-user may put its own arguments first.
 fn names_config(command_line: &[u8], config: &Path) -> bool {
     let mut arguments = command_line.split(|byte| *byte == 0).skip(1);
     let config = config.as_os_str().as_encoded_bytes();

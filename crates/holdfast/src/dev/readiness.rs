@@ -13,9 +13,9 @@ use crate::dev::cluster::DevCluster;
 use crate::dev::node::DevNode;
 use crate::dev::process::NodeProcess;
 
-/// Recovery of a large store takes longest.
+/// How long a test node may take to become ready. The slowest case is the recovery of a large store.
 const READY_WITHIN: Duration = Duration::from_secs(120);
-/// How long a node that serves waits for its other disks. A failed disk must not keep it from starting.
+/// How long to wait for the other disks of a node that is ready. A failed disk must not block the start.
 const OTHER_DISKS_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -41,19 +41,19 @@ impl ReadinessProbe {
         })
     }
 
-    /// If the node is not ready, the error says why.
+    /// Asks a node whether it is ready. If it is not, the error says why.
     pub async fn check(&self, cluster: &DevCluster, node: &DevNode) -> Result<(), ReadinessError> {
         self.check_port(cluster, node.rest_port).await
     }
 
-    /// The same for the REST port of one disk.
+    /// Asks `/health/ready` on one REST port, such as that of a single disk.
     pub async fn check_port(&self, cluster: &DevCluster, rest_port: u16) -> Result<(), ReadinessError> {
         let url = format!("{}://127.0.0.1:{rest_port}/health/ready", cluster.state.scheme());
         match self.http.get(url).timeout(Duration::from_secs(2)).send().await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => {
                 let reason = answer.text().await.unwrap_or_default();
-                // Such a node has started, and no wait would set its clock.
+                // A node whose clock is off counts as ready: it has started, and waiting would not correct its clock.
                 if serde_json::from_str::<serde_json::Value>(&reason)
                     .is_ok_and(|problem| problem["error"] == "clock_off")
                 {
@@ -68,7 +68,7 @@ impl ReadinessProbe {
         }
     }
 
-    /// `None` if the node does not serve.
+    /// Asks a node for a join token. Returns `None` if the node does not serve.
     pub async fn join_token(&self, cluster: &DevCluster, node: &DevNode) -> Option<String> {
         let url = format!("{}/v1/cluster/join-token", cluster.rest_endpoint(node));
         let request = self
@@ -125,7 +125,7 @@ impl ReadinessProbe {
     }
 }
 
-/// The last lines of the node's log say why it ended.
+/// The failure for a node that exited during its start. It quotes the last lines of the log, which give the reason.
 pub fn ended_while_starting(node: &DevNode) -> Failure {
     let log = std::fs::read_to_string(node.log()).unwrap_or_default();
     let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();

@@ -22,20 +22,20 @@ use crate::dev::node::{BootstrapRole, DevNode};
 use crate::dev::process::NodeProcess;
 use crate::dev::readiness::{ReadinessProbe, ended_while_starting};
 
-/// The founder writes its token within milliseconds, unless the machine is slow at making keys.
+/// How long to wait for a join token. The founder needs milliseconds, unless the machine is slow at making keys.
 const TOKEN_WITHIN: Duration = Duration::from_secs(30);
 
 pub struct StartedNode {
     pub node: DevNode,
     pub process: NodeProcess,
-    /// `None` if the node was running before.
+    /// The handle of the spawned process, or `None` if the node was already running.
     pub child: Option<Child>,
 }
 
 /// Starts all nodes that do not run, and waits until all are ready.
 pub async fn all(cluster: &DevCluster) -> Result<Vec<StartedNode>, Failure> {
     let mut running: Vec<_> = cluster.nodes().into_iter().map(|node| (node.process(), node)).collect();
-    // Members admit the others.
+    // Starts the members first, because new nodes need a member to admit them.
     running.sort_by_key(|(_, node)| !node.is_member());
     for (_, node) in running.iter().filter(|(process, _)| process.is_none()) {
         check_ports(node)?;
@@ -69,7 +69,7 @@ pub async fn all(cluster: &DevCluster) -> Result<Vec<StartedNode>, Failure> {
     Ok(started)
 }
 
-/// `dev start-node`.
+/// `dev start-node`: starts one stopped node, and waits until it is ready.
 pub async fn one(dir: &Path, index: usize, disk_lost: Option<LostDiskAction>, json: bool) -> Result<(), Failure> {
     let cluster = DevCluster::existing(dir)?;
     let lock = DevLock::take(&cluster.dir)?;
@@ -91,7 +91,7 @@ pub async fn one(dir: &Path, index: usize, disk_lost: Option<LostDiskAction>, js
     report_when_ready(&cluster, started, lock, json).await
 }
 
-/// `dev add-node`.
+/// `dev add-node`: starts one more node, which joins as a spare.
 pub async fn further(dir: &Path, json: bool) -> Result<(), Failure> {
     let lock = DevLock::take(&DevCluster::existing(dir)?.dir)?;
     let mut cluster = DevCluster::existing(dir)?;
@@ -113,10 +113,10 @@ async fn report_when_ready(
     lock: DevLock,
     json: bool,
 ) -> Result<(), Failure> {
-    // This comes before the wait, because the process stays even if it does not become ready.
+    // Records the process id before waiting, because the process keeps running even if it never becomes ready.
     env_file::update_pids(cluster)
         .map_err(|failure| failure.changes(Changes::Partial("the node was started".to_owned())))?;
-    // A node is ready only with a majority, and another command may have to start that.
+    // Unlocks before waiting: a node is ready only with a majority, which another command may still have to start.
     drop(lock);
     ReadinessProbe::new(cluster)?
         .wait(cluster, &started.node, &started.process)
@@ -168,7 +168,7 @@ async fn start_node(
     Ok(started)
 }
 
-/// The node port of a member that serves, and a join token.
+/// Asks the running members for a join token. Returns it with the node port of a member that serves.
 async fn ask_for_token(cluster: &DevCluster) -> Result<(u16, String), Failure> {
     let (probe, until) = (ReadinessProbe::new(cluster)?, Instant::now() + TOKEN_WITHIN);
     let mut members = cluster.nodes();
@@ -176,7 +176,7 @@ async fn ask_for_token(cluster: &DevCluster) -> Result<(u16, String), Failure> {
     while !members.is_empty() && Instant::now() < until {
         for member in &members {
             if let Some(token) = probe.join_token(cluster, member).await {
-                // The first disk may be idle.
+                // Picks a disk that is ready, because the node's first disk may be idle.
                 for disk in member.disks() {
                     if member.disk_count == 1 || probe.check_port(cluster, disk.rest_port).await.is_ok() {
                         return Ok((disk.node_port, token));
@@ -230,7 +230,7 @@ fn spawn(node: DevNode, disk_lost: Option<LostDiskAction>) -> Result<StartedNode
     if let Some(what) = disk_lost.and_then(|what| what.to_possible_value()) {
         command.arg(format!("--disk-lost={}", what.get_name()));
     }
-    // The shell may have read the env file of a cluster. Only the configuration file counts.
+    // Clears `HOLDFAST_…` variables, which may come from a cluster's env file and would override the configuration.
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HOLDFAST_")) {
         command.env_remove(name);
     }
@@ -273,7 +273,7 @@ fn stop_started(started: Vec<StartedNode>, failure: Failure) -> Failure {
     ))
 }
 
-/// Finds a port in use before the node does, which could only log it.
+/// Fails if one of a node's ports is in use. The node itself could report that only in its log.
 fn check_ports(node: &DevNode) -> Result<(), Failure> {
     let of_disks = node
         .disks()

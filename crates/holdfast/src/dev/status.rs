@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::dev::cluster::DevCluster;
 use crate::dev::readiness::ReadinessProbe;
 
-/// The exit code is 4 if a node or one of its disks is not ready.
+/// Prints the state of each test node and disk. The exit code is 4 if one of them is not ready.
 pub async fn run(dir: &Path, json: bool) -> Result<(), Failure> {
     let cluster = DevCluster::existing(dir)?;
     let health = ReadinessProbe::new(&cluster)?;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::dev::cluster::{DevCluster, DevLock};
 
-/// A node finishes requests for some seconds and syncs. One that takes longer than this is killed.
+/// How long a node may take after SIGTERM to finish its requests and sync, before it is killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
 pub async fn run(dir: &Path, json: bool) -> Result<(), Failure> {

@@ -66,7 +66,7 @@ pub struct GatewayArgs {
 }
 
 impl GatewayArgs {
-    /// These settings as those of a node. A gateway does not use the others.
+    /// The gateway's flags as `NodeSettings`. Settings that only a node uses stay unset.
     pub fn settings(&self) -> NodeSettings {
         NodeSettings {
             name: self.name.clone(),
@@ -112,7 +112,7 @@ impl Args for SharedSettings {
         let shared = node
             .get_arguments()
             .filter(|flag| Self::NAMES.contains(&flag.get_id().as_str()));
-        // Each flag would otherwise keep its position in the help of the server.
+        // Resets the display order, or each flag would keep the position that it has in the server's help.
         gateway.args(shared.map(|flag| flag.clone().display_order(None)))
     }
 

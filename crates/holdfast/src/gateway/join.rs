@@ -8,25 +8,25 @@ use holdfast_node::gateway::{GatewayAdmissionError, GatewayIdentity, GatewayToke
 use holdfast_terminal::failure::{Exit, Failure};
 use tracing::{info, warn};
 
-/// Pause between two passes through the seeds, doubled each time.
+/// The first delay before all seeds are tried again. It doubles with each retry.
 const RETRY_MIN: Duration = Duration::from_millis(300);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// A longer file does not hold a token.
+/// The size limit of the gateway's token file. A longer file cannot hold a token.
 const TOKEN_BYTES_MAX: u64 = 4096;
 
 pub enum TokenSource<'a> {
     Text(&'a str),
-    /// A file that may appear later.
+    /// A token file, which may appear only after the gateway has started.
     File(&'a Path),
 }
 
 /// Why a gateway is not admitted.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Worth another try. Each text says what one seed answered.
+    /// A temporary failure, so admission is retried. Each text says what one seed answered.
     #[error("{}", .0.join("; "))]
     Retry(Vec<String>),
-    /// An operator must act.
+    /// A permanent failure, which an operator must fix.
     #[error("{}", .0.what)]
     Final(Failure),
 }
@@ -65,7 +65,7 @@ pub async fn try_seeds(seeds: &Seeds, token: &GatewayToken, life_s: u32) -> Resu
                 info!(node = %at, gateway = %admitted.gateway, cluster = %admitted.cluster, "admitted as a gateway");
                 return Ok(admitted);
             }
-            // All nodes of a cluster give the same answer.
+            // One refusal is final, because all nodes of a cluster give the same answer.
             Err(GatewayAdmissionError::Refused(why)) => return Err(denied(format!("{at}: {why}"))),
             Err(GatewayAdmissionError::WrongCluster(why)) => {
                 foreign_count += 1;
@@ -75,7 +75,7 @@ pub async fn try_seeds(seeds: &Seeds, token: &GatewayToken, life_s: u32) -> Resu
         };
         problems.push(format!("{at}: {problem}"));
     }
-    // A seed that did not answer may belong to the right cluster.
+    // Gives up only if all seeds belong to another cluster. A seed that did not answer may belong to the right one.
     if foreign_count > 0 && foreign_count == problems.len() {
         return Err(denied(problems.join("; ")));
     }

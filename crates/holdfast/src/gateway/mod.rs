@@ -25,7 +25,6 @@ use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::secret_file;
 use join::TokenSource;
 
-/// Runs `gateway`.
 pub fn run(args: GatewayArgs, variable_warnings: Vec<String>) -> Result<(), Failure> {
     let mut warnings = Vec::from_iter(args.token_file.as_deref().and_then(secret_file::open_to_others));
     let mut config = config::resolve(args.settings().read_secret_files(&mut warnings)?)?;

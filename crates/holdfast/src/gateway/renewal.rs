@@ -1,5 +1,5 @@
-//! Has a running gateway admitted anew: before its certificate expires, when its token file holds
-//! another token, when a node asks for it, and while no node takes its connections.
+//! Renews a running gateway's admission: before its certificate expires, when its token file holds another token, when
+//! a node asks for a renewal, and while no node accepts its connections.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use tracing::warn;
 use super::join::{JoinError, TokenSource, read, try_seeds};
 use crate::config::NODE_PORT;
 
-/// Nothing signals that a mounted secret has changed, so the token file is read this often.
+/// How often the token file is polled, because nothing signals that a mounted secret has changed.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// A renewal that keeps failing is logged this often.
 const WARN_EVERY: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ pub struct Renewal<'a> {
 }
 
 impl Renewal<'_> {
-    /// `token` is the one that led to `admitted`.
+    /// Renews the gateway's admission forever. `token` is the token with which the gateway obtained `admitted`.
     pub async fn run(self, mut admitted: GatewayIdentity, mut token: GatewayToken) -> Infallible {
         let interval = Duration::from_secs(self.life_s.into()) / 3;
         let (mut due_at, mut warn_at) = (Instant::now() + interval, Instant::now());
@@ -42,10 +42,10 @@ impl Renewal<'_> {
                 ),
                 Err(error) => (None, Some(error)),
             };
-            // The authority may have been replaced since the token was made.
+            // Uses the fingerprint of the current authority, which may have been replaced since the token was made.
             let fingerprint = fingerprint(&admitted.authority);
             let held = is_due.then_some(GatewayToken(JoinToken { fingerprint, ..token.0 }));
-            // A mistake in the file must not keep the token that works from being used.
+            // Tries the token in use first, so that a mistake in the token file cannot prevent a renewal.
             for candidate in [held, written].into_iter().flatten() {
                 match self.renew(&admitted, &candidate).await {
                     Ok(renewed) => {
@@ -63,7 +63,7 @@ impl Renewal<'_> {
         }
     }
 
-    /// A pipe can be read only once, and a file may have been removed on purpose.
+    /// Rereads the token from a regular file. A pipe can be read only once, and a file may be removed on purpose.
     fn read_again(&self) -> Result<Option<GatewayToken>, JoinError> {
         let is_file = matches!(self.source, TokenSource::File(path) if path.is_file());
         is_file.then(|| read(&self.source)).transpose()
@@ -76,7 +76,7 @@ impl Renewal<'_> {
                 "the token is of another cluster; restart the gateway to move it there".into(),
             ));
         }
-        // The nodes of --via may be gone long after the start.
+        // Falls back to the nodes that the gateway knows now, because those of `--via` may be gone by now.
         let known: Vec<String> = self
             .running
             .nodes()

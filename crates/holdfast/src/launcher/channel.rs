@@ -21,10 +21,10 @@ use crate::launcher::fault::DiskFault;
 use crate::launcher::roster::{DiskRole, Roster};
 use crate::server::signals::SignalRequest;
 
-/// The shared S3 and REST ports, then the worker's own REST port, node port and UDP port.
+/// How many sockets a worker gets: the shared S3 and REST ports, then its own REST port, node port and UDP port.
 const SOCKET_COUNT: usize = 5;
 
-/// The launcher's first message. Until it arrives, the worker writes nothing into its directory.
+/// The launcher's first message to a worker. Until it arrives, the worker writes nothing into its directory.
 #[derive(Serialize, Deserialize)]
 pub struct StartOrder {
     /// The launcher's settings. A worker that read them again might find a file edited, or a pipe empty.
@@ -37,15 +37,15 @@ pub struct StartOrder {
 /// How a worker gets into the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EntryMode {
-    /// Its directory holds a member already.
+    /// The worker's directory holds a member already.
     Member,
-    /// It founds a cluster of so many disks.
+    /// The worker founds a cluster of `members` disks.
     Found { members: u32 },
-    /// It joins as the settings say.
+    /// The worker joins as the machine's settings say.
     Join,
-    /// It registers with the worker that founds the cluster.
+    /// The worker registers with the local worker that founds the cluster.
     Register(Invitation),
-    /// It joins as a spare through a running worker.
+    /// The worker joins as a spare through a running worker.
     Spare(Invitation),
 }
 
@@ -55,16 +55,16 @@ pub struct Invitation {
     /// The address of the inviting worker's node port, at which a new disk joins.
     pub address: String,
     pub token: String,
-    /// The host and the zone with which that worker has joined.
+    /// The host and the zone of the inviting worker, which the new disk adopts.
     pub host: String,
     pub zone: String,
-    /// The names that members have already.
+    /// The names of the existing members, which the new disk must not use.
     pub names: Vec<String>,
     /// Whether the layout has the flag that lets a host have several members (rule K6).
     pub takes_disks: bool,
 }
 
-/// From the launcher to a started worker.
+/// A message from the launcher to a started worker.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Order {
     Signal(SignalRequest),
@@ -72,13 +72,13 @@ pub enum Order {
     Accept {
         predecessor: Option<u64>,
     },
-    /// The machine has several disks, which the layout must record (rules K5, K6).
+    /// Makes the worker record in the layout that its machine has several disks (rules K5, K6).
     DeclareDisks,
     /// Asks for an [`Invitation`].
     Invite,
     Idle(Vec<IdleDisk>),
     Roster(Roster),
-    /// Asks for this worker's metrics on behalf of another.
+    /// Asks for this worker's metrics on behalf of the worker at position `asker`.
     RenderMetrics {
         asker: usize,
         request: u64,
@@ -95,10 +95,10 @@ pub enum Order {
     },
 }
 
-/// From a worker to the launcher. Each also counts as a heartbeat.
+/// A message from a worker to the launcher. Each report also counts as a heartbeat.
 #[derive(Serialize, Deserialize)]
 pub enum Report {
-    /// What the directory holds. It is the first message, and comes again when the node runs.
+    /// What the worker's directory holds. This is a worker's first report, and is repeated once its node runs.
     Inspected {
         inspection: Box<Inspection>,
         has_begun_founding: bool,
@@ -106,19 +106,19 @@ pub enum Report {
     },
     Alive,
     Invitation(Invitation),
-    /// Its node runs. It is sent again with each new layout, and names the members that this one lacks.
+    /// The worker's node runs. Sent again after each layout change, with the members that the change has removed.
     Member {
         id: u64,
         role: DiskRole,
         host: Option<String>,
         removed: Vec<u64>,
     },
-    /// It is about to accept clients.
+    /// The worker is about to accept clients.
     Opening {
         /// The default erasure code, for the banner.
         code: Option<String>,
     },
-    /// It accepts no more clients.
+    /// The worker accepts no more clients.
     Closed,
     GatherMetrics {
         request: u64,
@@ -129,18 +129,18 @@ pub enum Report {
         name: String,
         page: String,
     },
-    /// The last message.
+    /// The last message before the worker exits.
     Ended(Ending),
 }
 
 /// Why a worker ends.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Ending {
-    /// The launcher asked for it.
+    /// The launcher asked the worker to stop.
     Stopped,
-    /// Its node needs a fresh process (rules S1, S4).
+    /// The worker's node needs a fresh process (rules S1, S4).
     Restart,
-    /// It has handed over its data, and has left the cluster.
+    /// The worker's node has handed over its data, and has left the cluster.
     Drained,
     Idle(DiskFault),
 }
@@ -151,7 +151,7 @@ pub fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// Sends the sockets with one byte of their own. They must be the first thing that is sent, so this cannot block.
+/// Passes the sockets to a worker, attached to one byte. This must be the channel's first message, so it cannot block.
 pub fn send_sockets(channel: &UnixStream, sockets: [BorrowedFd<'_>; SOCKET_COUNT]) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKET_COUNT))];
     let mut control = SendAncillaryBuffer::new(&mut space);

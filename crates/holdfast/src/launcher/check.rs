@@ -75,7 +75,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
             .errors
             .extend(first_entries(&config.bootstrap, directories.len(), None).err());
     }
-    // All members fail alike without the master key.
+    // Drops repeated errors, because without the master key every member fails with the same one.
     found.errors.dedup();
     if !is_running {
         found.errors.extend(closed_ports);
@@ -105,7 +105,7 @@ fn disk_line(worker: &ServerConfig, directory: &Directory, verdict: &DiskVerdict
     format!("{:16} {}\n", "disk", escape_control(&line))
 }
 
-/// Only the first failure, because one process usually holds all ports of a disk.
+/// Tries to bind a disk's own ports. Returns only the first failure, because one process usually holds all of them.
 fn try_own_ports(config: &ServerConfig) -> Option<Failure> {
     const FLAG: &str = "--node-bind";
     let try_udp = || {

@@ -28,7 +28,7 @@ use crate::server::file_system::FileSystem;
 /// What a directory holds.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum DiskContent {
-    /// Its worker would create it.
+    /// The directory does not exist. Its worker would create it.
     Missing,
     Empty,
     /// A founding or joining that is not complete.
@@ -36,13 +36,13 @@ pub enum DiskContent {
     Member {
         cluster: String,
         node: u64,
-        /// The name with which it joined, and its present host.
+        /// The name with which the member joined, and its present host.
         name: Option<String>,
         host: Option<String>,
         is_removed: bool,
         history: Box<DiskLineage>,
     },
-    /// It cannot be read, or holds files that no worker may touch.
+    /// The directory cannot be read, or holds files that no worker may touch.
     Unusable(DiskRefusal),
 }
 
@@ -50,7 +50,7 @@ pub enum DiskContent {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct DiskRefusal {
     pub cause: IdleCause,
-    /// Without the directory's own path.
+    /// What is wrong with the directory. The text leaves out the directory's path.
     pub error: String,
     pub advice: String,
     /// The cluster has forked (rule T6). Only the launcher finds that, so no inspection carries it.
@@ -88,17 +88,17 @@ impl DiskRefusal {
     }
 }
 
-/// One reading of a directory. For a missing one, it describes the nearest parent that exists.
+/// A snapshot of a data directory and its disk. For a missing directory, it describes the nearest existing parent.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
     pub content: DiskContent,
-    /// `None` only if the directory is unreadable.
+    /// The directory's file system. `None` only if the directory is unreadable.
     pub file_system: Option<FileSystem>,
     pub drive: Option<Drive>,
     /// The names of all drives beneath the directory.
     pub devices: Vec<String>,
     absolute_path: PathBuf,
-    /// The path without links.
+    /// The directory's path with all symbolic links resolved.
     real_path: PathBuf,
     unwritable: Option<DiskRefusal>,
 }
@@ -145,7 +145,7 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
     for entry in std::fs::read_dir(path)? {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
-        // Other files matter only before the founding (rule R7).
+        // Foreign files are a reason to refuse a directory only until a node has used it (rule R7).
         if !data_dir::is_known_name(&name) && !holds_node(path) {
             let kind = if path.join(&*name).is_dir() {
                 "a directory"
@@ -193,7 +193,7 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
 #[derive(Debug, Clone, Copy)]
 pub struct Directory<'a> {
     pub path: &'a Path,
-    /// `None`: the inspection has not returned.
+    /// The directory's inspection, or `None` if that has not returned.
     pub inspection: Option<&'a Inspection>,
     pub is_running: bool,
 }
@@ -229,9 +229,9 @@ impl<'a> Directory<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DiskVerdict {
-    /// Its worker may start, as the member that it is.
+    /// The directory holds a member, whose worker may start.
     Member,
-    /// Its worker may start, and must found or join first.
+    /// The directory's worker may start, and must first found or join a cluster.
     New,
     Idle(DiskRefusal),
 }
@@ -240,7 +240,7 @@ fn idle(cause: IdleCause, error: impl Into<String>, advice: &str) -> DiskVerdict
     DiskVerdict::Idle(DiskRefusal::new(cause, error, advice))
 }
 
-/// The verdict on each directory, in the same order.
+/// Decides for each directory whether it gets a worker. The verdicts have the order of `directories`.
 pub fn judge(directories: &[Directory], origin: &ExpectedOrigin, allow_shared_disk: bool) -> Vec<DiskVerdict> {
     let cluster = own_cluster(directories);
     let doubt = cluster.and_then(|cluster| doubt_about(cluster, directories, origin));
@@ -250,7 +250,7 @@ pub fn judge(directories: &[Directory], origin: &ExpectedOrigin, allow_shared_di
             (verdict, _) => verdict,
         })
         .collect();
-    // Empty directories come last, because every other worker has the older claim to its disk.
+    // Judges empty directories last, because a directory with content has the older claim to a shared disk.
     for (index, directory) in directories.iter().enumerate() {
         let (None, Some(own)) = (&verdicts[index], directory.inspection) else {
             continue;
@@ -265,7 +265,7 @@ pub fn judge(directories: &[Directory], origin: &ExpectedOrigin, allow_shared_di
     verdicts.into_iter().flatten().collect()
 }
 
-/// The cluster of the running workers, or else that of the most directories. `None` for a tie.
+/// This machine's cluster: that of the running workers, or else that of the most directories. `None` for a tie.
 fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
     let mut claims: BTreeMap<&str, (bool, usize)> = BTreeMap::new();
     for directory in directories {
@@ -281,8 +281,8 @@ fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
     leaders.next().is_none().then_some(*cluster)
 }
 
-/// A disk from elsewhere may be the only member, on a new machine or before the other disks are mounted. So a cluster
-/// that neither runs nor has most of the directories must fit the settings.
+/// The error and advice if `cluster` does not fit the settings, unless it runs or has most of the directories. A disk
+/// from elsewhere may be the only member, on a new machine or before the other disks are mounted.
 fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin) -> Option<(String, String)> {
     let is_member = |directory: &&Directory| directory.member().is_some_and(|(its, _)| its == cluster);
     let members = Vec::from_iter(directories.iter().filter(is_member));
@@ -290,7 +290,7 @@ fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin
         return None;
     }
     let mut names = members.iter().filter_map(|member| member.name());
-    // A pod keeps its name and its volumes when it moves to another host.
+    // Skips the host check if a member has this machine's name: a pod keeps its name and volumes on a new host.
     if names.any(|name| origin.is_own_name(name)) {
         return origin.doubt(cluster, &[]);
     }
@@ -298,7 +298,7 @@ fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin
     origin.doubt(cluster, &hosts)
 }
 
-/// `None` for a missing or empty directory without a worker, whose verdict depends on its disk.
+/// Judges a directory by its content. `None` if it is missing or empty and has no worker: then its disk decides.
 fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&str>) -> Option<DiskVerdict> {
     let directory = directories[index];
     if directory.is_running {
@@ -324,7 +324,7 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
         DiskContent::Member { .. } => {
             let mut others = directories.iter().enumerate().filter(|(other, _)| *other != index);
             match others.find(|(_, other)| other.member() == directory.member()) {
-                // Neither starts, because we cannot tell which is the old copy.
+                // Two directories with the same member both stay idle, because we cannot tell which is the old copy.
                 Some((_, twin)) => idle(
                     IdleCause::Refused,
                     format!("it holds the same member as {}", twin.path.display()),
@@ -361,7 +361,7 @@ fn judge_history<'a>(directories: &[Directory<'a>], own: Directory<'a>) -> Optio
     })
 }
 
-/// `others` says for each other directory whether it has or gets a worker.
+/// Judges an empty or missing directory by its disk. `others` says of each other directory whether it gets a worker.
 fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_disk: bool) -> DiskVerdict {
     let mut workers = others
         .iter()
@@ -382,7 +382,7 @@ fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_di
     } else if let Some(other) = workers.find(is_on_disk) {
         format!("the same file system as {}", other.absolute_path.display())
     } else if others.iter().any(is_below_mount) {
-        // A container that is given all of /mnt sees the host's root file system there.
+        // An unmounted disk in a container that is given all of /mnt looks like this: it shows the host's root.
         let parent = disk.mount_point.display();
         format!("the file system of {parent}, which is also the parent of other directories")
     } else {
@@ -402,8 +402,8 @@ impl Inspection {
     }
 }
 
-/// Fails if no directory is a usable member and one is refused. A cluster would otherwise be
-/// founded without a disk that the operator meant, or beside the one that a dead disk holds.
+/// Fails the start if no directory is a usable member and one is refused. Without this check, a cluster would be
+/// founded without a disk that the operator meant, or in addition to the cluster on a dead disk.
 pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict]) -> Result<(), Failure> {
     let judged = directories.iter().zip(verdicts);
     let mut failures = judged.filter_map(|(directory, verdict)| match verdict {

@@ -22,45 +22,45 @@ use crate::launcher::sockets::DiskPorts;
 use crate::server::file_system::mounts;
 use crate::server::metadata;
 
-/// With so many killed processes stuck at one path, only SIGHUP starts another.
+/// With this many killed workers stuck in the kernel at one path, only SIGHUP starts another.
 const STUCK_MAX: usize = 8;
 
-/// How far the process of a directory is.
+/// The stage of a directory's worker process, from its spawn to its shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum WorkerStage {
-    /// It has none.
+    /// The directory has no process.
     Idle,
     Inspecting,
-    /// It waits to be started.
+    /// The worker has inspected its directory, and waits for the start order.
     Inspected,
-    /// It founds, joins or opens its store.
+    /// The worker founds a cluster, joins one, or opens its store.
     Starting,
-    /// Its node runs.
+    /// The worker's node runs, but accepts no clients yet.
     Running,
     Serving,
-    /// It finishes the requests that it has.
+    /// The worker accepts no more clients, and finishes its open requests.
     Closing,
 }
 
 pub struct ManagedDisk {
     pub path: PathBuf,
-    /// The absolute path, by which status and the roster know it.
+    /// The directory's absolute path, which identifies it in the status and the roster.
     pub label: String,
     pub stage: WorkerStage,
-    /// The last reading. `None`: there is none yet, or the last attempt hung.
+    /// The directory's last inspection. `None` if there is none yet, or the last attempt hung.
     pub inspection: Option<Inspection>,
     pub has_begun_founding: bool,
-    /// The copy that the directory holds.
+    /// The copy of the roster that this directory holds.
     pub roster: Roster,
-    /// It stays until a worker serves again.
+    /// Why the directory is idle. The fault stays set until a worker serves from it again.
     pub fault: Option<DiskFault>,
-    /// Why its last node ended. Later inspections may replace `fault`, but not this.
+    /// Why the directory's last node ended. Unlike `fault`, later inspections do not overwrite it.
     pub last_error: String,
     idle_since_ms: u64,
     has_metadata_device: bool,
     node_bind: SocketAddr,
     rest_bind: SocketAddr,
-    /// `None` while one of them cannot be opened.
+    /// The directory's own ports, or `None` while one of them cannot be opened.
     ports: Option<DiskPorts>,
     process: Option<WorkerProcess>,
     /// Processes that were killed and have not ended yet, each with the member that it ran.
@@ -69,7 +69,7 @@ pub struct ManagedDisk {
 }
 
 impl ManagedDisk {
-    /// Takes the configuration of the directory's worker.
+    /// Creates an idle disk from the configuration of its worker, and tries to open its ports.
     pub fn new(config: ServerConfig) -> Self {
         let absolute = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
         let rest_bind = config.worker.as_ref().expect("the configuration of a worker").rest_bind;
@@ -78,7 +78,7 @@ impl ManagedDisk {
             node_bind: config.node_bind,
             rest_bind,
             ports: DiskPorts::open(config.node_bind, rest_bind).ok(),
-            // Collecting the components drops a slash at the end.
+            // Collecting the path's components drops a trailing slash.
             label: absolute.components().collect::<PathBuf>().display().to_string(),
             path: config.data,
             stage: WorkerStage::Idle,
@@ -94,7 +94,7 @@ impl ManagedDisk {
         }
     }
 
-    /// Tries again if the ports are not open yet. A stuck worker of an earlier launcher keeps its UDP port.
+    /// Opens the disk's ports unless they are open. A stuck worker of an earlier launcher may still hold the UDP port.
     pub fn open_ports(&mut self) -> Result<(), Failure> {
         if self.ports.is_none() {
             self.ports = Some(DiskPorts::open(self.node_bind, self.rest_bind)?);
@@ -127,16 +127,16 @@ impl ManagedDisk {
         self.inspection.as_ref()?.drive.clone()
     }
 
-    /// An operator may rename the host while its worker runs.
+    /// Updates the member's host in the inspection, because an operator may rename the host while the worker runs.
     pub fn set_host(&mut self, present: Option<String>) {
         if let Some(DiskContent::Member { host, .. }) = self.inspection.as_mut().map(|found| &mut found.content) {
             *host = present;
         }
     }
 
-    /// The fault of the former disk must not be shown for the empty one that has replaced it.
+    /// Marks an empty replacement disk as waiting for admission, so that it does not show the former disk's fault.
     pub fn note_swap(&mut self, roster: &Roster) {
-        // A disk that was swapped while the machine was off has had no fault.
+        // The roster also reveals a swap while the machine was off, which has left no fault.
         if self.fault.is_some() || roster.member(&self.label).is_some() {
             self.set_fault(DiskFault::not_admitted());
         }
@@ -146,7 +146,7 @@ impl ManagedDisk {
         self.fault.as_ref().is_some_and(|fault| fault.cause == cause)
     }
 
-    /// While a killed process is stuck at this path, another would get stuck too, unless the mounts have changed.
+    /// Whether to spawn a worker. Where a killed one is stuck, another would hang too, unless the mounts changed.
     pub fn is_worth_trying(&self) -> bool {
         self.unreaped.is_empty() || (self.unreaped.len() < STUCK_MAX && mounts() != self.mounts_at_spawn)
     }
@@ -172,7 +172,7 @@ impl ManagedDisk {
         process.start(order, [s3, rest, own.fd(), node.fd(), gossip.as_fd()])
     }
 
-    /// Reaches only a started worker.
+    /// Sends an order to the directory's worker, or drops it if the worker has not been started.
     pub fn send(&self, order: &Order) {
         if let Some(process) = self.process.as_ref().filter(|_| self.is_started()) {
             process.send(order);
@@ -187,7 +187,7 @@ impl ManagedDisk {
         self.process.as_ref().is_some_and(|process| process.pid == pid)
     }
 
-    /// Kills the process, and does not wait for its end.
+    /// Kills the directory's worker, and does not wait for it to exit.
     pub fn kill(&mut self) {
         let member = self.member().filter(|_| self.is_started());
         self.unreaped
@@ -216,11 +216,11 @@ impl ManagedDisk {
         ports.rest.set_served(self.stage == WorkerStage::Serving);
     }
 
-    /// Logs the fault, unless the last attempt ended the same way.
+    /// Records why the directory is idle, and logs it unless the last attempt ended the same way.
     pub fn set_fault(&mut self, mut fault: DiskFault) {
         const SHARED_CAUSE: &str =
             "if all disks report this, check the metadata device and swap none of them. Otherwise ";
-        // The present fault may be set again, and has its full advice already.
+        // Returns early for an unchanged fault, whose advice must not get the prefix twice.
         if self.fault.as_ref() == Some(&fault) {
             return;
         }
@@ -251,7 +251,7 @@ impl ManagedDisk {
         let fault = self.fault.as_ref()?;
         let removed = self.member().filter(|_| fault.cause == IdleCause::Removed);
         let member = removed.or_else(|| roster.member(&self.label));
-        // An empty mount point lies on another drive, which nobody must pull.
+        // Names the inspected drive only if it holds the member: an empty mount point's drive must not be pulled.
         let is_present = self.member().is_some() && self.member() == member && fault.cause != IdleCause::NotMounted;
         let present = self.drive().filter(|_| is_present);
         Some(IdleDisk {

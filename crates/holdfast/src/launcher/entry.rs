@@ -8,7 +8,7 @@ use holdfast_terminal::failure::Failure;
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig, name_with_suffix};
 use crate::launcher::channel::{EntryMode, Invitation};
 
-/// The entry of each directory of a new machine. `None`: it waits for the founder's invitation.
+/// How each directory of a new machine enters the cluster. With `None`, it waits for the founder's invitation.
 ///
 /// `begun` is the directory that holds an interrupted founding.
 pub fn first_entries(
@@ -33,7 +33,7 @@ pub fn first_entries(
     Ok((0..count).map(entry).collect())
 }
 
-/// The configuration of one worker.
+/// Builds the configuration of the worker at `index` from the machine's, and from how the worker enters the cluster.
 pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) -> Result<ServerConfig, Failure> {
     let seeds = |text: &str| Seeds::parse(text, NODE_PORT).map_err(|why| Failure::usage(why.to_string(), why.advice()));
     let mut config = machine.for_disk(index);
@@ -52,8 +52,8 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) ->
         },
         EntryMode::Register(invitation) | EntryMode::Spare(invitation) => {
             config.name = free_name(&config.name, invitation);
-            // A container may get a new host name at each start, but its members keep theirs. A disk with
-            // the new name would count as a second machine (rule K6).
+            // A new disk adopts the inviter's host. A container may get a new host name at each start while its members
+            // keep theirs, and a disk with the new name would count as a second machine (rule K6).
             config.host.clone_from(&invitation.host);
             config.zone.clone_from(&invitation.zone);
             config.bootstrap = BootstrapMode::Join {
@@ -62,7 +62,7 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) ->
             };
         }
     }
-    // Ports follow the order of `--data`. If that has changed, the members find each other through these seeds.
+    // Makes the other local workers seeds, so that members find each other if a reordered `--data` moves their ports.
     let siblings = (0..machine.directories.len()).filter(|other| *other != index);
     let siblings = siblings.map(|other| machine.for_disk(other).node_advertise);
     let all: Vec<String> = siblings.chain(machine.seeds.iter().map(Seeds::to_string)).collect();
@@ -70,8 +70,8 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) ->
     Ok(config)
 }
 
-/// A member may have the name of this position, because it failed there or has moved to another. In the
-/// second case it is up, and admission would refuse the name instead of numbering it.
+/// Appends a number to `wanted` if a member has that name, because it failed at this position or has moved to another.
+/// A member that has moved is up, so admission would refuse its name instead of numbering it.
 fn free_name(wanted: &str, invitation: &Invitation) -> String {
     let (mut name, mut number) = (wanted.to_owned(), 1);
     while invitation.names.contains(&name) {

@@ -11,14 +11,14 @@ use crate::launcher::directories::DiskRefusal;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskFault {
     pub cause: IdleCause,
-    /// Its exit code becomes the launcher's, if this fault ends it.
+    /// The error and the advice. Its exit code becomes the launcher's if this fault ends the launcher.
     pub failure: Failure,
 }
 
 impl DiskFault {
     pub const CHECK_DISK: &str = "check the kernel's log; if the disk is broken, copy what can be read to a new one \
                                   (`cp -a`), or mount an empty one there";
-    /// A removal that gave up writes may have left their last copies on the removed disk.
+    /// The advice for a removed disk, which may hold the last copies of writes that its removal gave up.
     pub const KEEP_DISK: &str = "mount an empty disk there. Keep this one for `holdfast salvage OLD_DISK` until \
                                  `holdfast cluster status` is green and no object is missing. Then erase it, because \
                                  it holds the cluster's keys";
@@ -67,7 +67,7 @@ impl DiskFault {
         Self::new(IdleCause::Removed, failure.exit(Exit::Denied))
     }
 
-    /// The failure with which the launcher ends.
+    /// The failure with which the launcher exits for this fault, prefixed with the directory's path.
     pub fn failure_at(&self, path: &str) -> Failure {
         Failure {
             what: format!("{path}: {}", self.failure.what),

@@ -22,12 +22,12 @@ pub const CHOOSE_HISTORY: &str = "choose one: unmount the other's disks or leave
 #[derive(Serialize, Deserialize, Default, Debug, Clone, PartialEq, Eq)]
 pub struct DiskLineage {
     eras: Vec<u32>,
-    /// In Unix milliseconds.
+    /// When the store was last written, in Unix milliseconds. Only read after a take-over.
     last_write_ms: Option<u64>,
 }
 
 impl DiskLineage {
-    /// `first` is the layout in which the member began. A damaged list of members keeps its worker from starting.
+    /// Reads a member's eras, given the layout `first` in which it began. Damage is left for its worker to report.
     pub fn read(data: &Path, first: &Layout) -> Self {
         let eras = stored_eras(data, first).unwrap_or_default();
         let was_forced = eras.last() > Some(&LayoutStamp::FOUNDING.era);
@@ -43,7 +43,7 @@ impl DiskLineage {
     }
 }
 
-/// Every write passes the journal, whose files lie directly in `rows`.
+/// The time of a store's last write: the newest file directly in `rows`, where the journal of all writes lies.
 fn last_write(data: &Path) -> Option<SystemTime> {
     let home = holdfast_store::rows_home(&data.join("store")).ok()?;
     let files = std::fs::read_dir(home.join("rows")).ok()?;

@@ -23,7 +23,7 @@ const METRICS_WITHIN: Duration = Duration::from_secs(2);
 pub struct LauncherLink {
     channel: Mutex<UnixStream>,
     next_request: AtomicU64,
-    /// The requests for metrics that wait for pages.
+    /// The metrics requests that still wait for the pages of other workers, by request id.
     gathering: Mutex<HashMap<u64, mpsc::UnboundedSender<Order>>>,
 }
 
@@ -32,7 +32,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl LauncherLink {
-    /// Fails if the standard input is not a Unix socket.
+    /// Opens the channel to the launcher, which is standard input. Fails if that is not a Unix socket.
     pub fn open() -> io::Result<Self> {
         let channel = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         channel.local_addr()?;
@@ -60,7 +60,7 @@ impl LauncherLink {
         Ok((start, sockets, orders))
     }
 
-    /// A report to a launcher that has ended is lost, and this process ends anyway.
+    /// Sends a report to the launcher. Errors are ignored, because this process ends anyway if the launcher has.
     pub fn send(&self, report: &Report) {
         let _ = encode(report).and_then(|line| lock(&self.channel).write_all(&line));
     }
@@ -76,7 +76,7 @@ impl LauncherLink {
         std::process::exit(code)
     }
 
-    /// Hands an answer to the request for metrics that waits for it, if it still does.
+    /// Passes an answer to the metrics request with this id, unless that request has stopped waiting.
     pub fn deliver(&self, request: u64, answer: Order) {
         if let Some(waiting) = lock(&self.gathering).get(&request) {
             let _ = waiting.send(answer);

@@ -34,7 +34,7 @@ use crate::server::signals::Signals;
 use crate::server::{self, logging, machine, membership, service, warnings};
 use supervisor::{Conclusion, Supervisor};
 
-/// Runs `server`. With one directory, this process is the node itself.
+/// Runs `holdfast server`: as a launcher for several directories, or as the node itself for one.
 pub fn run(sources: Sources, is_check: bool, json: bool) -> Result<(), Failure> {
     let config = sources.clone().resolve()?;
     match (config.needs_launcher(), is_check) {

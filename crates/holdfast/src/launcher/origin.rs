@@ -25,7 +25,7 @@ impl ExpectedOrigin {
         let token = match &config.bootstrap {
             BootstrapMode::Join { credential, .. } => match credential {
                 Credential::Token(token) => Some(token.clone()),
-                // Reading would leave a pipe empty for the workers.
+                // Reads the token only from a regular file: reading a pipe would leave it empty for the workers.
                 Credential::TokenFile(path) if path.is_file() => text_file::read(path, TOKEN_FILE_BYTES_MAX).ok(),
                 Credential::TokenFile(_) | Credential::SecretFile(_) => None,
             },
@@ -46,7 +46,7 @@ impl ExpectedOrigin {
         suffix.is_some_and(|suffix| suffix.is_empty() || suffix.strip_prefix("-d").is_some_and(is_number))
     }
 
-    /// Why members of this cluster and these hosts seem to come from elsewhere, and the next step.
+    /// The error and the advice if members of `cluster` on `hosts` seem to come from another machine.
     pub fn doubt(&self, cluster: &str, hosts: &[&str]) -> Option<(String, String)> {
         const ELSEWHERE: &str = "if it came from elsewhere, unmount it";
         if self.cluster.as_ref().is_some_and(|expected| expected != cluster) {

@@ -17,12 +17,12 @@ use tokio::sync::{mpsc, oneshot};
 use crate::launcher::channel::{Order, Report, StartOrder, encode, send_sockets};
 use crate::server::reexec::own_program;
 
-/// Orders that wait for one worker. Only a worker that hangs has more than a few.
+/// The most orders queued for one worker. Only a worker that hangs has more than a few.
 const ORDERS_MAX: usize = 1024;
 
-/// What a process did.
+/// A report from a worker process, or its exit.
 pub struct ProcessEvent {
-    /// Its directory's position in `--data`.
+    /// The position of the worker's directory in `--data`.
     pub index: usize,
     pub pid: u32,
     pub kind: ProcessEventKind,
@@ -30,11 +30,11 @@ pub struct ProcessEvent {
 
 pub enum ProcessEventKind {
     Reported(Box<Report>),
-    /// It was reaped. The text says how it ended.
+    /// The process has exited and was reaped. The text is its exit status.
     Exited(String),
 }
 
-/// Dropping it kills the process.
+/// The launcher's handle of a worker process. Dropping the handle kills the process.
 pub struct WorkerProcess {
     pub pid: u32,
     channel: UnixStream,
@@ -43,7 +43,7 @@ pub struct WorkerProcess {
 }
 
 impl WorkerProcess {
-    /// Must be called on the main thread, because Linux kills a worker when the thread that spawned it ends.
+    /// Spawns a worker. Call this on the main thread: Linux kills a worker when the thread that spawned it ends.
     pub fn spawn(index: usize, path: &Path, events: mpsc::UnboundedSender<ProcessEvent>) -> io::Result<Self> {
         let (channel, theirs) = UnixStream::pair()?;
         channel.set_nonblocking(true)?;
@@ -74,14 +74,14 @@ impl WorkerProcess {
         self.orders.try_send(encode(order)?).map_err(io::Error::other)
     }
 
-    /// A worker that has ended or hangs misses the order. The launcher learns of either by other means.
+    /// Queues an order. A worker that has exited or hangs misses it, and the launcher detects both by other means.
     pub fn send(&self, order: &Order) {
         if let Ok(line) = encode(order) {
             let _ = self.orders.try_send(line);
         }
     }
 
-    /// Whether so many orders wait that requests for metrics must leave room for the others.
+    /// Whether the worker's queue is over half full, so that metrics requests must leave room for other orders.
     pub fn is_congested(&self) -> bool {
         self.orders.capacity() < ORDERS_MAX / 2
     }
@@ -95,7 +95,7 @@ async fn write_orders(mut writer: OwnedWriteHalf, mut queued: mpsc::Receiver<Vec
     }
 }
 
-/// Passes on all reports before it tells of the exit.
+/// Forwards a worker's reports as events, and then its exit. Kills the worker once `killed` resolves.
 async fn watch(
     mut child: Child,
     reader: OwnedReadHalf,

@@ -33,7 +33,7 @@ use crate::server::data_dir::DataDir;
 use crate::server::signals::SignalRequest;
 use crate::server::worker::NodeProgress;
 
-/// Reads the directory. On a dead disk it may never return.
+/// Inspects a directory, and builds the report for the launcher. May hang on a dead disk.
 pub fn inspection_report(path: &Path) -> Report {
     Report::Inspected {
         inspection: Box::new(inspect(path)),
@@ -87,7 +87,7 @@ impl<'a> NodeReporter<'a> {
         }
     }
 
-    /// Returns only if the directory is gone.
+    /// Sends reports and heartbeats, and executes orders. Returns only if the directory is gone or unreadable.
     pub async fn run(
         &mut self,
         mut progress: mpsc::UnboundedReceiver<NodeProgress>,
@@ -134,7 +134,7 @@ impl<'a> NodeReporter<'a> {
             })),
             NodeProgress::Running(node) => {
                 self.early_heartbeat.abort();
-                // An empty directory has become a member, against which the launcher must judge the others.
+                // Reports the directory again: an empty one now holds a member, which affects the other verdicts.
                 self.link.send(&inspection_report(&self.config.data));
                 self.link.send(&member_report(&node, Vec::new()));
                 tokio::spawn(report_layouts(
@@ -198,7 +198,7 @@ async fn beat_while_disk_syncs(link: Arc<LauncherLink>, lock: PathBuf, period: D
     loop {
         tokio::time::sleep(period).await;
         let lock = lock.clone();
-        // An error is an answer too. The node will meet it, and report it better.
+        // A failed sync also proves that the disk does not hang. The node will hit the error, and report it better.
         let _ = spawn_blocking(move || {
             let file = File::open(lock)?;
             file.set_modified(SystemTime::now())?;
@@ -228,7 +228,7 @@ async fn report_layouts(link: Arc<LauncherLink>, node: RunningNode, data: PathBu
     let (mut layouts, mut before) = (node.layouts(), members());
     while layouts.changed().await.is_ok() {
         let now = members();
-        // A member that learns of its own removal must not undo its claim to a successor.
+        // A removed member reports nothing, because a report as leaving would keep a spare from replacing it.
         if now.contains(&node.node().0) {
             link.send(&member_report(&node, before.difference(&now).copied().collect()));
         }

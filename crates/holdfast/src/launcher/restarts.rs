@@ -5,23 +5,23 @@
 
 use holdfast_status::host_disks::IdleCause;
 
-/// Ticks in the disk timeout, which is a minute. A worker sends one heartbeat in each tick.
+/// The launcher's ticks per disk timeout, which is a minute. A worker sends one heartbeat in each tick.
 pub const TICKS_PER_TIMEOUT: u32 = 12;
 const MINUTE: u64 = TICKS_PER_TIMEOUT as u64;
 const HOUR: u64 = 60 * MINUTE;
-/// So many failures within an hour retire a disk.
+/// A disk is retired after this many failures within an hour.
 const FAILURES_MAX: usize = 3;
-/// Failures this close together may have one cause. Idle workers notice a hang up to a minute later than busy ones.
+/// Worker failures within this window may share a cause. Idle workers notice a hang up to a minute after busy ones.
 const AT_ONCE: u64 = 2 * MINUTE;
 /// A worker that has missed this many heartbeats is not asked for its metrics.
 const LATE_AFTER: u64 = 3;
 
-/// What the passing of time asks of the launcher.
+/// What the launcher must do about a directory whose timer has expired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Due {
-    /// The worker has been silent for the whole timeout.
+    /// Kill the worker, which has been silent for the whole disk timeout.
     Kill,
-    /// The directory is idle, and may be tried again.
+    /// Retry the idle directory.
     Try,
 }
 
@@ -37,14 +37,14 @@ pub struct RestartPolicy {
 
 #[derive(Clone, Default, Debug)]
 struct DiskHistory {
-    /// When its process last spoke. `None`: it has no process.
+    /// The tick of the last message from the directory's process, or `None` if it has no process.
     heard_at: Option<u64>,
     retry_at: u64,
-    /// Whether its process runs a node, and does not only inspect the directory.
+    /// Whether the directory's process runs a node, and does not only inspect the directory.
     is_started: bool,
-    /// Its last failure, counted or not.
+    /// The tick of the directory's last failure, even if that was forgiven.
     failed_at: Option<u64>,
-    /// The failures that count, oldest first.
+    /// The ticks of the failures that count towards retiring the disk, oldest first.
     failures: Vec<u64>,
 }
 
@@ -63,7 +63,7 @@ impl RestartPolicy {
         self.now
     }
 
-    /// Takes the table of mounts. One attempt after a change is too few, because `chown` follows `mount`.
+    /// Retries idle directories for a minute if the mount table has changed. Once is too few: `chown` follows `mount`.
     pub fn note_mounts(&mut self, mounts: String) {
         if mounts != self.mounts {
             (self.mounts, self.eager_until) = (mounts, self.now + MINUTE);
@@ -85,7 +85,7 @@ impl RestartPolicy {
         disks.filter_map(|(index, disk)| Some((index, due(disk)?))).collect()
     }
 
-    /// The directory's process was spawned, or has sent a message.
+    /// Records that the directory's process was spawned, or has sent a message.
     pub fn heard(&mut self, index: usize) {
         self.disks[index].heard_at = Some(self.now);
     }
@@ -94,7 +94,7 @@ impl RestartPolicy {
         self.disks[index].heard_at.is_none_or(|at| self.now - at >= LATE_AFTER)
     }
 
-    /// The process runs a node from now on. An empty disk does not inherit the failures of its path.
+    /// Records that a directory's process now runs a node. An empty disk does not inherit the failures of its path.
     pub fn started(&mut self, index: usize, is_empty: bool) {
         let disk = &mut self.disks[index];
         disk.is_started = true;
@@ -103,7 +103,7 @@ impl RestartPolicy {
         }
     }
 
-    /// The process has ended or was killed. `None`: its node asked for a restart.
+    /// Records a worker's exit or kill, and schedules the retry. `cause` is `None` if its node asked for a restart.
     pub fn ended(&mut self, index: usize, cause: Option<IdleCause>) {
         let disk = &mut self.disks[index];
         let was_started = std::mem::take(&mut disk.is_started);
@@ -119,12 +119,12 @@ impl RestartPolicy {
         }
     }
 
-    /// Whether only an empty disk may start at this path. Time alone never ends that.
+    /// Whether the disk has failed so often that only an empty disk may start at its path. Retirement never expires.
     pub fn is_retired(&self, index: usize) -> bool {
         self.disks[index].failures.len() >= FAILURES_MAX
     }
 
-    /// If most workers have just failed, the fault lies with the machine or its controller.
+    /// Forgets the recent failures if most workers have just failed, which points to the machine or its controller.
     fn forgive_common_failure(&mut self) {
         let now = self.now;
         let has_just_failed = |disk: &&DiskHistory| disk.failed_at.is_some_and(|at| now - at <= AT_ONCE);

@@ -14,23 +14,23 @@ use holdfast_terminal::input::secret_file::write_secret;
 use holdfast_text::text_file;
 use serde::{Deserialize, Serialize};
 
-/// In `identity/`, because older releases refuse a data directory with other names in it.
+/// The roster's file. It is in `identity/`, because older releases refuse unknown names in a data directory.
 const FILE: &str = "identity/disks.json";
-/// Enough for 255 long paths.
+/// The size limit of the roster's file: enough for 255 long paths.
 const FILE_BYTES_MAX: u64 = 2 << 20;
-/// A removed disk that the roster has forgotten learns of its removal from the members instead (rule G4).
+/// The most removals that the roster keeps. A disk that it has forgotten hears of its removal from members (rule G4).
 const REMOVED_MAX: usize = 1024;
 
 /// The members of this machine, by the absolute paths of their directories.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Roster {
-    /// Rises with each change.
+    /// A counter that rises with each change of the roster, so that the newest copy wins.
     pub generation: u64,
     paths: BTreeMap<String, RosterEntry>,
     /// Members whose removal a worker has seen, oldest first. Their stores are not opened again.
     removed: Vec<u64>,
-    /// The drives of the members in `paths`, since a dead drive no longer tells its serial number.
+    /// The drives of the members in `paths`, remembered because a dead drive no longer reports its serial number.
     drives: BTreeMap<u64, Drive>,
 }
 
@@ -46,12 +46,12 @@ struct RosterEntry {
 pub enum DiskRole {
     Spare,
     Serving,
-    /// It is drained on purpose, so no disk shall take its place.
+    /// The member is drained on purpose, so no disk shall take its place.
     Leaving,
 }
 
 impl Roster {
-    /// A file that is missing or damaged counts as the oldest copy.
+    /// Loads a directory's copy of the roster. A missing or damaged file yields an empty roster, the oldest possible.
     pub fn load(data: &Path) -> Self {
         let text = text_file::read(&data.join(FILE), FILE_BYTES_MAX).ok();
         text.and_then(|text| serde_json::from_str(&text).ok())
@@ -82,7 +82,7 @@ impl Roster {
         Some(drive)
     }
 
-    /// Returns whether that is news.
+    /// Records the drive on which a member runs. Returns whether the roster has changed.
     pub fn record_drive(&mut self, member: u64, drive: Option<Drive>) -> bool {
         let before = self.drives.clone();
         (self.drives).retain(|id, _| *id != member && self.paths.values().any(|entry| entry.member == *id));
@@ -96,7 +96,7 @@ impl Roster {
         self.removed.contains(&member)
     }
 
-    /// Returns whether any of them is news.
+    /// Records that members were removed from the cluster. Returns whether the roster has changed.
     pub fn record_removals(&mut self, members: &[u64]) -> bool {
         let new: Vec<u64> = members.iter().copied().filter(|id| !self.is_removed(*id)).collect();
         self.removed.extend(&new);
@@ -105,10 +105,10 @@ impl Roster {
         !new.is_empty()
     }
 
-    /// Records that a member runs at a path. Returns whether that is news.
+    /// Records that a member runs at a path. Returns whether the roster has changed.
     pub fn record(&mut self, path: &str, member: u64, role: DiskRole) -> bool {
         let mut paths = self.paths.clone();
-        // Disks may change their mount points. The member that was here is then expected where this one was.
+        // If the member has moved to another mount point, swaps its entry with that of the member it displaces.
         if let Some((former_path, moved)) = self.paths.iter().find(|(_, entry)| entry.member == member)
             && former_path != path
         {

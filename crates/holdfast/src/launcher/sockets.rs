@@ -15,11 +15,11 @@ use tokio::task::JoinHandle;
 
 use crate::server::ports::open_failed;
 
-/// The same as that of a node without a launcher.
+/// The listen backlog of the launcher's ports, equal to that of a node without a launcher.
 const BACKLOG: u32 = 128;
 /// The pause after a failed accept, which would otherwise fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Bounds the time spent on old datagrams if new ones keep arriving.
+/// The most stale datagrams to discard at a worker's start, which bounds the time if new ones keep arriving.
 const STALE_DATAGRAMS_MAX: usize = 4096;
 
 /// A listening socket that workers borrow.
@@ -36,7 +36,7 @@ impl HeldPort {
         })
     }
 
-    /// Says whether a worker accepts from this socket.
+    /// Sets whether a worker accepts from this socket. While none does, the launcher accepts and closes connections.
     pub fn set_served(&mut self, is_served: bool) {
         if is_served {
             self.refusing.take().inspect(JoinHandle::abort);
@@ -52,8 +52,8 @@ impl HeldPort {
 }
 
 impl Drop for HeldPort {
-    /// A killed worker that is stuck in the kernel keeps its copy of the socket. A shutdown ends the listening
-    /// for all copies, so that the next launcher can open the port.
+    /// Shuts the socket down, which ends the listening for all its copies, so that the next launcher can open the port.
+    /// A killed worker that is stuck in the kernel still has its copy.
     fn drop(&mut self) {
         self.refusing.take().inspect(JoinHandle::abort);
         let _ = shutdown(&self.listener, Shutdown::Read);

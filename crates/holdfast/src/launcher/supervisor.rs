@@ -28,9 +28,9 @@ use crate::server::{supervisor as systemd, welcome};
 
 /// Ticks for which members wait for the inspection of a slow directory, which might hold their twin (rule K1).
 const INSPECTION_TICKS: u64 = 2;
-/// After the shutdown delay a worker has 20 s for requests and 15 s for its last sync. systemd allows 40 s.
+/// How long workers may take to stop after the shutdown delay: 20 s for requests, 15 s to sync. systemd allows 40 s.
 const STOP_WITHIN: Duration = Duration::from_secs(37);
-/// How long the launcher's own end waits for that of its workers, which frees their locks and ports.
+/// How long an exiting launcher waits for its killed workers to exit, which frees their locks and ports.
 const REAP_WITHIN: Duration = Duration::from_secs(2);
 
 /// Why the launcher ends without a failure.
@@ -58,11 +58,11 @@ pub struct Supervisor<'a> {
     origin: ExpectedOrigin,
     phase: Phase,
     disks: Vec<ManagedDisk>,
-    /// The S3 and the REST port.
+    /// The S3 port and the REST port, which all workers share.
     shared: [HeldPort; 2],
     policy: RestartPolicy,
     roster: Roster,
-    /// What the workers were last told.
+    /// The list of idle disks that was last sent to the workers.
     idle: Vec<IdleDisk>,
     /// The warnings on shared drives that were last logged.
     shared_drives: Vec<String>,
@@ -78,7 +78,7 @@ pub struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    /// Opens the ports. Only the shared ones are needed at once.
+    /// Opens the ports. Fails only for the shared ones, because each disk's own ports are retried when it starts.
     pub fn open(config: &'a ServerConfig, sources: Sources) -> Result<Self, Failure> {
         let shared = [
             HeldPort::open("S3", "--s3-bind", config.s3_bind)?,
@@ -121,7 +121,7 @@ impl<'a> Supervisor<'a> {
             }
             self.publish();
             tokio::select! {
-                // A terminal sends its signal to the workers as well. Their ends must not count as failures.
+                // Signals come first: a terminal signals the workers too, and their exits must not count as failures.
                 biased;
                 request = signals.next() => self.on_signal(request),
                 () = sleep_until(self.stop_by), if self.phase == Phase::Stopping => self.give_up_stop(),
@@ -152,7 +152,7 @@ impl<'a> Supervisor<'a> {
                     .for_each(|index| self.spawn(index));
             }
             (SignalRequest::ReloadCertificate, _) => {}
-            // The workers cut their shutdown delay short.
+            // On a second signal, serving workers cut their shutdown delay short, so the launcher keeps waiting.
             (_, Phase::Stopping) if is_serving => {}
             (_, Phase::Stopping) => {
                 warn!("second request to stop: exiting at once");
@@ -187,7 +187,7 @@ impl<'a> Supervisor<'a> {
             match (due, disk.stage, self.phase) {
                 (Due::Try, _, Phase::Running) if disk.is_worth_trying() => self.spawn(index),
                 (Due::Try, ..) | (Due::Kill, WorkerStage::Idle, _) => {}
-                // A worker that waits for the launcher sends no heartbeat.
+                // A worker that waits for its start order sends no heartbeat, so its silence is no hang.
                 (Due::Kill, WorkerStage::Inspected, Phase::Running) => self.end(index, Some(DiskFault::not_admitted())),
                 (Due::Kill, WorkerStage::Inspected, _) => self.policy.heard(index),
                 (Due::Kill, ..) => {
@@ -237,7 +237,7 @@ impl<'a> Supervisor<'a> {
                     self.ask_for_invitation();
                 }
             }
-            // A disk that was moved here would pass the host of its former machine on (rule K6).
+            // Ignores the invitation of a disk from another machine, which would pass on its former host (rule K6).
             Report::Invitation(invitation) => {
                 if self.other_host(index).is_none() {
                     self.admit(&invitation);
@@ -364,7 +364,7 @@ impl<'a> Supervisor<'a> {
         (host != self.origin.own_host(&hosts)).then_some(host)
     }
 
-    /// Starts the members that wait, and dismisses the directories that are refused.
+    /// Starts the inspected workers that hold a member, and ends those whose directory is refused.
     fn start_inspected(&mut self) {
         let waiting = self.at_stage(WorkerStage::Inspected);
         if self.conclusion.is_some() || (waiting.is_empty() && self.phase != Phase::Inspecting) {
@@ -381,7 +381,7 @@ impl<'a> Supervisor<'a> {
         }
         for index in waiting.iter().filter(|index| verdicts[**index] == DiskVerdict::Member) {
             let stored = &self.disks[*index].roster;
-            // The roster of a disk that was moved here describes another machine.
+            // Adopts the newest roster, except that of a disk that was moved here and describes another machine.
             if !self.has_had_member && stored.generation > self.roster.generation && self.other_host(*index).is_none() {
                 self.roster = stored.clone();
             }
@@ -395,7 +395,7 @@ impl<'a> Supervisor<'a> {
                     self.end(index, Some(DiskFault::removed()));
                 }
                 DiskVerdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
-                // A new worker would fail on the lock, and that error would hide the hang.
+                // While a hung worker holds the lock, a new one would fail on it, and that error would hide the hang.
                 DiskVerdict::Member if disk.is_held() => self.end(index, disk.fault.clone()),
                 DiskVerdict::Member if self.policy.is_retired(index) => {
                     self.end(index, Some(DiskFault::retired(&disk.last_error)));
@@ -405,7 +405,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Leaves the first phase, once enough is known of the directories.
+    /// Moves from `Phase::Inspecting` to running or founding, once enough is known of the directories.
     fn begin(&mut self, verdicts: &[DiskVerdict]) -> Result<(), Failure> {
         let is_complete = self.at_stage(WorkerStage::Inspecting).is_empty();
         let has_member = verdicts.contains(&DiskVerdict::Member);
@@ -430,7 +430,7 @@ impl<'a> Supervisor<'a> {
                      the server, and mount its disks or correct the paths"
                 );
             } else {
-                // A script that starts one machine after the other would wait for ever at the first.
+                // Reports readiness early, or a script that starts machines one by one would wait forever at the first.
                 systemd::ready("waiting for the other nodes, to found or join the cluster");
             }
             for (index, entry) in entries.into_iter().enumerate() {
@@ -447,8 +447,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// The layout's flag ends the way back to earlier releases. So it is set only once a second directory is a
-    /// member or waits to join, and not for a mistyped path.
+    /// Has the layout record that this machine has several disks. That flag rules out a downgrade to earlier releases,
+    /// so it is set only once a second directory is a member or waits to join, and not for a mistyped path.
     fn declare_disks(&self) {
         let usable = self.disks.iter().filter(|disk| disk.stage >= WorkerStage::Inspected);
         if usable.count() > 1 {
@@ -457,11 +457,11 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Starts the empty directories that wait.
+    /// Starts the workers of the empty directories that wait for an invitation.
     fn admit(&mut self, invitation: &Invitation) {
         let verdicts = self.verdicts();
         for index in self.at_stage(WorkerStage::Inspected) {
-            // It may be a member already, which the others need for the majority that sets the flag.
+            // A disk that has begun to join may be a member already, needed for the majority that sets `takes_disks`.
             let inspection = self.disks[index].inspection.as_ref();
             let has_begun = inspection.is_some_and(|found| found.content == DiskContent::Founding);
             match self.phase {
@@ -496,7 +496,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Takes a directory's process away. `None`: it has ended in order.
+    /// Kills a directory's worker, and records why. `fault` is `None` if the worker has ended in order.
     fn end(&mut self, index: usize, fault: Option<DiskFault>) {
         let disk = &mut self.disks[index];
         if let Some(fault) = fault.as_ref().filter(|_| disk.is_started()) {
@@ -521,12 +521,12 @@ impl<'a> Supervisor<'a> {
         disk.set_fault(fault);
     }
 
-    /// A launcher that has served outlives the failure of all its workers, as when a controller stalls.
+    /// Decides whether the launcher exits. Once it has served, it outlives all workers, as when a controller stalls.
     fn conclude_if_done(&mut self) {
         if self.conclusion.is_some() {
             return;
         }
-        // Workers restart at different times, so they need never be idle all at once.
+        // Counts failed disks by their faults, because workers restart at different times and may never all be idle.
         let has_failed = |disk: &ManagedDisk| match disk.fault {
             Some(_) => !disk.has_cause(IdleCause::Full),
             None => disk.stage == WorkerStage::Inspected,
@@ -549,7 +549,7 @@ impl<'a> Supervisor<'a> {
         };
     }
 
-    /// Brings the ports, and what the workers know of idle directories, up to date.
+    /// Updates which ports the launcher refuses itself, and sends the workers the list of idle disks if it has changed.
     fn publish(&mut self) {
         let is_served = self.disks.iter().any(|disk| disk.stage == WorkerStage::Serving);
         self.shared.iter_mut().for_each(|port| port.set_served(is_served));

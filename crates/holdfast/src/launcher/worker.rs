@@ -1,7 +1,7 @@
 //! `holdfast worker`: the process that the launcher starts for one directory.
 //!
-//! It inspects the directory, reports what it holds, and waits. The launcher then ends it, or has it
-//! run an ordinary node. It never restarts by itself: it tells the launcher why it ends.
+//! It inspects the directory, reports what it holds, and waits. The launcher then ends it, or has it run an ordinary
+//! node. It never restarts by itself: it reports to the launcher why it ends.
 
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
@@ -32,7 +32,7 @@ use crate::server::{NodeOutcome, NodeSetup, logging, run_node, service};
 /// After this long an empty disk that is not admitted counts as idle, so that status shows it.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Returns only if no launcher has started this process.
+/// Runs a worker until its process exits. Returns only if no launcher has started this process.
 pub fn run(path: PathBuf) -> Result<(), Failure> {
     let link = LauncherLink::open().map_err(|_| {
         Failure::usage(
@@ -42,9 +42,9 @@ pub fn run(path: PathBuf) -> Result<(), Failure> {
     })?;
     #[cfg(target_os = "linux")]
     {
-        // The end of the channel would not end a worker that is stopped, or blocked in its inspection.
+        // Dies with the launcher by signal, because a stopped or blocked worker would not notice the closed channel.
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
-        // Otherwise `ps` and `top` would show `exe`.
+        // Names the process, because `ps` and `top` would otherwise show `exe`.
         let _ = rustix::thread::set_name(c"holdfast");
     }
     let link = Arc::new(link);
@@ -57,7 +57,7 @@ fn start(link: &Arc<LauncherLink>, path: &Path) -> Result<Ending, Failure> {
     link.send(&inspection_report(path));
     let started = link.await_start();
     let (order, sockets, orders) = started.map_err(|error| Failure::io("the launcher sent no order", &error))?;
-    // An empty disk may wait for a minute. If it was unmounted meanwhile, we would write to the system disk (rule K1).
+    // Checks the mount again after waiting up to a minute, or we might write to the system disk (rule K1).
     if inspect(path).file_system != file_system {
         return Ok(Ending::Idle(DiskFault::unmounted()));
     }
@@ -144,7 +144,7 @@ fn ending_of(outcome: Result<NodeOutcome, Failure>, data_dir: &DataDir) -> Endin
 }
 
 fn failed(failure: Failure) -> Ending {
-    // A small file beside the store may be the first that finds no room.
+    // A full disk may first show as a failed write of a small file outside the store.
     let cause = if failure.is_disk_full {
         IdleCause::Full
     } else if failure.exit == Exit::Denied {

@@ -33,7 +33,6 @@ pub struct AuthorityArgs {
     pub rest: RestArgs,
 }
 
-/// Runs `authority`.
 pub async fn run(args: AuthorityArgs, as_json: bool) -> Result<(), Failure> {
     let is_named = args.config.is_some() || args.data.is_some();
     let data = find(args.config, args.data)?.data;

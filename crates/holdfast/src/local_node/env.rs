@@ -36,7 +36,6 @@ pub(super) fn endpoint_list(first: Option<&str>, members: &[MemberJson], of: fn(
     Vec::from_iter(all.filter(|endpoint| !endpoint.is_empty() && seen.insert(*endpoint))).join(",")
 }
 
-/// Runs `env`.
 pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
     let local_node = find(args.config, args.data)?;
     let (id, secret) = local_node.root_key()?;
@@ -47,7 +46,7 @@ pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
     };
     let cluster = RestClient::unverified(local_node.rest()?, root_key)?.cluster().await?;
     let endpoints = |first, of| endpoint_list(first, &cluster.members, of);
-    // The members name their own REST ports, of which any may be dead or closed in a firewall.
+    // Lists the shared REST port first, because any port of a single disk may be dead or closed in a firewall.
     let shared_rest = local_node.rest()?.origin().ascii_serialization();
     let shared_rest = Some(shared_rest.as_str()).filter(|_| cluster.members_are_disks);
     let mut lines = vec![

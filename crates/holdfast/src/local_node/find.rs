@@ -26,8 +26,7 @@ struct EnvironmentSettings {
     server: ServerArgs,
 }
 
-/// Uses the environment, and a configuration file from the argument or the environment.
-/// `data` goes before both.
+/// Finds the local node by the environment and its configuration file. The argument `data` overrides both.
 pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<LocalNode, Failure> {
     let parsed = EnvironmentSettings::try_parse_from(["holdfast"]).map_err(|error| {
         Failure::usage(
@@ -68,12 +67,12 @@ pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<LocalNo
     })
 }
 
-/// How well a directory can stand for the machine, the best first.
+/// How suitable a data directory is as the source of the machine's keys and ports, the best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Suitability {
     RunningMember,
     StoppedMember,
-    /// Reading from it gives the user an error that names the cause.
+    /// The directory has no usable keys. Reading from it gives the user an error that names the cause.
     Other,
 }
 

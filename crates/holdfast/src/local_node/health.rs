@@ -1,8 +1,6 @@
-//! `health`: tells by its exit code whether the node on this machine serves. Containers use it,
-//! because they have no curl.
+//! `health`: reports by its exit code whether the node on this machine serves. Containers use it, as they have no curl.
 //!
-//! It accepts any certificate: the request holds no secret, and certificates are hardly ever made
-//! out for 127.0.0.1.
+//! It accepts any certificate: the request holds no secret, and certificates are hardly ever made out for 127.0.0.1.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +14,7 @@ use serde_json::json;
 
 use crate::local_node::find;
 
-/// Docker allows 30 s for a check. Kubernetes allows one second by default.
+/// The timeout of a health check. Docker allows 30 s for a check, and Kubernetes one second by default.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
 /// Check whether the node on this machine serves: exit code 0 or 1
@@ -35,7 +33,7 @@ pub struct HealthArgs {
     pub config: Option<PathBuf>,
 }
 
-/// Runs `health`.
+/// Runs `holdfast health`, which fails unless the node is ready, or with `--live` answers at all.
 pub async fn run(args: HealthArgs, json: bool) -> Result<(), Failure> {
     let endpoint = match &args.rest_endpoint {
         Some(endpoint) => parse_endpoint(endpoint)?,

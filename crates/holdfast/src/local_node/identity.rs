@@ -32,7 +32,6 @@ pub struct IdentityArgs {
     pub config: Option<PathBuf>,
 }
 
-/// Runs `identity`.
 pub async fn run(args: IdentityArgs, as_json: bool) -> Result<(), Failure> {
     let path = args.file.display();
     if args.file.as_os_str() == "-" || (args.file.exists() && IdentityFile::read(&args.file).is_err()) {
@@ -72,7 +71,7 @@ fn read_files(directory: &Path) -> std::io::Result<BTreeMap<String, String>> {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         match std::fs::read(entry.path()) {
-            // The running node replaces files by renaming temporary ones.
+            // Skips a file that has vanished, because the running node replaces files by renaming temporary ones.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             content => drop(files.insert(name, base64(&content?))),
         }

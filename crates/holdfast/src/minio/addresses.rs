@@ -15,7 +15,8 @@ use crate::minio::command_line::MinioArgs;
 use crate::minio::variables::{MinioVariables, is_on};
 use crate::minio::volumes::VolumeSet;
 
-/// Below the ports of Kubernetes' services and of outgoing connections, so that a port stays free until the node opens it.
+/// The range in which free ports are sought. It lies below the ports of Kubernetes' services and of outgoing
+/// connections, so that a port stays free until the node opens it.
 const FREE_PORTS: Range<u16> = 24_000..29_000;
 const FREE_PORT_ATTEMPTS: u64 = 200;
 /// Where Bitnami's image has the certificates.
@@ -75,7 +76,8 @@ fn parse(text: &str, bind: Option<IpAddr>) -> Result<SocketAddr, Failure> {
     chosen.map_err(|error| refuse(&error.to_string()))
 }
 
-/// `::` where that takes IPv4 as well, since `localhost` may resolve to either. Containers often have IPv6 turned off.
+/// The wildcard address to listen on: `::` where that accepts IPv4 too, since `localhost` may resolve to either. Falls
+/// back to `0.0.0.0`, because containers often have IPv6 turned off.
 fn all_interfaces() -> IpAddr {
     let is_dual_stack = rustix::net::socket(AddressFamily::INET6, SocketType::STREAM, None)
         .and_then(sockopt::ipv6_v6only)
@@ -87,7 +89,7 @@ fn all_interfaces() -> IpAddr {
     }
 }
 
-/// Turns on TLS if the directory of certificates has both files. Returns the pairs of its subdirectories.
+/// Turns on TLS if MinIO's certificate directory has a certificate and a key. Returns the pairs in its subdirectories.
 pub fn certificates(
     args: &MinioArgs,
     variables: &mut MinioVariables,
@@ -109,7 +111,7 @@ pub fn certificates(
         return Ok(Vec::new());
     };
     let (certificate, key) = pair_in(&directory);
-    // The default directory may be another user's, but a named one must not be taken for empty.
+    // Only an unreadable `--certs-dir` is an error, because the default directory may belong to another user.
     if args.certs_dir.is_some()
         && let Err(error) = certificate.try_exists()
         && error.kind() == ErrorKind::PermissionDenied
@@ -138,7 +140,7 @@ fn pair_in(directory: &Path) -> (PathBuf, PathBuf) {
     (directory.join("public.crt"), directory.join("private.key"))
 }
 
-/// As in MinIO, `CAs` does not count, and neither do the directories in which Kubernetes keeps the files of a Secret.
+/// The certificate and key in each subdirectory. As in MinIO, skips `CAs` and the `..` directories of Kubernetes.
 fn further_pairs(directory: &Path) -> Vec<(PathBuf, PathBuf)> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name());
@@ -190,7 +192,7 @@ pub fn own_ports(settings: &mut NodeSettings, volumes: &VolumeSet) -> Result<(),
     if settings.node_bind.is_some() || expects_peers(settings) {
         return Ok(());
     }
-    // A member that `--data` has started on a network keeps its port, since it cannot announce one on loopback.
+    // A member founded with `--data` on a network address keeps its port, as it cannot announce one on loopback.
     let was_on_network = volumes.members().any(|member| !is_loopback(&member.node_address));
     settings.node_bind = Some(
         match former.filter(|port| was_on_network && !public.contains(&Some(*port))) {

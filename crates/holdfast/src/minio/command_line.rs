@@ -20,7 +20,7 @@ const FLAGS_WITH_VALUE: [&str; 8] = [
     "ftp",
     "sftp",
 ];
-/// MinIO's hidden flags that only tune it, each with a value. `--interface` is missing, because it limits who can connect.
+/// MinIO's tuning flags, which take a value and are ignored. `--interface` is not ignored: it limits who can connect.
 const IGNORED_FLAGS: [&str; 16] = [
     "conn-read-deadline",
     "conn-user-timeout",
@@ -41,7 +41,7 @@ const IGNORED_FLAGS: [&str; 16] = [
 ];
 const SWITCHES: [&str; 6] = ["quiet", "anonymous", "json", "compat", "no-compat", "log-compress"];
 
-// They are hidden, because they would double Holdfast's own flags in the help.
+// MinIO's flags are hidden, because they would duplicate Holdfast's own flags in the help.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
 pub struct MinioArgs {
     #[arg(value_name = "DIR", hide = true)]
@@ -76,7 +76,7 @@ pub struct MinioArgs {
 }
 
 impl MinioArgs {
-    /// Whether the server starts as MinIO does. Without that, MinIO's flags are refused instead of being ignored.
+    /// Whether these arguments select MinIO mode. Outside that mode, MinIO's flags are refused, not ignored.
     pub(super) fn selects_mode(&self) -> Result<bool, Failure> {
         if self.as_minio || !self.directories.is_empty() {
             return Ok(true);
@@ -97,7 +97,8 @@ impl MinioArgs {
     }
 }
 
-/// Makes Holdfast's command line of MinIO's, and leaves any other as it is. `Break`: it has answered the command itself.
+/// Rewrites a MinIO command line into Holdfast's, and leaves any other unchanged. Returns `Break` with the exit code if
+/// it has answered the command itself.
 pub fn rewrite_arguments(words: Vec<OsString>) -> ControlFlow<ExitCode, Vec<OsString>> {
     let other_command = match rewrite(words) {
         Ok(words) => return ControlFlow::Continue(words),
@@ -119,7 +120,8 @@ pub fn rewrite_arguments(words: Vec<OsString>) -> ControlFlow<ExitCode, Vec<OsSt
     ControlFlow::Break(ExitCode::from(failure.exit as u8))
 }
 
-/// The error is a command of `minio` other than `server`. It must not reach clap, because Holdfast has a `gateway` too.
+/// Rewrites the arguments of `minio server`. Any other command of `minio` is returned as the error. It must not reach
+/// clap, because Holdfast has a `gateway` too.
 fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     let program = words.first().and_then(|path| Path::new(path).file_name());
     // Entry points of containers pass the program's name on as an argument.
@@ -150,7 +152,7 @@ fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
         let (name, value) = flag
             .split_once('=')
             .map_or((flag, None), |(name, value)| (name, Some(value)));
-        // Go takes one dash in front of a long flag, too, and a value after a switch.
+        // Normalises Go's flag syntax, which allows one dash before a long flag, and a value after a switch.
         rewritten.push(match value.filter(|_| SWITCHES.contains(&name)) {
             Some("0" | "f" | "F" | "false" | "False" | "FALSE") => continue,
             Some("1" | "t" | "T" | "true" | "True" | "TRUE") => format!("--{name}").into(),
@@ -164,7 +166,7 @@ fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     Ok(rewritten)
 }
 
-/// One of MinIO's flags without its dashes, and with its `=VALUE`.
+/// Strips the dashes from `word` and keeps any `=VALUE`. `None` unless it is one of MinIO's flags.
 fn minio_flag(word: &OsString) -> Option<&str> {
     let flag = word.to_str()?.strip_prefix('-')?.trim_start_matches('-');
     let name = flag.split('=').next()?;

@@ -14,10 +14,11 @@ use crate::minio::command_line::MinioArgs;
 use crate::minio::variables::{MinioVariables, is_on};
 use crate::minio::volumes::{VolumeContent, VolumeSet};
 
-/// It lies in `identity/`, because older releases refuse a data directory with other names in it.
+/// The import's receipt. It is in `identity/`, because older releases refuse unknown names in a data directory.
 const RECEIPT_FILE: &str = "identity/imported";
 const SERVED_FILE: &str = "identity/import-served";
-/// No port is open while the volume is measured, so a liveness probe would soon kill the server. The import measures all.
+/// The time limit for estimating a volume's size. No port is open meanwhile, so a liveness probe would soon kill the
+/// server. The import itself measures the whole volume.
 const MEASURE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The flags of `holdfast import DIR` that `HOLDFAST_IMPORT_FLAGS` may hold.
@@ -27,7 +28,7 @@ const AFTER_FAILURE: &str = "MinIO's files are unchanged. Remove the cause that 
      --leave-out into HOLDFAST_IMPORT_LEAVE_OUT, with commas between them, and their other flags into \
      HOLDFAST_IMPORT_FLAGS. Then start again, and the import continues";
 
-/// `None` unless the volumes are of the kind that is imported.
+/// Where the import's receipt belongs. `None` unless there is one volume, with MinIO's data and a nested directory.
 pub fn receipt(volumes: &VolumeSet) -> Option<ImportReceipt> {
     let [volume] = &volumes.paths[..] else { return None };
     (volumes.contents[0].has_minio && volumes.is_nested()).then(|| ImportReceipt {
@@ -49,7 +50,7 @@ pub fn plan(
     };
     let (volume, shown) = (&volumes.paths[index], volumes.paths[index].display());
     let Some(receipt) = receipt(volumes) else {
-        // No import can be under way here, so MinIO's files are strangers beside a founded node (rule R7).
+        // No import can be under way here, so MinIO's files count as foreign files next to a founded node (rule R7).
         let is_founded = |content: &VolumeContent| content.is_direct || content.is_nested;
         if volumes.contents.iter().filter(|one| one.has_minio).all(is_founded) {
             warnings.push(format!("{shown} holds MinIO's data. That is not served"));
@@ -63,7 +64,7 @@ pub fn plan(
     let refusal = |error: VolumeError| Failure::usage(error.what, error.advice);
     let opened = MinioVolume::open(volume).map_err(refusal);
     let mut leave_out = leave_out_words(args.import_leave_out.as_deref().unwrap_or_default());
-    // The import itself reports settings that cannot be read.
+    // Ignores stored settings that cannot be read, because the import itself reports them.
     let stored = opened.as_ref().ok().and_then(|it| it.stored_config().ok());
     let stored = stored.unwrap_or_default();
     if let Some(text) = read_record(&receipt.file)? {
@@ -103,7 +104,7 @@ pub fn plan(
         opened.require_stopped().map_err(refusal)?;
         require_words(&stored, &leave_out)?;
         adopt_settings(&stored, variables, warnings);
-        // This check only spares a founding, and cannot subtract what is left out. The command has the exact one.
+        // This rough check of the space only avoids a useless founding. The import has the exact one, minus omissions.
         if !volumes.has_node() && leave_out.is_empty() && !ignores_room {
             check_room(volume, &opened.buckets().map_err(refusal)?.0)?;
         }
@@ -127,7 +128,7 @@ pub fn plan(
     }))
 }
 
-/// Refuses the stored settings that would stop the start as variables, unless a word accepts their loss.
+/// Refuses MinIO's stored settings that Holdfast does not support, unless `leave_out` accepts their loss.
 fn require_words(stored: &StoredConfig, leave_out: &[String]) -> Result<(), Failure> {
     let mut lost = stored.unsupported();
     lost.retain(|setting| !leave_out.contains(&setting.word));
@@ -145,7 +146,7 @@ fn require_words(stored: &StoredConfig, leave_out: &[String]) -> Result<(), Fail
     ))
 }
 
-/// Accepts the loss of those settings with a warning, because a cluster that has served clients must start.
+/// Leaves out unsupported stored settings with a warning, because a cluster that has served clients must start.
 fn warn_of_settings(stored: &StoredConfig, leave_out: &mut Vec<String>, warnings: &mut Vec<String>) {
     for setting in stored.unsupported() {
         if !leave_out.contains(&setting.word) {
@@ -159,7 +160,7 @@ fn warn_of_settings(stored: &StoredConfig, leave_out: &mut Vec<String>, warnings
     }
 }
 
-/// Takes the stored origins and webhooks as variables. As in MinIO, a variable goes before a stored setting.
+/// Copies MinIO's stored origins and webhooks into `variables`. As in MinIO, a variable overrides a stored setting.
 fn adopt_settings(stored: &StoredConfig, variables: &mut MinioVariables, warnings: &mut Vec<String>) {
     let mut names = vec!["MINIO_API_CORS_ALLOW_ORIGIN".to_owned()];
     for (name, value) in &stored.variables {
@@ -174,7 +175,7 @@ fn adopt_settings(stored: &StoredConfig, variables: &mut MinioVariables, warning
             variables.0.entry(name).or_insert_with(|| value.clone());
         }
     }
-    // The cluster does not keep a region, so it would change once MinIO's files are deleted.
+    // Only warns of a stored region: the cluster stores none, so it would change once MinIO's files are deleted.
     let regions = ["MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME"];
     if let Some(region) = regions.iter().find_map(|name| stored.variables.get(*name))
         && !regions.iter().any(|name| variables.0.contains_key(*name))
@@ -185,7 +186,7 @@ fn adopt_settings(stored: &StoredConfig, variables: &mut MinioVariables, warning
     }
 }
 
-/// An unreadable record must not count as absent, because a new import would bring back deleted buckets.
+/// Reads a file that records the import. An unreadable one is an error: a new import would bring back deleted buckets.
 fn read_record(path: &Path) -> Result<Option<String>, Failure> {
     match std::fs::read_to_string(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -196,7 +197,7 @@ fn read_record(path: &Path) -> Result<Option<String>, Failure> {
     }
 }
 
-/// Which of [`FLAGS`] the list has.
+/// Parses `HOLDFAST_IMPORT_FLAGS`, and returns for each of [`FLAGS`] whether it is set.
 fn flags(list: &str) -> Result<[bool; 2], Failure> {
     let given = Vec::from_iter(list.split([' ', ',', '\n']).filter(|word| !word.is_empty()));
     match given.iter().find(|word| !FLAGS.contains(word)) {
@@ -208,7 +209,7 @@ fn flags(list: &str) -> Result<[bool; 2], Failure> {
     }
 }
 
-/// A key may hold a comma, so a list of several lines has one word in each.
+/// Splits `HOLDFAST_IMPORT_LEAVE_OUT` at commas, or at line breaks if it has any, because a key may hold a comma.
 fn leave_out_words(list: &str) -> Vec<String> {
     let words = list.split(if list.contains('\n') { '\n' } else { ',' }).map(str::trim);
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()

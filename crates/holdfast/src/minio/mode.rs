@@ -19,7 +19,7 @@ use crate::minio::volumes::VolumeSet;
 use crate::minio::{addresses, import, provisioning};
 use crate::server::master_key;
 
-/// What these ask for holds anyway, or they are meant for a script or a unit file.
+/// MinIO variables that get no warning: what they ask for holds anyway, or they are meant for a script or a unit file.
 const ACCEPTED: [&str; 6] = [
     "MINIO_CI_CD",
     "MINIO_FORCE_NEW_KEYS",
@@ -29,11 +29,11 @@ const ACCEPTED: [&str; 6] = [
     "MINIO_UPDATE",
 ];
 
-/// MinIO logs no requests, so its set-ups do not rotate the log, and a health check each second would fill the disk.
-/// Deletions stay in the log, because it may be the only record of who has deleted an object.
+/// The log filter of MinIO mode omits requests: MinIO's set-ups do not rotate the log, and a health check each second
+/// would fill the disk. Deletions stay in the log, because it may be the only record of who has deleted an object.
 const LOG_FILTER: &str = "info,access=off";
 
-/// Reads all sources of `holdfast server`, in MinIO mode or outside it. It keeps the caller's `warnings`.
+/// Reads all sources of settings for `holdfast server`, in MinIO mode or outside it. Keeps the caller's `warnings`.
 pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<String>) -> Result<Sources, Failure> {
     if !args.selects_mode()? {
         return config::gather(own, warnings, complete_settings);
@@ -58,7 +58,7 @@ pub fn gather(own: ServerArgs, args: &MinioArgs, json: bool, mut warnings: Vec<S
         provisioning::turn_off_unusable_webhooks(&mut variables, &untrimmed, &mut warnings);
     }
     check_no_other_cluster(&settings, &volumes)?;
-    // Release 0.4.0 kept the white space, and the clients of a cluster that it has founded sign with that password.
+    // Restores white space around a root password if release 0.4.0 has founded the cluster with it: clients sign so.
     for (name, value) in untrimmed.iter().filter(|(_, value)| volumes.has_root_secret(value)) {
         warnings.push(format!(
             "{name} keeps its white space, because the cluster was founded with it"
@@ -135,7 +135,7 @@ fn check_flags(own: &ServerArgs, args: &MinioArgs) -> Result<(), Failure> {
     }
 }
 
-/// In MinIO the variables go before the command line, so that is where its data are.
+/// The volumes to use. As in MinIO, variables such as `MINIO_VOLUMES` override the command line.
 fn volume_patterns(
     args: &MinioArgs,
     variables: &mut MinioVariables,
@@ -163,7 +163,7 @@ fn volume_patterns(
     })
 }
 
-/// A container that ran without a command line has its data where `HOLDFAST_DATA` points, and not on the volume.
+/// Refuses empty volumes while `HOLDFAST_DATA` holds a cluster, as it does after a container ran without arguments.
 fn check_no_other_cluster(settings: &NodeSettings, volumes: &VolumeSet) -> Result<(), Failure> {
     let mut configured = settings.data.iter().flatten().filter(|_| !volumes.has_node());
     let Some(other) = configured.find(|data| holds_node(&locate(data))) else {
@@ -176,7 +176,7 @@ fn check_no_other_cluster(settings: &NodeSettings, volumes: &VolumeSet) -> Resul
     ))
 }
 
-/// `None` if Holdfast's own settings give the root key.
+/// The root key from MinIO's root user and password, or `None` if Holdfast's own settings give the root key.
 fn root_key(
     variables: &mut MinioVariables,
     settings: &NodeSettings,
@@ -199,7 +199,7 @@ fn root_key(
     };
     let root = variables::root_key(id, secret, warnings);
     let root = root.ok_or_else(|| Failure::usage("the root user's name or password cannot be used", ROOT_RULES))?;
-    // A disk of another cluster is the launcher's to refuse, so one member with this id is enough.
+    // One member with this root user is enough, because the launcher refuses the disks of other clusters.
     match volumes.members().next() {
         Some(member) if volumes.members().all(|member| member.root_id != root.id) => Err(Failure::usage(
             format!(
@@ -226,12 +226,12 @@ fn with_variables(
             continue;
         };
         variables.take(&name);
-        // Without a list, the cluster's default would allow every origin.
+        // Refuses a list without any valid origin, because the cluster's default would then allow every origin.
         if setting.cors_origins.as_ref().is_some_and(Vec::is_empty) {
             let what = format!("{name} names no origin that a browser sends");
             return Err(Failure::usage(what, "write https://HOST, with at most one *"));
         }
-        // MinIO starts with a domain that no request can have, such as a URL.
+        // An invalid domain, such as a URL, is only a warning, because MinIO starts with one.
         match base_domains(&setting) {
             Ok(_) => settings = settings.or(setting),
             Err(failure) => warnings.push(format!("{name} has no effect: {}", failure.what)),
@@ -240,7 +240,7 @@ fn with_variables(
     Ok(settings)
 }
 
-/// Fills in where MinIO's habits differ from Holdfast's defaults.
+/// Gives unset settings the defaults of MinIO mode, where MinIO's habits differ from Holdfast's.
 fn with_defaults(
     mut settings: NodeSettings,
     volumes: &VolumeSet,
@@ -250,11 +250,11 @@ fn with_defaults(
 ) -> NodeSettings {
     let has_one_disk = volumes.paths.len() == 1;
     if !has_one_disk {
-        // Only the worker of the first disk follows the directories, and the others may open their ports sooner.
+        // Makes the bucket directories first buckets: only the first worker watches them, and others may serve sooner.
         let names = volumes.contents.iter().flat_map(|content| &content.bucket_names);
         settings.first_buckets.get_or_insert_default().extend(names.cloned());
     }
-    // A container gets a new host name whenever it is created, and is still the same machine.
+    // A lone server keeps its stored name and host, because a container gets a new host name whenever it is created.
     let is_alone = !addresses::expects_peers(&settings);
     let member = volumes.members().next().filter(|_| is_alone && has_one_disk);
     settings.or(NodeSettings {
@@ -268,7 +268,7 @@ fn with_defaults(
     })
 }
 
-/// The server would try the certificate only after the founding, and would start without its master key.
+/// Checks the TLS files and master key early. The server would load TLS after founding, and start without the key.
 fn check_keys(config: &ServerConfig, volumes: &VolumeSet) -> Result<(), Failure> {
     if let Some(files) = config.tls.clone().filter(|_| !config.tls_auto) {
         TlsReloader::load(files).map_err(|error| Failure::usage(error.to_string(), error.advice()))?;
@@ -300,7 +300,7 @@ fn cluster_defaults(config: &ServerConfig) -> ClusterDefaults {
     }
 }
 
-/// The lines that test fixtures wait for. Those of today's MinIO go to standard error, and those of 2023 to standard output.
+/// MinIO's startup lines, which test fixtures wait for: today's for standard error, and 2023's for standard output.
 fn ready_lines(config: &ServerConfig, has_server_url: bool) -> (String, String) {
     let scheme = if config.tls.is_some() { "https" } else { "http" };
     let url = match config.s3_bind {

@@ -41,7 +41,7 @@ fn apply(
         warnings.push(format!("MinIO's variables are ignored: {ROOT_RULES}"));
         return None;
     };
-    // Earlier releases ignored all variables then, so honouring the others would move the ports of a running node.
+    // With such a root user, earlier releases ignored all variables. Honouring them now would move a node's ports.
     if !is_plain_key_id(&root.id) || root.secret.contains(char::is_whitespace) {
         let warning =
             "of MinIO's variables only the root user is used: for the others, name the directory as `server DIR`";
@@ -98,7 +98,7 @@ fn translate(name: &str, value: &str, ip: IpAddr, warnings: &mut Vec<String>) ->
     match name {
         "MINIO_ADDRESS" => settings.s3_bind = Some(address()?),
         "MINIO_CONSOLE_ADDRESS" => settings.rest_bind = Some(address()?),
-        // Bitnami's image reads this one, as BUCKET[:POLICY].
+        // Bitnami's image reads `MINIO_DEFAULT_BUCKETS`, as BUCKET[:POLICY].
         "MINIO_DEFAULT_BUCKETS" => {
             if value.contains(':') {
                 warnings.push(format!(

@@ -19,7 +19,7 @@ use crate::minio::variables::{MinioVariables, is_on, items};
 use crate::minio::volumes::{MINIO_BUCKETS, MINIO_DIRECTORY, VolumeSet};
 
 const WEBHOOK: &str = "MINIO_NOTIFY_WEBHOOK";
-/// The id in the ARN of the target whose variables have no suffix.
+/// The id in the ARN of the webhook whose variables have no suffix.
 const DEFAULT_TARGET: &str = "_";
 
 /// What `mc anonymous set` allows everybody, on the bucket and on its objects.
@@ -34,17 +34,17 @@ const UPLOAD: [&[&str]; 2] = [
     ],
 ];
 
-/// It also adds the first buckets to the settings.
+/// Translates the variables for the encryption key, webhooks and buckets. Adds the buckets to `first_buckets`.
 pub fn translate(
     variables: &mut MinioVariables,
     settings: &mut NodeSettings,
     warnings: &mut Vec<String>,
 ) -> Result<Provisioning, Failure> {
     let mut public_buckets = Vec::new();
-    // Bitnami's image reads this variable, as BUCKET[:POLICY].
+    // Bitnami's image reads `MINIO_DEFAULT_BUCKETS`, as BUCKET[:POLICY].
     for item in items(&variables.take("MINIO_DEFAULT_BUCKETS").unwrap_or_default()) {
         let (name, access) = item.split_once(':').unwrap_or((item, ""));
-        // MinIO's own image ignores the variable, so a set-up may have carried a wrong item for years.
+        // An invalid bucket name only warns: MinIO's image ignores the variable, so it may have long been wrong.
         if let Err(error) = check_bucket_name(name) {
             warnings.push(format!(
                 "`{name}` in MINIO_DEFAULT_BUCKETS is not created: {}",
@@ -94,7 +94,7 @@ fn public_bucket(name: &str, access: &str, warnings: &mut Vec<String>) -> Option
     })
 }
 
-/// The policies that an entry point has left for MinIO's first start. It also adds their buckets to the first ones.
+/// Reads the bucket policies that a container's entry point has left for MinIO. Adds their buckets to `first_buckets`.
 pub fn seeded_policies(
     volumes: &VolumeSet,
     settings: &mut NodeSettings,
@@ -165,7 +165,7 @@ fn webhooks(variables: &mut MinioVariables) -> Result<BTreeMap<String, Option<We
     for suffix in suffixes {
         let mut take = |key: &str| variables.take(&format!("{WEBHOOK}_{key}{suffix}"));
         let (url, token, certificate) = (take("ENDPOINT"), take("AUTH_TOKEN"), take("CLIENT_CERT"));
-        // The cluster queues the events itself.
+        // Discards `QUEUE_DIR` without a warning, because the cluster queues the events itself.
         take("QUEUE_DIR");
         let name = suffix.strip_prefix('_').unwrap_or(DEFAULT_TARGET);
         if !take("ENABLE").is_some_and(|value| is_on(&value)) {
@@ -185,7 +185,7 @@ fn webhooks(variables: &mut MinioVariables) -> Result<BTreeMap<String, Option<We
             ));
         }
         let url = url.ok_or_else(|| refuse(&format!("{WEBHOOK}_ENDPOINT{suffix} is not set")))?;
-        // A token with a space names its own scheme, which only this variable can ask for.
+        // Validates the token without spaces. A space sets the token's own scheme, which only this variable may do.
         let checked = Webhook {
             url,
             token: token.as_ref().map(|token| token.replace(' ', "")),

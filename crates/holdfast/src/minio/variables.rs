@@ -15,14 +15,14 @@ use crate::config::environment::{all_variables, describes_service};
 use crate::config::host_names::cors_origin;
 use crate::config::{NodeSettings, SECRET_BYTES_MIN};
 
-/// MinIO's own minimum.
+/// The shortest root password in MinIO's variables, which is MinIO's own minimum.
 const PASSWORD_BYTES_MIN: usize = 8;
 /// The longest secret that the identity of a node can hold.
 const PASSWORD_BYTES_MAX: usize = 1024;
 const ENV_FILE_BYTES_MAX: u64 = 1 << 20;
 /// Where Docker mounts secrets. MinIO looks there for a file that is given by its name alone.
 const SECRETS_DIRECTORY: &str = "/run/secrets";
-/// MinIO's image names this file of variables, which need not exist.
+/// The file of variables that MinIO's image names by default. It need not exist.
 const IMAGE_ENV_FILE: &str = "config.env";
 
 pub const ROOT_RULES: &str = "MINIO_ROOT_USER needs 3 to 128 letters, digits, `-`, `_`, `.`, `@` and `+`, and \
@@ -32,7 +32,7 @@ pub const ROOT_RULES: &str = "MINIO_ROOT_USER needs 3 to 128 letters, digits, `-
 pub struct MinioVariables(pub BTreeMap<String, String>);
 
 impl MinioVariables {
-    /// Those of this process, overruled by the file that `MINIO_CONFIG_ENV_FILE` names.
+    /// Reads this process's `MINIO_…` variables, overridden by the file that `MINIO_CONFIG_ENV_FILE` names.
     pub fn read(warnings: &mut Vec<String>) -> Result<Self, Failure> {
         let mut variables = Self(all_variables("MINIO_"));
         let Some(name) = variables.take("MINIO_CONFIG_ENV_FILE") else {
@@ -58,7 +58,7 @@ impl MinioVariables {
         Ok(variables)
     }
 
-    /// The error is the number of a line.
+    /// Overrides variables from the text of an environment file. The error is the number of an invalid line.
     fn overrule(&mut self, text: &str) -> Result<(), usize> {
         for (index, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
@@ -69,7 +69,7 @@ impl MinioVariables {
             let (name, value) = (name.trim(), value.trim());
             let unquote = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
             let value = unquote('"').or_else(|| unquote('\'')).unwrap_or(value);
-            // MinIO has chosen its address before it reads this file.
+            // Skips `MINIO_ADDRESS`, because MinIO has chosen its address before it reads the environment file.
             if name.starts_with("MINIO_") && name != "MINIO_ADDRESS" {
                 self.0.insert(name.to_owned(), value.to_owned());
             }
@@ -114,8 +114,8 @@ impl MinioVariables {
         self.0.remove(name)
     }
 
-    /// The content of the file `NAME_FILE`, or else the variable. MinIO's image names a file for each secret, which
-    /// need not exist. So only a missing file with a full path is an error.
+    /// Takes a secret from the file in `NAME_FILE`, or else from the variable `NAME`. MinIO's image names a file for
+    /// each secret, which need not exist. So only a missing file with a full path is an error.
     pub fn take_secret(&mut self, name: &str) -> Result<Option<String>, Failure> {
         let (value, file) = (self.take(name), self.take(&format!("{name}_FILE")));
         let path = file.and_then(|file| {
@@ -130,7 +130,7 @@ impl MinioVariables {
         Ok(Some(secret))
     }
 
-    /// Warns of all that are left. Their values may be secret, and are not shown.
+    /// Warns of each variable that was not translated. Values may be secret, and are not shown.
     pub fn warn_of_rest(self, warnings: &mut Vec<String>) {
         let unused = self.0.iter().filter(|(name, value)| !describes_service(name, value));
         warnings.extend(unused.map(|(name, _)| no_effect(name)));
@@ -151,7 +151,7 @@ pub fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split([',', ';', ' ']).filter(|item| !item.is_empty())
 }
 
-/// `None` if these cannot be the root key.
+/// Makes a root key of MinIO's root user and password, or `None` if either is invalid. Warns of a weak password.
 pub fn root_key(id: String, secret: String, warnings: &mut Vec<String>) -> Option<RootKey> {
     let is_valid = is_valid_key_id(&id)
         && (PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&secret.len())

@@ -20,23 +20,23 @@ pub const MINIO_DIRECTORY: &str = ".minio.sys";
 /// The directory in [`MINIO_DIRECTORY`] with the settings of buckets.
 pub const MINIO_BUCKETS: &str = "buckets";
 
-/// One reading of a volume.
+/// What a volume held when it was read at the start.
 #[derive(Default)]
 pub struct VolumeContent {
     /// A node has its files directly in the volume, as with `--data`.
     pub is_direct: bool,
     pub is_nested: bool,
-    /// MinIO has run on it.
+    /// Whether MinIO has run on the volume.
     pub has_minio: bool,
-    /// `None` also if the identity cannot be read, which the node reports.
+    /// The member on the volume. `None` also if its identity cannot be read, which the node reports later.
     pub member: Option<StoredMember>,
     /// The directories that stand for buckets.
     pub bucket_names: Vec<String>,
-    /// A plain file that it holds. MinIO serves only directories, so no client misses this file.
+    /// The name of a plain file in the volume's root. MinIO serves only directories, so no client misses such a file.
     pub stray_file: Option<String>,
-    /// What else it holds, as the end of a sentence about the volume.
+    /// Why the volume is unfit for a new cluster, such as foreign files, as the end of a sentence about the volume.
     pub foreign: Option<String>,
-    /// What to do about that, unless it is other data.
+    /// The advice for `foreign`. `None` selects the default advice, which is for foreign files.
     pub advice: Option<&'static str>,
     pub file_system: Option<FileSystem>,
 }
@@ -45,12 +45,12 @@ pub struct StoredMember {
     pub name: String,
     pub host: Option<String>,
     pub root_id: String,
-    /// The address of its node port when it became a member.
+    /// The address of the member's node port when it joined.
     pub node_address: String,
 }
 
 impl VolumeContent {
-    /// Writes nothing. On a dead disk it may never return.
+    /// Inspects a volume without writing to it. May hang on a dead disk.
     fn read(volume: &Path) -> Self {
         let nested = volume.join(NESTED_DIRECTORY);
         let absolute = std::path::absolute(volume).unwrap_or_else(|_| volume.to_owned());
@@ -78,7 +78,7 @@ impl VolumeContent {
         for entry in read_dir(volume)? {
             let entry = entry?;
             let (name, kind) = (entry.file_name().to_string_lossy().into_owned(), entry.file_type()?);
-            // A start with `--data` that has failed leaves its lock.
+            // A file `lock` is not foreign, because a failed start with `--data` leaves it behind.
             if belongs_to_volume(&name) || name == MINIO_DIRECTORY || (name == "lock" && kind.is_file()) {
                 continue;
             }
@@ -96,7 +96,7 @@ impl VolumeContent {
     }
 }
 
-/// Some entry points put policies into MinIO's directory before its first start. MinIO itself always writes more there.
+/// Whether MinIO has run here. A lone `buckets` directory does not count: entry points seed policies there beforehand.
 fn has_minio_run(system: &Path) -> bool {
     let names = read_dir(system)
         .into_iter()
@@ -145,7 +145,7 @@ impl VolumeSet {
             .any(|content| content.is_direct || content.is_nested)
     }
 
-    /// False for a cluster that `--data` has founded, which keeps its layout.
+    /// Whether nodes keep their files in `.holdfast` on each volume. False for a cluster founded with `--data`.
     pub fn is_nested(&self) -> bool {
         !self.contents.iter().any(|content| content.is_direct)
     }
@@ -197,7 +197,7 @@ impl VolumeSet {
         self.contents.iter().all(is_on_first) && (is_ci_job || first.mount_point != Path::new("/"))
     }
 
-    /// Other files stop only a founding, because a stray file must not keep a store with data down.
+    /// Checks the volumes. Foreign files stop only a founding, because they must not keep a store with data down.
     pub fn check(&self, warnings: &mut Vec<String>) -> Result<(), Failure> {
         for (path, content) in self.paths.iter().zip(&self.contents) {
             let path = path.display();

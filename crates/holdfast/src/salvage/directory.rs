@@ -1,5 +1,5 @@
-//! Finds the data directories that people mean. They also name the store inside one, because errors do, or the mount point
-//! of its disk.
+//! Finds the data directory that a typed path means. People also name the store inside one, because errors do, or the
+//! mount point of its disk.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use holdfast_terminal::failure::{Exit, Failure};
 /// A data directory is looked for this many levels below a mount point, as in `var/lib/holdfast/d1`.
 const DEPTH_MAX: u32 = 4;
 
-/// Limits the search below a path that is something else, such as the root of a large file system.
+/// The most entries searched on each level below a path, which may be the root of a large file system.
 const ENTRIES_MAX: usize = 10_000;
 
 fn is_data_directory(path: &Path) -> bool {
@@ -75,7 +75,7 @@ fn around_store(path: &Path) -> Option<PathBuf> {
     is_data_directory(parent).then(|| parent.to_owned())
 }
 
-/// The data directories on the highest level that has any. Links are not followed, because they may lead to other disks.
+/// The data directories below `top`, on the highest level that has any. Skips links, which may lead to other disks.
 fn below(top: &Path) -> Vec<PathBuf> {
     let mut level = vec![top.to_owned()];
     for _ in 0..DEPTH_MAX {

@@ -134,7 +134,7 @@ fn give_to_owner(directory: &Path, data: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Copies the identity, and the files for the operator beside it.
+/// Copies a node's identity into `new`, with the operator's files from the top of the data directory.
 fn copy_identity(data: &Path, new: &Path) -> io::Result<()> {
     let staged = new.join("identity.copy");
     fs::create_dir_all(&staged)?;
@@ -156,7 +156,7 @@ fn copy_identity(data: &Path, new: &Path) -> io::Result<()> {
     File::open(new)?.sync_all()
 }
 
-/// A start restores a file of the identity from `NAME.copy`, and that copy from the file.
+/// Whether an identity file's twin is readable. A start restores `NAME` from `NAME.copy`, and the other way round.
 fn has_readable_twin(path: &Path) -> bool {
     let twin = match path.extension() {
         Some(extension) if extension == "copy" => path.with_extension(""),

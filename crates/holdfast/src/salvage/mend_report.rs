@@ -1,4 +1,4 @@
-//! Tells what a mend has saved, and what may be wrong afterwards.
+//! Reports what mending a store has saved, and what may be wrong afterwards.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,7 +15,7 @@ use holdfast_terminal::wording::amount;
 use holdfast_text::escape::escape_control;
 use serde::Serialize;
 
-/// Names of each kind that the text shows. The JSON has all.
+/// The most names of each kind that the text report shows. The JSON report has all.
 const NAMES_SHOWN_MAX: usize = 20;
 /// A record's time can be this far ahead of the clock after a start.
 const TICKS_AHEAD_MS: u64 = 20_000;
@@ -35,13 +35,13 @@ pub(super) struct MendReport {
     /// Buckets, access keys and settings whose last change is lost.
     lost_settings: BTreeSet<String>,
     objects_without_bucket: u64,
-    /// The times whose writes may be lost without a trace.
+    /// The periods whose writes may be lost without a trace.
     lost_periods: Vec<Period>,
     /// Whether rows may be lost, so that deleted objects and revoked keys may have returned.
     may_be_outdated: bool,
     /// Where the damaged rows are kept.
     aside: Option<String>,
-    /// The reports of former runs that have found losses. A mended store no longer shows those.
+    /// The report files of earlier salvages that found losses, which the mended store no longer reveals.
     earlier_reports: Vec<String>,
     #[serde(skip)]
     is_last_copy: bool,
@@ -202,7 +202,7 @@ impl Period {
         };
         let time_ms = |row: &Option<_>| row.as_deref().and_then(written_ms);
         let from_ms = time_ms(before).map(|ms| ms.saturating_sub(TICKS_AHEAD_MS));
-        // A change of tags or a lock rewrites a record with its old time, which bounds nothing.
+        // Drops an end that lies before the start: a change of tags or of a lock rewrites a record with its old time.
         let to_ms = time_ms(after).filter(|ms| Some(*ms) >= from_ms);
         Some(Self {
             from: from_ms.map(iso_date),

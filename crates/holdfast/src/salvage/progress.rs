@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) struct Progress {
     pub(super) spinner: Spinner,
-    /// When the last line was written. `None`: no lines are wanted.
+    /// When the last progress line was written. `None` on a terminal and with `--json`, where no lines are written.
     noted: Option<Instant>,
 }
 

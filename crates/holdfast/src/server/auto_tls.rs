@@ -13,7 +13,7 @@ use tracing::error;
 
 use crate::config::{AUTHORITY_FILE, AUTO_TLS_FILE, ServerConfig};
 
-/// Far more often than a certificate expires, so that a clock that was corrected soon counts.
+/// How often the `--tls-auto` certificate is renewed: far before it expires, so that a corrected clock soon applies.
 const RENEW_EVERY: Duration = Duration::from_secs(3600);
 
 /// Writes a new key with its certificate, and the authority for clients.

@@ -19,12 +19,10 @@ use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
 
-/// 1,024 partitions: balanced to a percent with ten nodes, and few enough to be listed in any
-/// message (rule L1).
+/// A new cluster has 2¹⁰ partitions: balanced to a percent with ten nodes, and few enough for any message (rule L1).
 const PARTITION_BITS: u8 = 10;
 
-/// Waits for other nodes for as long as it takes. What was achieved is on disk, and a restart goes
-/// on from there.
+/// Founds or joins a cluster, and waits for other nodes without a timeout. A restart resumes from the progress on disk.
 pub async fn bootstrap(
     config: &ServerConfig,
     data_dir: &DataDir,
@@ -38,7 +36,7 @@ pub async fn bootstrap(
         config.bootstrap,
         BootstrapMode::Alone | BootstrapMode::Found { members: 1, .. }
     ) {
-        // A script that starts one machine after the other would wait for ever at the first.
+        // Reports readiness early, or a script that starts machines one by one would wait forever at the first.
         supervisor::ready("waiting for the other nodes, to found or join the cluster");
     }
     match &config.bootstrap {
@@ -64,7 +62,7 @@ pub async fn bootstrap(
             secret_file,
             seeds,
         } => {
-            // A launcher's other workers register with this founding, and could not follow it into another cluster.
+            // A worker never rejoins an existing cluster here, because its siblings register with this founding.
             let returning = seeds.clone().zip(secret_file.clone()).filter(|_| worker.is_none());
             let returning = returning.map(|(seeds, secret_file)| JoinConfig {
                 data: data.clone(),
@@ -96,7 +94,8 @@ pub async fn bootstrap(
                 });
                 worker.report(NodeProgress::Founding(founder.token()));
             } else if config.zone != DEFAULT_ZONE {
-                // Zones count only if every node can read such a layout. All that know the question have this level.
+                // Asks for the nodes' format levels, as zones count only if all can read such a layout. Any answer
+                // passes.
                 founder.require_level(VERSIONS_LEVEL);
             }
             if worker.is_none() || *members as usize > config.directories.len() {
@@ -149,7 +148,7 @@ pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
             config.disk_lost == Some(LostDiskAction::GiveUp)
         }
         BootstrapMode::Found { .. } => false,
-        // Joining has a check of its own.
+        // A joining node is allowed here, because joining checks for a store itself.
         BootstrapMode::Join { .. } => true,
     };
     if is_allowed || !holdfast_store::store_exists(&config.data.join("store")) {
@@ -164,10 +163,11 @@ pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
     ))
 }
 
-/// Refuses to found a cluster of one node by default, if others can reach this node. Its data
-/// directory may be empty only because a disk is not mounted, and clients must not be served an
-/// empty cluster. A command that describes a whole store says that a new one is meant. Several
-/// directories need no such sign while each must have a disk of its own (rule K1).
+/// Refuses to found a cluster of one node by default, if other machines can reach this node. Its data directory may be
+/// empty only because a disk is not mounted, and clients must not be served an empty cluster.
+///
+/// A standalone command line means a new store. Several directories are exempt while each must have its own disk (rule
+/// K1).
 pub fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
     let mut bound = [config.s3_bind, config.rest_bind, config.node_bind].into_iter();
     let are_mounts_checked = config.needs_launcher() && !config.allow_shared_disk;
@@ -180,9 +180,9 @@ pub fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
     ))
 }
 
-/// Logs settings that no longer have an effect, because founding the cluster settled them.
+/// Warns if the configured name differs from the one with which the node joined, which cannot change any more.
 pub fn warn_of_settled_differences(identity: &NodeIdentity, config: &ServerConfig) {
-    // The name of a worker depends on the order of the directories, and is no setting.
+    // A worker gets no warning, because its name depends on the order of the directories and is no setting.
     if identity.name != config.name && config.worker.is_none() {
         warn!(
             member = identity.name,
@@ -192,10 +192,10 @@ pub fn warn_of_settled_differences(identity: &NodeIdentity, config: &ServerConfi
     }
 }
 
-/// The present addresses of this member, of which the others are told if they changed.
+/// The present addresses of this member, which it announces to the other members if they have changed.
 ///
-/// `None` if other machines could reach the member before, and cannot with the present settings:
-/// these may have lost their `--advertise`, and the others must not lose the node.
+/// `None` if other machines could reach the member before, and cannot with the present settings: these may have lost
+/// their `--advertise`, and the other members must not lose the node.
 pub fn moved_addresses(identity: &NodeIdentity, config: &ServerConfig) -> Option<MemberAddresses> {
     let cluster = ClusterSpec::decode(&identity.layout).ok()?;
     let founded = cluster.addresses.iter().find(|at| at.node == identity.node)?;

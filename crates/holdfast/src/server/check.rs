@@ -18,7 +18,7 @@ use crate::server::{client_limits, master_key, metadata};
 pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     print(&text(config))?;
     let mut found = client_runtime()?.block_on(Preflight::run(config));
-    // The node would start, for the sake of its unencrypted buckets. So this is no part of the preflight.
+    // Only `--check` fails for a missing master key. A real start goes ahead, to serve the unencrypted buckets.
     found.errors.extend(master_key::check(config).err());
     report(found, &place_of_data(&config.data), json)
 }
@@ -72,7 +72,7 @@ pub fn report(Preflight { mut errors, warnings }: Preflight, details: &str, json
     Err(last.exit(Exit::Usage))
 }
 
-/// The settings, one a line.
+/// Formats the effective settings for `--check`, one on each line.
 pub fn text(config: &ServerConfig) -> String {
     let chosen_at_start = || "chosen at the start, by what the machine allows".to_owned();
     let bytes = |bytes: u64| format!("{bytes} bytes");

@@ -1,11 +1,11 @@
-//! Chooses how many connections and how much memory clients may use, and what is kept from them
-//! for the store. The rest stays free for other nodes, and for an operator who looks for a problem.
+//! Chooses how many connections and how much memory clients may use, and what is reserved for the store. The rest stays
+//! free for other nodes, and for an operator who looks for a problem.
 //!
-//! The limits follow from the open files and the memory that this process may have, and are chosen
-//! once, at the start. docs/reference/limits.md says what a client meets at each.
+//! The limits follow from the open files and the memory that this process may have, and are chosen once, at the start.
+//! docs/reference/limits.md says what a client meets at each.
 //!
-//! The workers of a launcher divide the machine's memory and connections equally (rule K5). Open
-//! files are limited for each process, so they are not divided.
+//! The workers of a launcher divide the machine's memory and connections equally (rule K5). Open files are limited for
+//! each process, so they are not divided.
 //!
 //! **Weak:** the share of an idle directory stays unused.
 
@@ -18,54 +18,53 @@ use tracing::{info, warn};
 
 use crate::config::ServerConfig;
 
-/// Client connections where files and memory are plenty.
+/// The default limit on client connections, on a machine with plenty of open files and memory.
 const CONNECTIONS_MAX: u64 = 4_096;
-/// Client connections on the smallest machine.
+/// The default limit on client connections never falls below this, however little memory the machine has.
 const CONNECTIONS_MIN: u64 = 64;
 /// Memory that a connection may take before the client is known: the largest buffer for the head of
 /// a request, and its task.
 const CONNECTION_BYTES: u64 = 512 << 10;
-/// Files for the store's segments and journals, the listeners, handshakes of nodes, and connections
-/// that are being refused.
+/// Open files reserved for the store's segments and journals, listeners, handshakes of nodes, and connections that are
+/// being refused.
 const FILES_KEPT: u64 = 980;
-/// The store's tables may take one part in so many of the open files.
+/// The store's tables may use the limit of open files divided by this number.
 const TABLE_FILES_SHARE: u64 = 16;
-/// Tables that stay open. Ten million objects of 4 KiB make about 700.
+/// The bounds on how many of the store's tables stay open. Ten million objects of 4 KiB make about 700.
 const TABLE_FILES: std::ops::RangeInclusive<u64> = 300..=16_384;
-/// Files for each other node: connections in both directions, for small and large messages, of the
+/// Open files reserved for each other node: connections in both directions, for small and large messages, of the
 /// present session and of one that is ending.
 const FILES_PER_MEMBER: u64 = 24;
-/// The number of members is not known yet. Most clusters have fewer.
+/// The cluster size for which open files are reserved, as the real one is not known yet. Most clusters are smaller.
 const MEMBERS_ASSUMED: u64 = 32;
-/// Bodies may take one part in so many of the memory, and connections as much again.
+/// Request bodies may use the memory divided by this number, and connections as much again.
 const SHARE: u64 = 4;
-/// Memory for bodies, unless it is set. The upper bound holds for each worker.
+/// The bounds on the default memory for bodies. The upper bound applies to each worker.
 const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=2 << 30;
-/// The block cache takes one part in so many of the memory. That is little, because the page cache
-/// is behind it.
+/// The block cache gets the memory divided by this number. That is little, because the page cache is behind it.
 const CACHE_SHARE: u64 = 128;
-/// Memory for the block cache, unless it is set.
+/// The bounds on the default size of the block cache.
 const CACHE_BYTES: std::ops::RangeInclusive<u64> = 8 << 20..=2 << 30;
 /// A `--cache-memory` below this gets a warning, because the operator has probably omitted the unit.
 const CACHE_BYTES_PLAUSIBLE: u64 = 1 << 20;
-/// A worker's threads, as a multiple of its share of the cores, because load is rarely spread evenly. Where that makes
+/// A worker's threads, as a multiple of its share of the cores, because load is rarely spread evenly. Where this yields
 /// one thread, a second would find no free core, and waking it would cost up to a tenth of a get.
 const THREADS_PER_CORE: usize = 2;
-/// With less memory for each disk, the start warns. `tests/faults/test_file_systems.py` floods a machine that has this much.
+/// The memory per disk below which the start warns. `tests/faults/test_file_systems.py` floods a machine of this size.
 const DISK_MEMORY_BYTES_MIN: u64 = 256 << 20;
-/// Assumed where the system does not say how much memory there is.
+/// The memory size that is assumed if the system reports none.
 const MEMORY_BYTES_UNKNOWN: u64 = 4 << 30;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientLimits {
-    /// Both ports together.
+    /// The most client connections, on the S3 and REST ports together.
     pub connections_max: usize,
     /// Memory for request and response bodies.
     pub body_bytes_max: u64,
     pub store: StoreLimits,
 }
 
-/// What is kept from clients for the store of a node.
+/// The memory and open files that are reserved for a node's store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoreLimits {
     pub cache_bytes: u64,
@@ -82,7 +81,7 @@ impl StoreLimits {
     }
 }
 
-/// What the system lets this process have.
+/// The open files and the memory that the system allows this process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct ProcessLimits {
     files_max: u64,
@@ -143,7 +142,7 @@ fn scarce_memory(disk_count: u64, machine: ProcessLimits) -> Option<String> {
     })
 }
 
-/// Chooses the limits and logs them.
+/// Chooses the limits on client connections and memory, and logs them.
 pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
     let machine = ProcessLimits::of_this_process(files_max);
     let bounds = share_of(machine, config);
@@ -190,7 +189,7 @@ fn process_count(config: &ServerConfig) -> u64 {
 
 fn share_of(machine: ProcessLimits, config: &ServerConfig) -> ClientLimits {
     let count = process_count(config);
-    // Machines of many disks make clusters of many members.
+    // Reserves files for the largest cluster on a machine with several disks, because each disk is a member.
     let members = if count > 1 { MEMBERS_MAX as u64 } else { MEMBERS_ASSUMED };
     let connections_max = match config.connections_max {
         Some(configured) => configured.div_ceil(count),
@@ -212,7 +211,7 @@ fn default_connections(machine: ProcessLimits) -> u64 {
 
 /// As many of the `wanted` connections as the open files allow.
 fn connections(machine: ProcessLimits, wanted: u64, files_of_members: u64) -> usize {
-    // With few files in all, half of them are kept.
+    // Reserves at most half of the open files, so that a low limit still leaves some for clients.
     let kept = (FILES_KEPT + table_files(machine) + files_of_members).min(machine.files_max / 2);
     let by_files = machine.files_max.saturating_sub(kept);
     usize::try_from(wanted.min(by_files).max(1)).unwrap_or(usize::MAX)
@@ -241,7 +240,7 @@ fn memory_bytes() -> Option<u64> {
     of_machine.into_iter().chain(of_groups).min()
 }
 
-/// `MemTotal` of `/proc/meminfo`.
+/// Parses `MemTotal` from the text of `/proc/meminfo`, in bytes.
 fn total_of(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
@@ -267,7 +266,7 @@ fn group_limits(root: &Path, groups: &str) -> Vec<u64> {
         loop {
             for file in files {
                 let text = fs::read_to_string(root.join(group).join(file)).unwrap_or_default();
-                // `max` means no limit.
+                // The value `max` means no limit, and is skipped because it does not parse.
                 limits.extend(text.trim().parse::<u64>());
             }
             match group.parent() {

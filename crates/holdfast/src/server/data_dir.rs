@@ -54,7 +54,7 @@ const VOLUME_NAMES: [&str; 9] = [
     "System Volume Information",
 ];
 
-/// Former stores, set aside by a release before 0.4.0 or by an operator.
+/// The name prefix of former stores, which a release before 0.4.0 or an operator has set aside.
 const SET_ASIDE_PREFIX: &str = "store.";
 
 /// The advice for a failed disk. Copying comes first, because fsck may drop the files that it cannot mend (rule R6).
@@ -66,7 +66,7 @@ const SAVE_FAILED_DISK: &str = "copy what can be read to a new disk (`cp -a`), a
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    /// Locked as long as the file is open.
+    /// The lock file, which keeps the directory locked as long as it is open.
     lock: File,
 }
 
@@ -114,7 +114,7 @@ impl DataDir {
         }
     }
 
-    /// Size of the file system.
+    /// The size of the data directory's file system, or 0 if that is unknown.
     pub fn disk_bytes(&self) -> u64 {
         rustix::fs::statvfs(&self.path).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
     }
@@ -130,7 +130,7 @@ impl DataDir {
     pub fn write_secret(&self, name: &str, text: &str) -> Result<(), Failure> {
         let path = self.path.join(name);
         let temporary = self.path.join(format!("identity.{name}.new"));
-        // A name that `check_content` knows by its beginning, should a crash leave it.
+        // The temporary file's name begins with `identity.`, so `check_content` accepts it if a crash leaves it.
         let written = OpenOptions::new()
             .create(true)
             .truncate(true)
@@ -143,7 +143,7 @@ impl DataDir {
         written.map_err(|error| Failure::io(format!("{} cannot be written", path.display()), &error))
     }
 
-    /// Has the next start put the store's rows aside, and keep its pieces (rule T7).
+    /// Marks the store, so that the next start moves its rows aside and keeps its pieces (rule T7).
     pub fn condemn_rows(&self) -> Result<(), Failure> {
         holdfast_store::condemn_rows(&self.path.join("store")).map_err(|error| {
             Failure::io("the store is an old copy, and cannot be marked as one", &error)
@@ -178,7 +178,7 @@ impl DataDir {
     }
 }
 
-/// Whether this user could use the directory, or create it. Writes nothing.
+/// Checks that this user could use or create the data directory. Writes nothing.
 pub fn check(path: &Path) -> Result<(), Failure> {
     let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
     if existing == path {
@@ -205,16 +205,16 @@ fn create_directory(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// The first entry that is not Holdfast's.
+/// The name of the first entry in a data directory that is not Holdfast's.
 fn foreign_name(path: &Path) -> std::io::Result<Option<String>> {
     let names = std::fs::read_dir(path)?
         .flatten()
         .map(|entry| entry.file_name().to_string_lossy().into_owned());
-    // A name with a dot comes first, so MinIO's own directory is named before its buckets.
+    // Takes the smallest name, so that MinIO's `.minio.sys` is named before its buckets.
     Ok(names.filter(|name| !is_known_name(name)).min())
 }
 
-/// The warning on other files beside a founded node, which starts all the same (rule R7).
+/// The warning about foreign files in the directory of a founded node, which starts all the same (rule R7).
 pub fn foreign_warning(path: &Path) -> Option<String> {
     let name = foreign_name(path).ok()?.filter(|_| holds_node(path))?;
     Some(format!(
@@ -261,7 +261,7 @@ pub fn belongs_to_volume(name: &str) -> bool {
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
     let is_disk_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    // In another directory, a node that has data would found an empty cluster.
+    // Never advises another directory to a node that has data, because it would found an empty cluster there.
     let advice = match (error.kind(), holds_node(path)) {
         _ if Errno::from_io_error(error) == Some(Errno::IO) => SAVE_FAILED_DISK,
         (ErrorKind::ReadOnlyFilesystem, true) => SAVE_FAILED_DISK,

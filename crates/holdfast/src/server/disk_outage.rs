@@ -28,8 +28,8 @@ pub async fn outlast_hang(node: &RunningNode, failure: StoreFailure, signals: &m
     Ok(())
 }
 
-/// Delays the end by the disk timeout while the disk takes no write. A restart would fail, and until then health checks
-/// and the status can name the disk. Returns the failure, with the advice for a dead disk if it is one.
+/// Delays the exit by up to the disk timeout while the disk accepts no write. A restart would fail, and meanwhile
+/// health checks and the status can name the disk. Returns the failure, with the advice for a dead disk if it is one.
 pub async fn linger_if_dead(config: &ServerConfig, failure: Failure, signals: &mut Signals) -> Failure {
     let is_dead = async || {
         let data = [config.data.clone()];

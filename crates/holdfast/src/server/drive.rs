@@ -14,10 +14,10 @@ use holdfast_client::types::drive::Drive;
 
 use crate::server::file_system::{FileSystem, mounted_device};
 
-/// Limits each name, because a member's report must fit into a datagram. ATA and NVMe allow 40 bytes for a model.
+/// The longest name, model or serial of a drive, so that a report fits a datagram. ATA and NVMe models have 40 bytes.
 const NAME_BYTES_MAX: usize = 48;
 
-/// Some drivers ask the drive itself, so this may never return on a dead one.
+/// Identifies the drive beneath a path. May hang on a dead drive, because some drivers query the drive itself.
 pub fn drive_of(path: &Path) -> Option<Drive> {
     let (number, source) = mounted_device(path)?;
     find_drive(Path::new("/"), &number, &source)
@@ -35,7 +35,7 @@ fn find_devices(root: &Path, number: &str, source: &str) -> Option<Vec<String>> 
     Some(drives.iter().map(|drive| device_path(drive)).collect())
 }
 
-/// `number` is `MAJOR:MINOR`. That of a btrfs belongs to no block device, so the mount's `source` is tried next.
+/// Finds a mount's block device in sysfs by its `number`, `MAJOR:MINOR`, or else by its `source`, as btrfs needs.
 fn find_mounted(root: &Path, number: &str, source: &str) -> Option<PathBuf> {
     let by_source = || children(&root.join("sys/dev/block")).find(|device| device_path(device) == source);
     let by_number = root.join("sys/dev/block").join(number).canonicalize().ok();
@@ -90,14 +90,14 @@ fn attribute(device: &Path, name: &str) -> Option<String> {
     printable(&fs::read(device.join(name)).ok()?)
 }
 
-/// SCSI's page 0x80, which SATA drives have too. Its header of four bytes ends with the length.
+/// Reads a serial number from SCSI's page 0x80, which SATA drives have too. Its 4-byte header ends with the length.
 fn unit_serial_number(drive: &Path) -> Option<String> {
     let page = fs::read(drive.join("device/vpd_pg80")).ok()?;
     let ([_, _, high, low], rest) = page.split_first_chunk::<4>()?;
     printable(rest.get(..u16::from_be_bytes([*high, *low]).into())?)
 }
 
-/// Firmware pads its texts with spaces or zeros, and may put any byte into them.
+/// Keeps only the printable words of a firmware text, which is padded with spaces or zeros and may hold any byte.
 fn printable(bytes: &[u8]) -> Option<String> {
     let words = bytes.split(|byte| !byte.is_ascii_graphic());
     let mut text = Vec::from_iter(words.filter(|word| !word.is_empty())).join(&b' ');

@@ -26,7 +26,7 @@ const SYSTEM_PATHS: [&str; 3] = ["/", "/etc/hosts", "/etc/hostname"];
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct FileSystem {
-    /// `MAJOR:MINOR`, or the name of a ZFS pool.
+    /// The file system's device as `MAJOR:MINOR`, or the name of its ZFS pool.
     pub device: String,
     pub is_system: bool,
     /// The highest parent of the path that still lies on this file system, or the path itself.
@@ -34,7 +34,7 @@ pub struct FileSystem {
 }
 
 impl FileSystem {
-    /// `path` must be absolute.
+    /// Identifies the file system on which `path` lies. The path must be absolute.
     pub fn of(path: &Path) -> io::Result<Self> {
         let mounts = mounts();
         let device = device_of(path, &mounts)?;
@@ -80,7 +80,7 @@ fn device_of(path: &Path, mounts: &str) -> io::Result<String> {
     }
 }
 
-/// The kernel's answer is exact, also where links or stacked mounts would mislead a search by path.
+/// Asks the kernel for the id of a path's mount. That is exact even where links or stacked mounts mislead a search.
 fn mount_id(path: &Path) -> Option<String> {
     let file = File::open(path).ok()?;
     let info = read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
@@ -88,7 +88,7 @@ fn mount_id(path: &Path) -> Option<String> {
     Some(id.trim().to_owned())
 }
 
-/// A line is `ID PARENT MAJOR:MINOR ROOT POINT OPTIONS… - TYPE SOURCE OPTIONS` (`proc_pid_mountinfo(5)`).
+/// Splits a mount's line, `ID PARENT MAJOR:MINOR ROOT POINT OPTIONS… - TYPE SOURCE OPTIONS` (`proc_pid_mountinfo(5)`).
 fn mount_line<'a>(mounts: &'a str, id: &str) -> Option<(&'a str, &'a str)> {
     let line = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
     line.split_once(" - ")

@@ -5,14 +5,14 @@ use holdfast_terminal::failure::Failure;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-/// 2026-01-01. No version of Holdfast is older.
+/// The earliest plausible clock: 2026-01-01. No version of Holdfast is older.
 const CLOCK_SECONDS_MIN: u64 = 1_767_225_600;
-/// 2100-01-01. A write from the far future would win over all others until then (rule D1).
+/// The latest plausible clock: 2100-01-01. A write from the far future would win over all others until then (rule D1).
 const CLOCK_SECONDS_MAX: u64 = 4_102_444_800;
 
-/// Enough for the connections of clients and nodes, and for the store's files, many times over.
+/// The limit of open files that a node asks for: ample for the connections of clients and nodes, and for the store.
 const OPEN_FILES_WANTED: u64 = 65_536;
-/// With fewer, a busy node may run short of connections.
+/// A node warns if it may open fewer files than this, because it may run short of connections under load.
 const OPEN_FILES_MIN: u64 = 8_192;
 
 pub fn check_clock() -> Result<(), Failure> {

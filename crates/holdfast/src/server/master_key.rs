@@ -12,7 +12,7 @@ use crate::server::data_dir::DataDir;
 
 pub const WRAPPED_KEYS_FILE: &str = "wrapped-keys";
 
-/// Brings the copy up to date.
+/// Updates the file `wrapped-keys` from the registry, or removes it if the registry has no wrapped keys.
 pub fn keep_wrapped_keys(data_dir: &DataDir, registry: &Registry) -> Result<(), Failure> {
     let kept = std::fs::read_to_string(data_dir.path().join(WRAPPED_KEYS_FILE)).ok();
     match MasterKey::wrapped_in(registry) {

@@ -62,9 +62,9 @@ pub async fn depart(node: &RunningNode) -> Failure {
     )
 }
 
-/// Ends a node that is no longer a member, in a way that supervisors do not answer with a restart.
+/// Ends a node that is no longer a member, in such a way that supervisors do not restart it.
 pub async fn end(was_drained: bool, signals: &mut Signals) -> Result<(), Failure> {
-    // Docker and Kubernetes restart a container whatever its exit code is.
+    // In a container the process idles until stopped, because Docker and Kubernetes restart it after any exit code.
     let is_container = std::process::id() == 1;
     let removed = StartError::Removed;
     if was_drained {

@@ -44,13 +44,13 @@ fn inspect(directory: &Path) -> io::Result<(FileSystem, Vec<PathBuf>)> {
     Ok((FileSystem::of(directory)?, entries.map(|entry| entry.path()).collect()))
 }
 
-/// The directory on a metadata device that a data directory names.
+/// The directory on a metadata device to which a data directory's store links, if any.
 fn linked_home(data: &Path) -> io::Result<Option<PathBuf>> {
     let store = data.join("store");
     rows_home(&store).map(|home| (home != store).then_some(home))
 }
 
-/// Refuses a device that is probably not mounted, or that is one of the data disks.
+/// Refuses a metadata device that is probably not mounted, or that is one of the data disks.
 pub fn check(config: &ServerConfig) -> Result<(), Failure> {
     let Some(directory) = directory(config) else {
         return Ok(());
@@ -68,12 +68,12 @@ pub fn check(config: &ServerConfig) -> Result<(), Failure> {
     if device.is_system && entries.is_empty() {
         return Err(refuse("is empty, and lies on the root file system", advice));
     }
-    // Only the first use is checked, because a worker must not depend on the other disks at every start.
+    // Compares with the data disks only at first use, so that a worker's start does not depend on the other disks.
     if matches!(within_timeout(directory, holds_rows), Ok(true)) {
         return Ok(());
     }
     for (index, disk) in probe::answers_within(&config.directories, probe::TIMEOUT, disk_of) {
-        // The loss of that one disk would take all others along.
+        // Refuses metadata on a data disk, because losing that disk would lose all the others too.
         if disk.is_some_and(|disk| disk.device == device.device) {
             let data = config.directories[index].display();
             return Err(refuse(&format!("lies on the disk of {data}"), advice));
@@ -88,7 +88,7 @@ fn holds_rows(directory: &Path) -> io::Result<bool> {
         .any(|entry| entry.path().join("rows").exists()))
 }
 
-/// The directory need not exist yet.
+/// The file system of a data directory, or of its nearest parent if it does not exist yet.
 fn disk_of(data: &Path) -> Option<FileSystem> {
     let path = std::path::absolute(data).ok()?;
     FileSystem::of(path.ancestors().find(|path| path.exists())?).ok()

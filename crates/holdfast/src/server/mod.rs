@@ -66,7 +66,7 @@ pub const JOIN_TOKEN_FILE: &str = "join-token";
 /// The file with the gateway token, in the data directory of every node.
 pub const GATEWAY_TOKEN_FILE: &str = "gateway-token";
 
-/// How long a start may reach no majority before that is an error, and how often it is repeated.
+/// How long a starting node may lack a majority before it logs an error, and how often it repeats that error.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(30);
 
 /// Runs the node of one directory, without a launcher.
@@ -96,26 +96,26 @@ pub fn run(config: ServerConfig) -> Result<(), Failure> {
     })
 }
 
-/// What a node runs with.
+/// The configuration, limits and data directory with which a node runs.
 #[derive(Clone, Copy)]
 pub struct NodeSetup<'a> {
     pub config: &'a ServerConfig,
     pub limits: ClientLimits,
     pub data_dir: &'a DataDir,
-    /// `None` without a launcher.
+    /// The node's link to its launcher, or `None` if it has no launcher.
     pub worker: Option<&'a Worker>,
 }
 
 /// How a node has ended, if not by a failure.
 pub enum NodeOutcome {
     Stopped,
-    /// It must start again in a fresh process.
+    /// The node must start again in a fresh process.
     Restart,
-    /// The same, once the disk has room. The text is the error.
+    /// The node must restart once its disk has room. The text is the error.
     DiskFull(String),
-    /// Its metadata device cannot be used, which is no fault of its disk (rule K7).
+    /// The node's metadata device cannot be used, which is no fault of its disk (rule K7).
     Refused(Failure),
-    /// It is no longer a member.
+    /// The node is no longer a member.
     Left {
         was_drained: bool,
     },
@@ -138,7 +138,7 @@ enum NodeEnd {
     Drained,
     /// The node is no longer a member (rule G4).
     Removed,
-    /// The import of its start has failed, which is no fault of its disk.
+    /// The import at the node's start has failed, which is no fault of its disk.
     ImportFailed(Failure),
 }
 
@@ -190,7 +190,7 @@ pub async fn run_node(
         None => RunningNode::start(node_config, listener).await,
     };
     let node = match started {
-        // The start has returned, so the disk answers again.
+        // Restarts after a disk hang during the start: the start has returned, so the disk answers again.
         Err(_) if matches!(stop_reason(&end), Ok(NodeEnd::DiskHung(_))) => return Ok(NodeOutcome::Restart),
         Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
         Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
@@ -219,7 +219,7 @@ pub async fn run_node(
     end_node(data_dir, &node, served, signals).await
 }
 
-/// Stops a node that has served, and says what follows.
+/// Stops a node that has served, and decides whether it restarts, leaves or exits.
 async fn end_node(
     data_dir: &DataDir,
     node: &RunningNode,
@@ -228,7 +228,7 @@ async fn end_node(
 ) -> Result<NodeOutcome, Failure> {
     let cause = match served {
         Ok(NodeEnd::Requested | NodeEnd::Drained | NodeEnd::Removed | NodeEnd::ImportFailed(_)) => EndCause::Operator,
-        // A node that restarts by itself may not come back either.
+        // A restart by the node itself counts as a failure too, because the node may not come back.
         Ok(
             NodeEnd::OldCopy
             | NodeEnd::DamagedRows
@@ -286,7 +286,7 @@ async fn end_node(
     Ok(next)
 }
 
-/// A node on a full disk tries again by itself, because a supervisor would give up on it.
+/// Restarts a node on a full disk after a pause. It retries by itself, because a supervisor would give up on it.
 async fn restart_for_room(cause: &str, signals: &mut Signals) -> Result<(), Failure> {
     const PAUSE: std::time::Duration = std::time::Duration::from_secs(3);
     error!(%cause, "the disk is full: this node restarts until it has room. Free some space on the disk");
@@ -320,7 +320,7 @@ fn runtime_config(
             cache_bytes: limits.store.cache_bytes,
             table_files_max: limits.store.table_files_max,
             operation_time_max: Some(config.disk_timeout),
-            // A node that ended for bad sectors would only be restarted, and may hold the only copy of its other objects.
+            // A one-disk node tolerates bad sectors: it would only restart, and may hold other objects' only copy.
             tolerates_failed_reads: worker.is_none(),
             // A file system that was mounted again has lost its unsynced writes, although the kernel is the same (rule D2).
             distrusts_page_cache: true,
@@ -340,7 +340,7 @@ fn runtime_config(
             (why, _) => drop(end.send(Some(why))),
         }),
         on_idle: Box::new(|| {
-            // This thread has freed the cache, and is not one of the runtime's workers.
+            // Also releases this thread's memory: it has freed the cache, and is not one of the runtime's workers.
             allocator::release();
             allocator::release_all();
         }),
@@ -350,7 +350,7 @@ fn runtime_config(
 /// Looks for the other members until a majority is connected.
 async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
     while let Err(why) = node.search_members(seeds.as_ref(), MAJORITY_WITHIN).await {
-        // The launcher logs the missing disks of a single machine, and no network is at fault.
+        // Skips the network advice for half of one machine's disks, because the launcher logs the missing ones.
         if node.half().is_some() {
             continue;
         }
@@ -362,10 +362,10 @@ async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
     }
 }
 
-/// Opens the ports. The set holds the task that renews an automatic certificate.
+/// Opens the S3 and REST ports. The returned set holds the task that renews a `--tls-auto` certificate.
 async fn bind_frontends(setup: NodeSetup<'_>, node: &RunningNode) -> Result<(Frontends, JoinSet<()>), Failure> {
     let NodeSetup { config, data_dir, .. } = setup;
-    // Only shown to people. A node that cannot read it runs as well.
+    // Ignores an unreadable record of this node's registration, which is only shown to people.
     let registered_with = RegisteredWith::load(data_dir.path()).ok().flatten();
     let server = NodeServer {
         running: node.clone(),
@@ -376,7 +376,7 @@ async fn bind_frontends(setup: NodeSetup<'_>, node: &RunningNode) -> Result<(Fro
     if config.tls_auto {
         auto_tls::issue(config, &mut keyring)?;
     } else {
-        // Local commands take this file as the sign that the node speaks TLS.
+        // Removes the CA file, because local commands take it as the sign that the node speaks TLS.
         data_dir.remove(crate::config::AUTHORITY_FILE)?;
     }
     crate::config::ServedPorts::save(config);
@@ -446,7 +446,7 @@ async fn serve(
     };
     let reason = tokio::select! {
         request = frontends.serve_until_stop(signals) => {
-            // A node that fails during the delay can serve nothing, and must not restart either.
+            // A failure during the shutdown delay ends the delay: the node can serve nothing, and must not restart.
             tokio::select! {
                 () = frontends.delay_stop(request, config.shutdown_delay, signals) => {}
                 _ = end.changed() => {}
@@ -470,13 +470,13 @@ async fn serve(
     sentinel.take_if(|_| node.store_failure().is_none_or(|failure| failure.is_disk_full));
     if let Some(worker) = worker {
         worker.report(NodeProgress::Closed);
-        // Requests on a failed node cannot finish. Their clients should try another worker at once.
+        // Skips the drain, because requests on a failed node cannot finish. Clients should try another worker at once.
         if matches!(reason, Err(_) | Ok(NodeEnd::DiskFull(_))) {
             return reason;
         }
     }
     if sentinel.is_some() {
-        // The process may stay for long, and a request to stop must then end it with the disk's failure.
+        // Closes without exiting on the next signal: the process may linger, and must then end with the disk's failure.
         frontends.close(|| node.end_event_streams()).await;
         return reason;
     }
@@ -502,7 +502,7 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
     ApiConfig {
         session_key: Some(node.identity().secret.derive("console sessions")),
         disks: HostDisks {
-            // Without a slash at the end, as the launcher names an idle directory.
+            // The data directory without a trailing slash, which is how the launcher names idle directories.
             own_path: (std::path::absolute(&config.data).ok()).map(|path| path.components().collect()),
             own_drive: drive::drive_of(&config.data),
             own_devices: drive::devices_of(&config.data),
@@ -536,7 +536,7 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
         Some(StopReason::StoreFailed(error)) if error.is_hung => Ok(NodeEnd::DiskHung(error)),
         Some(StopReason::StoreFailed(error)) if error.is_disk_full => Ok(NodeEnd::DiskFull(error)),
         Some(StopReason::StoreFailed(error)) => {
-            // Supervisors do not restart a process that ends with this exit code (deploy/).
+            // A failure that would recur exits with the usage code, so the supervisors in deploy/ do not restart it.
             let exit = if error.comes_again { Exit::Usage } else { Exit::Failed };
             Err(error.into_failure().exit(exit))
         }

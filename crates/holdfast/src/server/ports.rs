@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use crate::config::ServerConfig;
 use crate::server::NodeListener;
 
-/// Opens the node port, and checks that the other two can be opened.
+/// Opens the node port, and checks that the S3 and REST ports can be opened.
 pub async fn open(config: &ServerConfig) -> Result<NodeListener, Failure> {
     for (port, flag, address) in [
         ("S3", "--s3-bind", config.s3_bind),

@@ -22,14 +22,14 @@ use crate::server::{admission, bootstrap, client_limits, data_dir, logging, mach
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
-/// What the trial found.
+/// The errors and warnings that `--check` has found.
 pub struct Preflight {
     pub errors: Vec<Failure>,
     pub warnings: Vec<String>,
 }
 
 impl Preflight {
-    /// The whole trial, for a node with one directory.
+    /// Runs all checks of `--check` for a node with one directory.
     pub async fn run(config: &ServerConfig) -> Self {
         let mut found = Self::of_settings(config);
         found.note(data_dir::check(&config.data));
@@ -49,7 +49,7 @@ impl Preflight {
         found
     }
 
-    /// Tries what depends on no directory and no port.
+    /// Runs the checks that depend on no directory and no port.
     pub fn of_settings(config: &ServerConfig) -> Self {
         let mut found = Self {
             errors: Vec::new(),
@@ -74,7 +74,7 @@ impl Preflight {
         self.warnings.extend(metadata::warnings(config));
     }
 
-    /// Tries what a member reads at its start. Returns whether the directory holds no member yet.
+    /// Checks that a member's identity and keyring can be read. Returns whether the directory holds no member yet.
     pub fn try_identity(&mut self, config: &ServerConfig) -> bool {
         let identity = NodeIdentity::load(&config.data);
         let is_new = matches!(identity, Ok(None));
@@ -85,7 +85,7 @@ impl Preflight {
         is_new
     }
 
-    /// Tries how the node finds its cluster.
+    /// Checks the settings and addresses by which the node finds its cluster.
     pub async fn try_cluster(&mut self, config: &ServerConfig, is_new: bool) {
         if is_new {
             self.try_bootstrap(config);
@@ -138,7 +138,7 @@ impl Preflight {
 
     async fn try_addresses(&mut self, config: &ServerConfig, is_new: bool) {
         let own = &config.node_advertise;
-        // Other machines may know a name that this one does not.
+        // An advertised name that does not resolve is only a warning, because other machines may know it.
         let problems = match Seeds::parse(own, NODE_PORT) {
             Ok(own) => own.addresses("").await.1,
             Err(why) => vec![why.to_string()],
@@ -171,7 +171,7 @@ impl Preflight {
     }
 }
 
-/// The founder writes its token there. It creates no directory for that, other than its data directory.
+/// Checks that the founder can write `--token-file`. It creates no directory for that, except its data directory.
 fn check_token_file(path: &Path, config: &ServerConfig) -> Result<(), Failure> {
     let parent = path.parent().unwrap_or(path);
     if config.directories.iter().any(|data| data.starts_with(parent)) {

@@ -21,11 +21,10 @@ pub fn own_program() -> io::Result<PathBuf> {
     }
 }
 
-/// Returns only if it fails.
+/// Replaces this process with a fresh run of the program. Returns only if that fails.
 pub fn restart() -> Failure {
     let program = match std::env::current_exe() {
-        // Another version was installed in its place. This one runs on until an operator starts
-        // that.
+        // If an upgrade has replaced the program's file, reruns the old version until an operator starts the new one.
         Ok(program) if !program.exists() => PathBuf::from("/proc/self/exe"),
         Ok(program) => program,
         Err(error) => {
@@ -34,7 +33,7 @@ pub fn restart() -> Failure {
         }
     };
     super::logging::flush();
-    // The name under which the program was called may decide how it reads its arguments.
+    // Keeps `argv[0]`, because the name under which the program was called may decide how it reads its arguments.
     let mut words = std::env::args_os();
     let name = words.next().unwrap_or_default();
     let error = Command::new(program).arg0(name).args(words).exec();

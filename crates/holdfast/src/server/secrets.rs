@@ -44,18 +44,18 @@ pub fn admin_token(config: &ServerConfig, identity: &NodeIdentity) -> String {
     derived.iter().take(20).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Writes the files now. The future writes them again whenever a secret is replaced.
+/// Writes the files with the root key and the tokens now. The future rewrites them whenever a secret is replaced.
 pub fn keep_files_current(
     config: &ServerConfig,
     data_dir: &DataDir,
     node: &RunningNode,
 ) -> Result<impl Future<Output = Infallible>, Failure> {
-    // The gateway token names the authority.
+    // Also watches the keyring, because the gateway token names the cluster's authority.
     let (mut changes, mut keyring) = (node.registry_changes(), node.keyring());
     let mut last = None;
     let mut update = move || {
         let current = current(config, node);
-        // All workers of a machine have the same settings, so the first one speaks for them.
+        // Only the first worker warns of unused secrets, because all workers of a machine have the same settings.
         if last.as_ref() != Some(&current) && config.worker.as_ref().is_none_or(|slot| slot.index == 0) {
             warn_of_unused(config, &current.0, &current.1);
         }

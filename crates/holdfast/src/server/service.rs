@@ -56,7 +56,7 @@ pub fn log_warnings(config: &ServerConfig) {
 
 pub fn start_runtime(config: &ServerConfig) -> Result<(Runtime, ClientLimits), Failure> {
     let files_max = match config.worker {
-        // It inherits the limit that its launcher has raised.
+        // A worker inherits the limit of open files that its launcher has raised.
         Some(_) => machine::open_files_max(),
         None => machine::raise_open_files(),
     };
@@ -73,8 +73,8 @@ pub fn start_runtime(config: &ServerConfig) -> Result<(Runtime, ClientLimits), F
     Ok((runtime, limits))
 }
 
-/// Logs a failure where the log is JSON, since its readers see nothing else. Otherwise it is returned,
-/// to be printed as by every command.
+/// Flushes the log at a server's end. With a JSON log, whose readers see nothing else, it logs a failure and exits.
+/// With a plain log it returns the failure, to be printed as by every command.
 pub fn conclude(log_format: LogFormat, ended: Result<(), Failure>) -> Result<(), Failure> {
     logging::flush();
     if let Err(failure) = &ended

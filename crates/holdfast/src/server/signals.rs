@@ -18,15 +18,15 @@ pub enum Signals {
 /// What a signal asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SignalRequest {
-    /// From a supervisor, so a load balancer may still send requests.
+    /// SIGTERM: stop after the shutdown delay, because a load balancer may still send requests.
     StopAfterDelay,
-    /// From a person at a terminal.
+    /// SIGINT, from a person at a terminal: stop without the shutdown delay.
     Stop,
     ReloadCertificate,
 }
 
 impl Signals {
-    /// From here on, none of the signals ends the process by itself.
+    /// Installs handlers for SIGTERM, SIGINT and SIGHUP, so that none of them ends the process by itself.
     pub fn listen() -> Result<Self, Failure> {
         let listen = |kind| signal(kind).map_err(|error| Failure::io("signals cannot be received", &error));
         Ok(Self::System {
@@ -39,7 +39,7 @@ impl Signals {
     /// A worker ignores its own signals, and follows those that its launcher relays. A terminal or a
     /// supervisor may signal all processes, and the worker would take that for two requests.
     pub fn from_launcher() -> Result<(mpsc::UnboundedSender<SignalRequest>, Self), Failure> {
-        // Tokio never removes a handler.
+        // Installing and dropping the handlers ignores the signals for good, because Tokio never removes a handler.
         drop(Self::listen()?);
         IS_RELAYED.store(true, Ordering::Relaxed);
         let (relay, relayed) = mpsc::unbounded_channel();

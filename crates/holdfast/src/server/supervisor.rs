@@ -1,4 +1,4 @@
-//! Tells systemd how far the process is, as sd_notify(3) does.
+//! Reports readiness and shutdown to systemd, as sd_notify(3) does.
 
 use std::ffi::OsStr;
 use std::io;
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tracing::warn;
 
-/// Ends `systemctl start`. `systemctl status` shows the text.
+/// Reports readiness to systemd, which lets `systemctl start` return. `systemctl status` shows the text.
 pub fn ready(status: &str) {
     notify(&format!("READY=1\nSTATUS={status}"));
 }
 
-/// Says that the process will end. A node that restarts in the same process must not say so.
+/// Reports to systemd that the process will exit. A node that restarts in the same process must not call this.
 pub fn stopping() {
     notify("STOPPING=1\nSTATUS=stopping");
 }

@@ -49,7 +49,7 @@ pub fn plain_http(config: &ServerConfig) -> Option<String> {
     })
 }
 
-/// Warns of the file systems of one member. A launcher must not call this, because it touches no disk.
+/// Warns if a member's file systems are unfit. A launcher must not call this, because a launcher touches no disk.
 pub fn log_file_systems(config: &ServerConfig, data_dir: &DataDir) {
     let directories = std::iter::once(data_dir.path()).chain(metadata::directory(config).map(PathBuf::as_path));
     for warning in (directories.filter_map(volatile_directory)).chain(foreign_warning(data_dir.path())) {
@@ -63,7 +63,7 @@ pub fn log_file_systems(config: &ServerConfig, data_dir: &DataDir) {
     }
 }
 
-/// For `--check`, which writes nothing, and so cannot try holes.
+/// The warnings of `--check` about directories in memory or on an overlay. It writes nothing, so it tests no holes.
 pub fn volatile_directories(config: &ServerConfig) -> Vec<String> {
     let mut directories = config.directories.clone();
     directories.extend(metadata::directory(config).cloned());

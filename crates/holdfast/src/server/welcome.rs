@@ -1,5 +1,5 @@
-//! Tells the operator where a node that is ready can be used, and where its keys are. The keys
-//! themselves are not shown, because more people can read a log than a data directory.
+//! Shows the operator a ready node's endpoints, and where its keys are. The keys themselves are not shown, because more
+//! people can read a log than a data directory.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use tracing::info;
 
 use crate::config::{LogFormat, ServerConfig};
 
-/// `code` is the default erasure code, such as `4+2`.
+/// Prints the banner of a node that is ready. `code` is the default erasure code, such as `4+2`.
 pub fn show(config: &ServerConfig, code: Option<&str>) {
     describe(config, code);
     let _ = std::io::stderr().write_all(config.provisioning.ready_stderr.as_bytes());
@@ -21,7 +21,7 @@ fn describe(config: &ServerConfig, code: Option<&str>) {
     let [root_key, admin_token] = ["root-key", "admin-token"].map(|name| data.join(name).display().to_string());
     let (s3, console) = (&config.s3_advertise, config.console_url());
     let scheme = if config.tls.is_some() { "https" } else { "http" };
-    // Outside a container, its published ports are usually on loopback.
+    // In a container, also shows the loopback URL, where the host usually reaches the published ports.
     let on_loopback = |bound: SocketAddr, path: &str| {
         let is_shown = config.advertises_private_name() && bound.ip().is_unspecified();
         let url = is_shown.then(|| format!("  or {scheme}://127.0.0.1:{}{path}", bound.port()));

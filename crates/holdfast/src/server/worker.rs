@@ -23,15 +23,15 @@ pub struct Worker {
 
 /// How far the node of a worker has come.
 pub enum NodeProgress {
-    /// It founds a cluster, with which the other workers register by this token.
+    /// The node founds a cluster, with which the other workers register by this token.
     Founding(JoinToken),
-    /// Its store is open, and it talks to other members.
+    /// The node's store is open, and it talks to other members.
     Running(RunningNode),
-    /// It accepts clients as soon as the sender is used. The text is the cluster's default erasure code.
+    /// The node accepts clients as soon as the sender fires. The text is the cluster's default erasure code.
     Opening(OwnMetrics, Option<String>, oneshot::Sender<()>),
-    /// It accepts no more clients.
+    /// The node accepts no more clients.
     Closed,
-    /// Its disk hangs. Every thread of the runtime may be blocked, so the callback must end the process itself.
+    /// The node's disk hangs. Every thread of the runtime may be blocked, so the callback must end the process itself.
     Hung(StoreFailure),
 }
 
@@ -42,7 +42,7 @@ impl Worker {
 
     /// Keeps the node informed of the idle directories that it may read (rule R6), until the launcher ends.
     pub fn offer_idle_disks(&self, node: RunningNode) -> impl Future<Output = ()> + use<> {
-        // A read of a disk that hangs would keep this process from ending.
+        // Leaves out hung disks, because a read of one would keep this process from exiting.
         let may_be_read =
             |disk: &&IdleDisk| !matches!(disk.cause, IdleCause::Hung | IdleCause::NotMounted | IdleCause::Waiting);
         let mut idle = self.idle.clone();

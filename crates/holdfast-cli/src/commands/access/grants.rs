@@ -11,7 +11,7 @@ use holdfast_terminal::print::escape_control;
 
 use crate::commands::access::release::or_too_old;
 
-/// Asks if one of these policies, or a policy of one of these groups, makes operators. `who` would get them.
+/// Asks for confirmation if one of `policies`, or a policy of one of `groups`, would make `who` an operator.
 pub async fn confirm_operators(
     rest: &RestClient,
     policies: &[String],

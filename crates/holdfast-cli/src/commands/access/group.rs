@@ -77,7 +77,6 @@ pub struct MemberArgs {
     rest: RestArgs,
 }
 
-/// Runs `group …`.
 pub async fn run(command: GroupCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::for_changes(json);
     match command {
@@ -153,7 +152,7 @@ async fn create(args: &GroupCreateArgs, out: &mut Printer) -> Result<(), Failure
     print(&answer, &text, out)
 }
 
-/// Membership is stored with each user, so each user takes a request.
+/// Adds users to a group or removes them, with one request each, because membership is stored with the user.
 async fn change_members(args: &MemberArgs, change: &UserChange, out: &mut Printer) -> Result<(), Failure> {
     let (rest, group, is_member) = (args.rest.client()?, &args.group, !change.join.is_empty());
     let relation = if is_member { "is in" } else { "is not in" };

@@ -93,7 +93,6 @@ pub struct KeyUserArgs {
     rest: RestArgs,
 }
 
-/// Runs `key …`.
 pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {
@@ -157,7 +156,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// The name, if a key for it founds a tenant, which a typing error also does. A failure only costs a note.
+/// Returns `name` if no such user exists, so that a key for it creates a tenant, perhaps by a typo. Errors give `None`.
 async fn unknown_user(rest: &RestClient, name: Option<&str>) -> Option<String> {
     let error = rest.user_in_detail(name?).await.err()?;
     name.filter(|_| error.has_code("no_such_user")).map(str::to_owned)
@@ -193,9 +192,9 @@ async fn create(
     let differs = |chosen: &Option<String>, stored: &String| chosen.as_ref().is_some_and(|chosen| chosen != stored);
     let ignores_choice = differs(&new.access_key_id, &created.key.access_key_id)
         || differs(&new.secret_access_key, &created.secret_access_key);
-    // A user need not name itself to get a key of its own.
+    // Compares the user only if one was named, because a user need not name itself to get a key of its own.
     let ignores_user = new.user.is_some() && created.key.user != new.user;
-    // An earlier release may ignore the limits. The secret of such a key must not be handed out.
+    // Deletes the key again if an older server has ignored the limits, so that its secret is never handed out.
     if (is_limited && created.key.policy.is_none()) || ignores_user || ignores_choice {
         let id = &created.key.access_key_id;
         let changes = match rest.delete_key(id).await {
@@ -261,7 +260,7 @@ async fn unrestricted_tenants(rest: &RestClient, keys: &[Key]) -> BTreeSet<Strin
     };
     let is_unrestricted = |user: &UserDetails| {
         let has_other_rules = !user.groups.is_empty() || !user.inline_policies.is_empty() || user.boundary.is_some();
-        // An older server names no kind, and restricts no user.
+        // A user without a kind comes from an older server, which restricts no user.
         user.kind.is_empty()
             || (!user.is_shared() && user.is_enabled() && user.policies == [FULL_ACCESS] && !has_other_rules)
     };

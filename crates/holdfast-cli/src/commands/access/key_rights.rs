@@ -42,7 +42,7 @@ impl RightArg {
     }
 }
 
-/// Without buckets, the rights hold in all of them.
+/// Converts `--rights`, `--bucket` and `--prefix` into `KeyRights`. Without buckets, the rights hold in all buckets.
 pub fn scoped_rights(rights: &[RightArg], buckets: &[String], prefix: Option<String>) -> KeyRights {
     KeyRights {
         rights: Some(rights.iter().flat_map(|right| right.rest_names()).copied().collect()),
@@ -61,7 +61,7 @@ pub struct KeyLimitArgs {
     #[arg(long, requires = "rights", value_delimiter = ',', value_parser = bucket_name)]
     bucket: Vec<String>,
     /// Only objects whose keys begin with this text, for example reports/
-    // An unset shell variable must not open the whole bucket.
+    // Rejects an empty prefix, because an unset shell variable must not open the whole bucket.
     #[arg(long, requires_all = ["rights", "bucket"], value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Only for this long from now, for example 12h or 30d
@@ -73,10 +73,10 @@ pub struct KeyLimitArgs {
 }
 
 impl KeyLimitArgs {
-    /// `None` if no flag was given.
+    /// The key's limits from the flags or the policy file, or `None` if no flag was given.
     pub fn rights(&self) -> Result<Option<KeyRights>, Failure> {
         if let Some(path) = &self.policy {
-            // `user create` and `group create` take the name of a policy with the same flag.
+            // Explains a name that is no file, because `--policy` of `user create` and `group create` takes a name.
             let policy = Some(policy_file::read(path, PolicyHolder::AccessKey).map_err(|failure| {
                 if path.as_os_str() == "-" || path.extension().is_some() || path.exists() {
                     return failure;
@@ -109,7 +109,7 @@ pub struct KeyRightsArgs {
     rest: RestArgs,
 }
 
-/// Runs `key rights`.
+/// Runs `holdfast key rights`, which shows a key's policy, or first replaces it.
 pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure> {
     let (rest, id) = (args.rest.client()?, args.id.as_str());
     let key = match args.limits.rights()? {

@@ -74,7 +74,6 @@ pub struct ProviderArgs {
     rest: RestArgs,
 }
 
-/// Runs `oidc …`.
 pub async fn run(command: OidcCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {

@@ -69,7 +69,7 @@ pub struct PolicySetArgs {
     #[arg(long, conflicts_with = "file", value_delimiter = ',', value_parser = bucket_name)]
     bucket: Vec<String>,
     /// Only objects whose keys begin with this text, for example reports/
-    // An unset shell variable must not open the whole bucket.
+    // Rejects an empty prefix, because an unset shell variable must not open the whole bucket.
     #[arg(long, conflicts_with = "file", requires = "bucket", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// A file with the policy in JSON, instead of the flags above; - for standard input
@@ -108,7 +108,6 @@ pub struct AttachmentArgs {
     rest: RestArgs,
 }
 
-/// Runs `policy …`.
 pub async fn run(command: PolicyCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {
@@ -148,7 +147,7 @@ pub async fn run(command: PolicyCommand, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// A policy without a name and without holders, if there is none of this name.
+/// Fetches the named policy. If none has this name, returns an empty one without holders.
 async fn present_policy(rest: &RestClient, name: &str) -> Result<PolicyJson, Failure> {
     match rest.policy(name).await {
         Err(error) if error.has_code("no_such_policy") => Ok(PolicyJson::default()),
@@ -190,7 +189,7 @@ async fn set(args: &PolicySetArgs, out: &mut Printer) -> Result<(), Failure> {
     print(&answer, &text, out)
 }
 
-/// Only the text goes to standard output, so that it can be saved as it is.
+/// Prints a named policy. Only its text goes to standard output, so that it can be saved as it is.
 async fn show(args: &PolicyNameArgs, out: &mut Printer) -> Result<(), Failure> {
     let answer = args.rest.client()?.policy(&args.name).await.map_err(or_too_old)?;
     let policy = answer.policies.first().cloned().unwrap_or_default();
@@ -227,7 +226,7 @@ async fn change_holder(
         let answer = rest.change_user(name, &change).await.map_err(or_too_old)?;
         let policies = (answer.users.first()).map(|user| policy_names(&user.policies, &user.inline_policies));
         let mut text = in_words(name, policies);
-        // Detaching a policy from the user does not take it away if a group has it.
+        // Also names the user's groups, because a detached policy still applies if a group has it.
         if let Some(user) = answer.users.first().filter(|user| !user.groups.is_empty()) {
             text += &format!("\nIt also has those of its groups: {}", or_none(&user.groups));
         }
@@ -241,7 +240,7 @@ async fn change_holder(
     group::print(&answer, &in_words(name, policies), out)
 }
 
-/// Groups come first, because a list of thousands of users is cut short.
+/// Lists who has a policy. Groups come first, because a list of thousands of users is cut short.
 fn holders(policy: &PolicyJson) -> Vec<String> {
     let mut all = Vec::new();
     for (kind, names) in [

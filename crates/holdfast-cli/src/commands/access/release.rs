@@ -12,7 +12,7 @@ pub fn too_old() -> Failure {
     Failure::new(what, UPGRADE_ADVICE)
 }
 
-/// For the error of a route that an older server lacks.
+/// Converts a client error into a failure, with the advice to upgrade if the server lacks the route.
 pub fn or_too_old(error: Error) -> Failure {
     if error.has_code("no_such_resource") || error.has_code("method_not_allowed") {
         return too_old();
@@ -20,7 +20,7 @@ pub fn or_too_old(error: Error) -> Failure {
     error.into()
 }
 
-/// Precedes a request with a new field, which an older server would only call malformed.
+/// Fails with the advice to upgrade if the server is too old for `flag`, whose field it would only call malformed.
 pub async fn require_for(flag: &str, rest: &RestClient) -> Result<(), Failure> {
     match rest.policy(FULL_ACCESS).await {
         Err(error) if error.has_code("no_such_resource") => {

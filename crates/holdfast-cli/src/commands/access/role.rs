@@ -49,7 +49,6 @@ pub enum RoleCommand {
     },
 }
 
-/// Runs `role …`.
 pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {

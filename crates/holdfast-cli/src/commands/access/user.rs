@@ -81,7 +81,7 @@ pub struct UserCreateArgs {
     rest: RestArgs,
 }
 
-/// The name is a part of the URL, from which the client removes `.` and `..`.
+/// Parses a user name. Rejects `.` and `..`, because the name goes into a URL, from which the client removes them.
 fn name_in_url(text: &str) -> Result<String, String> {
     if matches!(text, "." | "..") {
         return Err("This command cannot take . or .. as the name of a user".to_owned());
@@ -89,7 +89,6 @@ fn name_in_url(text: &str) -> Result<String, String> {
     user_name(text)
 }
 
-/// Runs `user …`.
 pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {
@@ -144,7 +143,7 @@ async fn set_state(args: &UserArgs, state: &str, out: &mut Printer) -> Result<()
 async fn delete(args: &UserArgs, yes: bool, out: &mut Printer) -> Result<(), Failure> {
     let (rest, name) = (args.rest.client()?, &args.name);
     if !yes {
-        // A mistyped name must fail before the question.
+        // Looks the user up first, so that a mistyped name fails before the confirmation prompt.
         rest.user_in_detail(name).await?;
         let keys = amount(key_ids(&rest, name).await?.len() as u64, "key");
         confirm(

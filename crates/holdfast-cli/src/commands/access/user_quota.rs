@@ -1,4 +1,4 @@
-//! `user set`: changes the limits of a user, and puts what it stores into words.
+//! `user set`: changes the limits of a user, and formats the user's usage.
 
 use std::path::PathBuf;
 
@@ -65,7 +65,7 @@ fn file_or_off(text: &str) -> Result<OrOff<PathBuf>, String> {
     or_off(text, |path| Ok(path.into()))
 }
 
-/// The quota is stored by now, so a failure only costs this figure.
+/// Counts the delete markers in a user's buckets. Errors give `None`, because the quota is stored by now.
 pub async fn markers_of(args: &UserSetArgs) -> Option<ListedMarkers> {
     let rest = args.rest.client().ok()?;
     let all = rest.buckets().await.ok()?;
@@ -76,7 +76,7 @@ pub async fn markers_of(args: &UserSetArgs) -> Option<ListedMarkers> {
     ListedMarkers::of(&rest, own.collect()).await
 }
 
-/// Limits that no flag names stay as they are.
+/// Applies the flags of `user set`. Limits that no flag names stay as they are.
 pub async fn set(args: &UserSetArgs) -> Result<RestAnswer<UserList>, Failure> {
     let rest = args.rest.client()?;
     if let Some(OrOff(file)) = &args.boundary {
@@ -114,7 +114,7 @@ async fn set_boundary(rest: &RestClient, args: &UserSetArgs, text: Option<String
     Ok(())
 }
 
-/// Its buckets, its objects and their size, each with its limit.
+/// Formats a user's number of buckets, number of objects and stored bytes, each with its limit.
 pub fn usage(user: &UserDetails) -> [String; 3] {
     let of_limit = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| {
         let used = used.map_or_else(|| "unknown".to_owned(), show);

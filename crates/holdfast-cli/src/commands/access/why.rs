@@ -15,11 +15,11 @@ use holdfast_terminal::print::{Printer, escape_control};
 
 use crate::commands::access::release::or_too_old;
 
-/// Stands for a request without a signature. No key may have this id.
+/// The key id by which `holdfast why` names a request without a signature. No real key may have this id.
 const ANONYMOUS: &str = "anonymous";
 /// The only action that requests use without a bucket.
 const LIST_BUCKETS: &str = "ListAllMyBuckets";
-/// No action is longer. Comparing a longer text with all names would only cost time.
+/// The longest name of an S3 action. Longer input is cut, because comparing it with all names would only cost time.
 const ACTION_CHARS_MAX: usize = 64;
 
 /// Explain why a request is allowed or refused, without making it
@@ -49,7 +49,6 @@ pub struct WhyArgs {
     rest: RestArgs,
 }
 
-/// Runs `why`.
 pub async fn run(args: WhyArgs, json: bool) -> Result<(), Failure> {
     let action = action_in(&args.action)?;
     check_target(action, args.target.as_ref())?;

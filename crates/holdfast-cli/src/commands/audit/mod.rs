@@ -63,13 +63,12 @@ enum AuditCommand {
     },
 }
 
-/// The server names the limit of a number that is too large.
+/// Parses the days of `audit enable --keep`. A huge number saturates, so that the server's error names the limit.
 fn days(text: &str) -> Result<u32, String> {
     let days = text.parse().or_else(|_| duration::days(text))?;
     Ok(u32::try_from(days).unwrap_or(u32::MAX))
 }
 
-/// Runs `audit …`.
 pub async fn run(args: AuditArgs, json: bool) -> Result<(), Failure> {
     let answer = match args.command {
         None => return search::run(args.search, json).await,

@@ -43,7 +43,7 @@ pub struct AuditSearchArgs {
     rest: RestUrlArgs,
 }
 
-/// A bare word is refused. Otherwise `audit off` would search a bucket of that name, and seem to have worked.
+/// Parses the target of an audit search. Rejects a bare word, or `audit off` would search a bucket and seem to work.
 fn place(text: &str) -> Result<HfUri, String> {
     if !text.contains('/') {
         return Err("write a bucket as hf://NAME; the commands are enable, disable and status".to_owned());
@@ -109,7 +109,7 @@ pub async fn run(args: AuditSearchArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Time, outcome, operation, client, address and target.
+/// Formats an audit record as one line: time, outcome, operation, client, address and target.
 fn line(record: &AuditRecordJson) -> String {
     let outcome = match record.status {
         401 | 403 => "refused",

@@ -69,7 +69,7 @@ impl ArchiveArgs {
 }
 
 fn directory(text: &str) -> Result<PathBuf, Failure> {
-    // `cp` takes REMOTE:BUCKET, which here would silently fill a directory of that name.
+    // Rejects REMOTE:BUCKET, which `cp` accepts but which here would silently fill a directory of that name.
     if text.is_empty() || text.split('/').next().is_some_and(|first| first.contains(':')) {
         return Err(Failure::usage(format!("`{text}` is no archive"), URL_EXAMPLE));
     }
@@ -96,7 +96,7 @@ fn read_key(path: &Path) -> Result<BackupKey, Failure> {
     })
 }
 
-/// The key of the store comes from the environment and not from a remote, because a restore has no cluster to ask.
+/// Opens an archive in an S3 bucket. Its key comes from the environment, as a restore has no cluster with remotes.
 fn bucket_store(text: &str) -> Result<ArchiveStore, Failure> {
     let variable = |name: &str| {
         let value = std::env::var(format!("HOLDFAST_ARCHIVE_{name}")).unwrap_or_default();
@@ -107,7 +107,7 @@ fn bucket_store(text: &str) -> Result<ArchiveStore, Failure> {
         return Err(Failure::usage("the URL of an archive must not hold a key", set_key));
     }
     let mut url = parse_endpoint(text).map_err(|error| error.with_advice(URL_EXAMPLE))?;
-    // The path is taken as it was typed, like that of hf://, so that the prefix is what other tools show.
+    // Takes the URL's path as it was typed, as with hf://, so that the prefix is what other tools show.
     let path = text.splitn(4, '/').nth(3).unwrap_or_default();
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     if bucket.is_empty() || path.contains(['?', '#']) || prefix.split('/').any(|it| matches!(it, "." | "..")) {

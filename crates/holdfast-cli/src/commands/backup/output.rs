@@ -16,9 +16,9 @@ use holdfast_terminal::wording::{amount, grouped, rough_duration};
 use serde_json::{Value, json};
 
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
-/// Without a terminal, progress goes to a log.
+/// How often progress is logged when standard error is no terminal, and the least time between two retry notes.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-/// For the estimate, a version takes as long as this many bytes.
+/// When estimating the time left, each version counts as this many bytes.
 const BYTES_PER_VERSION: u64 = 32 << 10;
 
 /// Shows the progress on standard error until the work has ended.
@@ -60,7 +60,7 @@ fn progress_line(counts: &WorkCounts, elapsed: Duration) -> (f64, String) {
     (share, line)
 }
 
-/// `3 buckets, 1,200 versions, 4.2 GiB`.
+/// Summarises a backup's contents, as in `3 buckets, 1,200 versions, 4.2 GiB`.
 pub fn contents(backup: &BackupSummary) -> String {
     let buckets = amount(backup.buckets.len() as u64, "bucket");
     format!(
@@ -103,12 +103,12 @@ pub fn backup_table<'a>(backups: impl IntoIterator<Item = &'a BackupSummary>) ->
     rows
 }
 
-/// Prints one line to standard error, whatever names it has.
+/// Prints `kind: text` to standard error, with control characters escaped so that it stays one line.
 pub fn note_line(kind: &str, text: &str) {
     note(format_args!("{kind}: {}", escape_control(text)));
 }
 
-/// Several requests fail at once, so most of their retries are not shown.
+/// Prints why a request is retried, at most once in `LOG_INTERVAL`, because several requests fail at once.
 pub fn note_retry(why: &str) {
     static NOTED_AT: Mutex<Option<Instant>> = Mutex::new(None);
     let mut noted_at = NOTED_AT.lock().unwrap_or_else(PoisonError::into_inner);

@@ -87,7 +87,7 @@ impl SelfActing {
 }
 
 impl RestoreArgs {
-    /// The cluster's names of the configurations to activate.
+    /// The configurations of `--activate`, by the names that the server uses.
     fn kinds(&self) -> Vec<String> {
         self.activate.iter().map(|kind| kind.kind()).collect()
     }
@@ -154,7 +154,7 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     Err(failure.changes(Changes::Partial("all that it has is restored".into())))
 }
 
-/// The gaps of a bucket begin with its name.
+/// The backup's gaps in `buckets`, or all gaps if none is named. A gap's text begins with its bucket's name.
 fn gaps_of<'a>(backup: &'a BackupSummary, buckets: &[String]) -> Vec<&'a String> {
     let is_of = |gap: &str, bucket: &String| gap.split([':', '/']).next() == Some(bucket);
     let concerns = |gap: &&String| buckets.is_empty() || buckets.iter().any(|bucket| is_of(gap, bucket));
@@ -197,7 +197,7 @@ struct RestoreCommand<'a> {
 
 struct BucketWarning {
     text: String,
-    /// The text without the name of its bucket.
+    /// The warning's text without its bucket's name, by which equal warnings are merged.
     about: String,
     other_buckets: Vec<String>,
 }
@@ -255,7 +255,7 @@ impl<'a> RestoreCommand<'a> {
         })
     }
 
-    /// A warning about a bucket begins with its name. Many buckets may get the same.
+    /// Collects a bucket's warnings. Merges those that differ from another bucket's only in the leading name.
     fn add_warnings(&mut self, bucket: &str, warnings: &[String]) {
         for warning in warnings {
             let about = warning.strip_prefix(bucket).unwrap_or(warning);
@@ -282,7 +282,7 @@ impl<'a> RestoreCommand<'a> {
         }
     }
 
-    /// Fails before anything is changed if a name is taken.
+    /// Dry-runs the restore of each chosen bucket, so that a name in use fails before anything is changed.
     async fn preview(&self) -> Result<Vec<(RestoreTarget<'a>, RestoredBucket)>, Failure> {
         let (args, mut previews) = (self.args, Vec::new());
         for saved in &self.restore.backup.buckets {

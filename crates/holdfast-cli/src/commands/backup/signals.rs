@@ -1,4 +1,4 @@
-//! Releases the lock of an archive when its command is told to stop, so that a retry on another machine need not wait.
+//! Releases an archive's lock when its command gets a stop signal, so that a retry on another machine need not wait.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use holdfast_backup::archive::BackupArchive;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Docker kills a container ten seconds after SIGTERM.
+/// The timeout for releasing the archive's lock. Docker kills a container ten seconds after SIGTERM.
 const RELEASE_WITHIN: Duration = Duration::from_secs(8);
 
 pub async fn until_signal<T>(
@@ -20,7 +20,7 @@ pub async fn until_signal<T>(
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
-    // A lock that cannot be deleted becomes stale.
+    // Ignores a failure to release the lock, which then becomes stale by itself.
     let _ = tokio::time::timeout(RELEASE_WITHIN, archive.release_own_locks()).await;
     let failure = Failure::new("interrupted", "run the command again, which continues").exit(Exit::Interrupted);
     Err(failure.changes(Changes::Partial(

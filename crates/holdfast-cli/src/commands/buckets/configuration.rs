@@ -33,7 +33,7 @@ pub struct ConfigurationArgs {
     rest: RestArgs,
 }
 
-/// The document to store. `source` is what the user must correct if the text is not valid.
+/// Validates a bucket configuration's text, and returns the document to store. Errors ask to correct `source`.
 pub fn checked_document(kind: &ConfigurationKind, text: &str, source: &str) -> Result<NewConfiguration, Failure> {
     let document = kind.document_of(text).map_err(|error| {
         let why = error
@@ -47,17 +47,17 @@ pub fn checked_document(kind: &ConfigurationKind, text: &str, source: &str) -> R
     })
 }
 
-/// A string of a configuration.
+/// The string field `name` of a configuration document.
 pub fn text<'a>(document: &'a Value, name: &str) -> Option<&'a str> {
     document.get(name).and_then(Value::as_str)
 }
 
-/// A list of a configuration. It is empty if it is absent.
+/// The list field `name` of a configuration document, or an empty list if it is absent.
 pub fn list<'a>(document: &'a Value, name: &str) -> &'a [Value] {
     document.get(name).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// One configuration of one bucket.
+/// Reads and writes one kind of configuration of one bucket over REST.
 pub struct ConfigurationClient<'a> {
     pub rest: RestClient,
     args: &'a ConfigurationArgs,
@@ -73,13 +73,13 @@ impl<'a> ConfigurationClient<'a> {
         })
     }
 
-    /// Null if the bucket has none.
+    /// Fetches the bucket's configuration, or JSON null if it has none.
     pub async fn current(&self) -> Result<Value, Failure> {
         let answer = self.rest.configuration(&self.args.bucket, self.kind.name).await?;
         Ok(answer.into_typed().configuration.unwrap_or_default())
     }
 
-    /// The valid document that `--set` or else a short form asks for.
+    /// The validated document from the file of `--set`, or else from `short_form`. `None` if neither is given.
     pub fn document(&self, short_form: Option<Value>) -> Result<Option<NewConfiguration>, Failure> {
         let (text, source) = match (&self.args.set, short_form) {
             (Some(file), _) => (policy_file::text(file)?, "file"),
@@ -94,7 +94,7 @@ impl<'a> ConfigurationClient<'a> {
         .map(Some)
     }
 
-    /// Makes the change, if there is one. Returns the node's answer.
+    /// Stores `document`, or removes the configuration for `--remove`, or else only reads it. Returns the answer.
     pub async fn apply(&self, document: Option<NewConfiguration>) -> Result<RestAnswer<ConfigurationJson>, Failure> {
         let (bucket, kind) = (&self.args.bucket, self.kind.name);
         Ok(match document {

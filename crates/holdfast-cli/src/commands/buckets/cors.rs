@@ -24,12 +24,11 @@ pub struct BucketCorsArgs {
     configuration: ConfigurationArgs,
 }
 
-/// An origin as browsers send it. Any other spelling would never match.
+/// Normalises an origin to the form that browsers send, because any other spelling would never match.
 fn origin(text: &str) -> Result<String, &'static str> {
     normalized_origin(text).ok_or("write a protocol and a host without a path, such as https://app.example.org, or '*'")
 }
 
-/// Runs `bucket cors`.
 pub async fn run(args: BucketCorsArgs, json: bool) -> Result<(), Failure> {
     let client = ConfigurationClient::new(&args.configuration, CORS)?;
     let short_form = if args.origin.is_empty() {
@@ -52,7 +51,7 @@ fn with_rule(current: &Value, args: &BucketCorsArgs) -> Value {
     }
     rules.retain(|rule| !list(rule, "AllowedOrigins").is_empty());
     let methods: Vec<String> = args.methods.iter().map(|method| method.to_ascii_uppercase()).collect();
-    // Uploads in parts need the ETag, and readers of ranges the Content-Range.
+    // Exposes ETag, which multipart uploads need, and Content-Range, which range reads need.
     rules.push(json!({
         "AllowedOrigins": args.origin, "AllowedMethods": methods, "AllowedHeaders": ["*"],
         "ExposeHeaders": ["ETag", "Content-Range"], "MaxAgeSeconds": 600,

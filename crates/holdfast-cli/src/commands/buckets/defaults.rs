@@ -48,7 +48,6 @@ fn on_or_off() -> impl TypedValueParser<Value = bool> {
     PossibleValuesParser::new(["on", OFF]).map(|state| state != OFF)
 }
 
-/// Runs `cluster defaults`.
 pub async fn run(args: ClusterDefaultsArgs, json: bool) -> Result<(), Failure> {
     let (rest, ownership) = (args.rest.client()?, args.acls.map(AclsArg::ownership));
     let mut change = DefaultsChange::default();

@@ -33,12 +33,12 @@ pub struct ExpiringArgs {
 pub struct Forecast {
     /// The objects and bytes that expire on each day, keyed by its midnight in UTC.
     days: BTreeMap<String, (u64, u64)>,
-    /// Each object comes with the JSON that the node sent for it.
+    /// The objects that expire first, each with the JSON that the node sent for it.
     soonest: Vec<(ExpiringObject, Value)>,
 }
 
 impl Forecast {
-    /// Examines all keys that a rule can reach. `rules` takes the place of the bucket's own.
+    /// Forecasts a bucket's expirations from all keys that a lifecycle rule can reach. `rules` replaces its own rules.
     pub async fn of(rest: &RestClient, bucket: &str, rules: Option<&Value>) -> Result<Self, Failure> {
         let (mut forecast, mut examined) = (Self::default(), 0);
         let mut query = ExpirationQuery {
@@ -114,7 +114,6 @@ impl fmt::Display for Forecast {
     }
 }
 
-/// Runs `bucket expiring`.
 pub async fn run(args: ExpiringArgs, json: bool) -> Result<(), Failure> {
     let forecast = Forecast::of(&args.rest.client()?, &args.bucket, None).await?;
     let mut out = Printer::new(json);

@@ -102,12 +102,12 @@ pub enum BucketCommand {
     Orphans(OrphansArgs),
 }
 
-/// Runs `mb`.
+/// Runs `holdfast mb`, which creates a bucket.
 pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     let name = mb.uri.whole_bucket()?;
     let s3 = mb.s3.client()?;
-    // S3 answers the creation of an existing bucket like that of a new one. Any other failure of
-    // this request comes again with the next, whose response has a body that explains it.
+    // Checks first whether the bucket exists, because S3 answers the creation of an existing bucket like that of a new
+    // one. Any other failure of the HEAD recurs in the next request, whose response has a body that explains it.
     let existed = s3.head_bucket(name).await.is_ok();
     match mb.mode {
         _ if mb.replica => drop(mb.rest.operator_client(&mb.s3)?.create_replica(name).await?),
@@ -124,7 +124,7 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// Runs `rb`.
+/// Runs `holdfast rb`, which deletes a bucket, and with `--force` or `--all-versions` empties it first.
 pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
     let name = rb.uri.whole_bucket()?;
     let s3 = rb.s3.client()?;
@@ -140,7 +140,7 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
             s3.abort_uploads(name).await?;
             s3.delete_bucket(name).await?;
         }
-        // Deleting its objects would only add delete markers.
+        // Refuses a versioned bucket even with `--force`, because deleting its objects would only add delete markers.
         Err(failure) if failure.has_code("BucketNotEmpty") && s3.has_versions(name).await.unwrap_or(false) => {
             return Err(Failure::new(
                 format!("bucket {name} has objects, old versions or delete markers"),
@@ -170,7 +170,6 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// Runs `bucket …`.
 pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
     match command {
         BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
@@ -197,7 +196,7 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
         format!("bytes    {} ({})", info.bytes, show_bytes(info.bytes)),
     ];
     lines.extend(markers.iter().map(|markers| format!("markers  {markers}")));
-    // An earlier release does not count them.
+    // Omits the line on open uploads if the server is of an earlier release, which does not count them.
     if let Some(uploads) = field!(info.open_uploads).if_sent() {
         let bytes = show_bytes(info.open_upload_bytes.unwrap_or_default());
         lines.push(match uploads {

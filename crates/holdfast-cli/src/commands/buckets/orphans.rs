@@ -32,7 +32,6 @@ pub struct OrphansArgs {
     rest: RestArgs,
 }
 
-/// Runs `bucket orphans`.
 pub async fn run(args: OrphansArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client()?;
     let ids = match &args.id {
@@ -61,7 +60,7 @@ pub async fn run(args: OrphansArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// A node knows only the orphans on its own disk, so every member is asked.
+/// Asks every member for the ids of deleted buckets with orphans, because each knows only those on its own disk.
 async fn buckets_with_orphans(rest: &RestClient, args: &RestArgs) -> Result<BTreeSet<String>, Failure> {
     let (first, cluster) = (rest.orphan_counts().await?, rest.cluster().await?);
     let others = cluster.members.iter().filter(|member| member.id != first.node.id);
@@ -86,7 +85,7 @@ async fn buckets_with_orphans(rest: &RestClient, args: &RestArgs) -> Result<BTre
     Ok(ids)
 }
 
-/// Empty for an object of a bucket without versioning.
+/// Formats an orphan's version id, delete marker and locks. Empty for an object of an unversioned bucket.
 fn version_text(orphan: &ListedVersionJson) -> String {
     let mut words = Vec::from_iter((orphan.version_id != "null").then(|| orphan.version_id.clone()));
     words.extend(orphan.delete_marker.then(|| "delete marker".to_owned()));
@@ -100,12 +99,12 @@ fn version_text(orphan: &ListedVersionJson) -> String {
     words.iter().flat_map(|word| ["  ", word]).collect()
 }
 
-/// Each version comes with the name that its bucket had.
+/// Lists all orphaned versions of a deleted bucket, each with the name that the bucket had.
 async fn orphans_of(rest: &RestClient, id: &str) -> Result<Vec<(String, ListedVersionJson)>, Failure> {
     let (mut orphans, mut previous) = (Vec::new(), None::<VersionPageJson>);
     while previous.as_ref().is_none_or(|page| page.next.is_some()) {
         let mut page = match rest.orphaned_versions(id, previous.as_ref()).await {
-            // Release 0.2.0 lacks the route.
+            // Falls back to the listing without versions, because release 0.2.0 lacks this route.
             Err(error) if error.has_code("no_such_resource") => return orphans_without_versions(rest, id).await,
             page => page?.into_typed(),
         };
@@ -138,13 +137,13 @@ async fn orphans_without_versions(rest: &RestClient, id: &str) -> Result<Vec<(St
     Ok(orphans)
 }
 
-/// Recovers or discards. An orphan that cannot move does not hold up the others.
+/// Recovers or discards the orphans of a deleted bucket. An orphan that cannot move does not hold up the rest.
 async fn remove(args: &OrphansArgs, id: &str, json: bool) -> Result<(), Failure> {
     let into = args.recover_into.as_ref().map(HfUri::whole_bucket).transpose()?;
     let verb = if into.is_some() { "recovered" } else { "discarded" };
     let (rest, mut out) = (args.rest.client_without_timeout()?, Printer::for_changes(json));
     let mut orphans = orphans_of(&rest, id).await?;
-    // One request moves all versions of a key.
+    // Keeps one entry per key, because one request moves all its versions.
     orphans.dedup_by(|(_, one), (_, other)| one.key == other.key);
     let (mut done, mut failed) = (0, None);
     for (_, ListedVersionJson { key, .. }) in &orphans {

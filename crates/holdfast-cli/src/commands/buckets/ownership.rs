@@ -52,7 +52,6 @@ pub struct BucketOwnerArgs {
     rest: RestArgs,
 }
 
-/// Runs `bucket owner`.
 pub async fn bucket_owner(args: BucketOwnerArgs, json: bool) -> Result<(), Failure> {
     let (rest, name) = (args.rest.client()?, args.bucket.as_str());
     let mut change = OwnershipChange::default();
@@ -83,7 +82,7 @@ pub async fn bucket_owner(args: BucketOwnerArgs, json: bool) -> Result<(), Failu
     out.finish()
 }
 
-/// A server of the first release names no ownership, and has no ACLs.
+/// Describes whether a bucket has ACLs. An empty ownership comes from the first release, which has no ACLs.
 pub(super) fn acl_state(object_ownership: &str, is_public: bool) -> String {
     match object_ownership {
         "" | "BucketOwnerEnforced" => "off".to_owned(),

@@ -34,7 +34,7 @@ pub struct BucketPolicyArgs {
     #[arg(long, group = "change")]
     public: bool,
     /// With --public: only objects whose keys begin with this text, for example web/
-    // An unset shell variable must not open the whole bucket.
+    // Rejects an empty prefix, because an unset shell variable must not open the whole bucket.
     #[arg(long, requires = "public", conflicts_with_all = ["set", "remove"], value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Remove the policy
@@ -47,7 +47,6 @@ pub struct BucketPolicyArgs {
     rest: RestArgs,
 }
 
-/// Runs `bucket policy`.
 pub async fn run(args: BucketPolicyArgs, json: bool) -> Result<(), Failure> {
     let (rest, name) = (args.rest.client()?, args.bucket.as_str());
     let answer = if let Some(file) = &args.set {

@@ -39,7 +39,7 @@ pub fn replication_rule(id: &str, prefix: &str, target_bucket: &str, sends_remov
     })
 }
 
-/// An empty name stands for the cluster's key.
+/// The default encryption of a bucket by the named key. An empty name stands for the cluster's key.
 pub fn default_encryption(key_name: &str) -> Value {
     match key_name {
         "" => json!({ "SSEAlgorithm": "AES256" }),

@@ -1,4 +1,4 @@
-//! Says in words what a bucket keeps, from the JSON of its configurations.
+//! Describes a bucket's settings as text, from the JSON of its configurations.
 
 use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
@@ -10,7 +10,7 @@ use crate::commands::buckets::configuration::{list, text};
 use crate::commands::buckets::versioning;
 use crate::commands::versions::selection::counted;
 
-/// One line for each rule. `all` has the configurations by the names of their kinds.
+/// Describes a bucket's settings, one line for each rule. `all` has the configurations by the names of their kinds.
 /// `denied` names the kinds that could not be read.
 pub fn in_words(
     all: &Value,
@@ -76,7 +76,7 @@ pub fn in_words(
     lines.join("\n")
 }
 
-/// The line on unsigned writes.
+/// The output line on a bucket's erasure code.
 pub fn erasure(code: &str) -> String {
     format!("erasure  {} for large objects", escape_control(code))
 }
@@ -171,7 +171,7 @@ fn replication(configuration: &Value, rule: &Value) -> String {
     };
     let arn = text(&rule["Destination"], "Bucket");
     let remote = match last_part(text(configuration, "Role")) {
-        // MinIO's form names the remote before the bucket.
+        // Without a role, takes the remote from the ARN, where MinIO's form names it before the bucket.
         role if role.is_empty() => last_part(arn.and_then(|arn| Some(arn.rsplit_once(':')?.0))),
         role => role,
     };

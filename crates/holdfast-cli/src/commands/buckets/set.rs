@@ -39,7 +39,7 @@ use crate::commands::buckets::rules::{self, in_words};
 use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::cluster::layout::{ChangeArgs, set_bucket_code};
 
-/// Lifecycle comes last, so that nothing is deleted if another change is refused.
+/// The configurations of `bucket set`, in the order of writing. Lifecycle is last, so a refused change deletes nothing.
 const KINDS: [&ConfigurationKind; 7] = [
     ENCRYPTION,
     NOTIFICATION,
@@ -141,7 +141,6 @@ fn tag(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Runs `bucket set`.
 pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     if !args.prefix.is_empty()
         && ![LIFECYCLE, NOTIFICATION, REPLICATION]
@@ -159,8 +158,7 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     }
 }
 
-/// A conversion has a preview of its own and may take weeks, so a command that also set something else could end
-/// half done.
+/// Runs `bucket set --erasure`. It refuses other flags, as a conversion may take weeks and could leave them half done.
 async fn convert(args: BucketSetArgs, code: String, json: bool) -> Result<(), Failure> {
     let is_other = |property| property != BucketProperty::Erasure && args.is_about(property);
     if BucketProperty::ALL.into_iter().any(is_other) {
@@ -179,7 +177,7 @@ async fn convert(args: BucketSetArgs, code: String, json: bool) -> Result<(), Fa
     set_bucket_code(args.bucket, code, &how, json).await
 }
 
-/// `None` also at a gateway, which does not know the layout.
+/// The bucket's erasure code, or `None` if it has none or the server is a gateway, which does not know the layout.
 async fn code_of(rest: &RestClient, bucket: &str) -> Option<String> {
     let buckets = rest.layout_status().await.ok()?.into_typed().buckets;
     let code = buckets.into_iter().find(|other| other.name == bucket)?.erasure;
@@ -200,7 +198,7 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
                 denied.push(kind.name);
                 continue;
             }
-            // An earlier release lacks these kinds.
+            // Ignores errors for replication and compatibility settings, which an earlier release lacks.
             Err(_) if [REPLICATION.name, COMPATIBILITY.name].contains(&kind.name) && !args.is_about(kind.property) => {
                 continue;
             }
@@ -268,7 +266,7 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// The bucket's versioning after the flags, if it can be read, and the request that makes it so.
+/// Applies the flags to the bucket's versioning, if that can be read. Returns the result, and the request for it.
 async fn plan_versioning(
     args: &BucketSetArgs,
     rest: &RestClient,
@@ -360,15 +358,15 @@ impl BucketSetArgs {
             P::Quota => self.quota.or(self.quota_objects).is_some(),
             P::Compatibility => self.drop_leading_slashes.is_some(),
             P::Tags => !self.tag.is_empty() || !self.untag.is_empty(),
-            // A bucket gets these at its creation.
+            // Consistency and the replica flag are fixed when a bucket is created.
             P::Consistency | P::Replica => false,
-            // Other commands or `apply` change these.
+            // These properties are changed by other commands or by `apply`, not by `bucket set`.
             P::Copies | P::Cors | P::Website | P::Logging => false,
             P::Owner | P::ObjectOwnership | P::Acl | P::PublicAccessBlock | P::Policy => false,
         }
     }
 
-    /// The configuration after the flags. Null: the bucket has none.
+    /// Applies the flags to a configuration. JSON null stands for a bucket that has none.
     fn applied_to(&self, kind: &ConfigurationKind, before: &Value) -> Value {
         let mut after = before.clone();
         match kind.property {
@@ -421,7 +419,7 @@ impl BucketSetArgs {
         replace_rule(configuration, "QueueConfigurations", ("Id", &id), rule);
     }
 
-    /// Without a prefix, `off` removes all rules, also those that S3 has set.
+    /// Applies `--replicate-to`. Without a prefix, `off` removes all rules, including those set through S3.
     fn change_replication(&self, configuration: &mut Value) {
         let Some(OrOff(target)) = &self.replicate_to else {
             return;
@@ -437,7 +435,7 @@ impl BucketSetArgs {
         let rule = replication_rule(&id, &self.prefix, bucket, self.replicate_removals);
         let destination = rule["Destination"].clone();
         replace_rule(configuration, "Rules", ("ID", &id), Some(rule));
-        // A bucket has one target, so its other rules follow.
+        // A bucket has only one replication target, so all its rules get the new destination.
         for rule in configuration["Rules"].as_array_mut().into_iter().flatten() {
             rule["Destination"] = destination.clone();
         }
@@ -472,7 +470,7 @@ fn replace_rule(configuration: &mut Value, name: &str, (field, id): (&str, &str)
     set(configuration, name, json!((!rules.is_empty()).then_some(rules)));
 }
 
-/// Null removes the field, and an object without fields becomes null.
+/// Sets a field of a JSON object. Null removes the field, and an object without fields becomes null.
 fn set(object: &mut Value, field: &str, value: Value) {
     let mut fields = object.as_object().cloned().unwrap_or_default();
     fields.insert(field.to_owned(), value);

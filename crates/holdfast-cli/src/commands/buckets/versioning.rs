@@ -46,7 +46,7 @@ fn lock(text: &str) -> Result<OrOff<LockFlag>, String> {
     })
 }
 
-/// Reads `compliance:1y`. S3 stores either years or days.
+/// Parses a default retention such as `compliance:1y`. S3 stores either years or days.
 pub fn default_retention(text: &str) -> Result<DefaultRetentionJson, String> {
     let (mode, time) = mode_and_time(text)?;
     let days = u32::try_from(duration::days(time)?).map_err(|_| "write at most 100 years")?;
@@ -60,7 +60,7 @@ impl VersioningArgs {
         self.versioning.is_some() || self.lock.is_some()
     }
 
-    /// The settings after the flags.
+    /// Applies `--versioning` and `--lock` to a bucket's versioning settings.
     pub fn applied_to(&self, before: VersioningJson) -> Result<VersioningJson, Failure> {
         let mut after = before;
         if let Some(OrOff(flag)) = self.lock {
@@ -79,7 +79,7 @@ impl VersioningArgs {
                 ));
             }
             _ if after.object_lock => VersioningState::Enabled,
-            // Suspending would change the bucket for good, and there is nothing to suspend.
+            // An unversioned bucket stays so: suspending would change it for good, and there is nothing to suspend.
             Some(VersioningState::Suspended) if before.versioning == VersioningState::Off => VersioningState::Off,
             state => state.unwrap_or(before.versioning),
         };
@@ -100,7 +100,7 @@ pub fn change(before: VersioningJson, after: VersioningJson) -> VersioningUpdate
     }
 }
 
-/// Asks before a default retention in the mode compliance.
+/// Asks for confirmation if the change sets a default retention in compliance mode.
 pub fn confirm_compliance(bucket: &str, change: &VersioningUpdate) -> Result<(), Failure> {
     match change.default_retention {
         Some(retention) if retention.mode == RetentionModeJson::Compliance => confirm(
@@ -122,7 +122,7 @@ fn period(retention: DefaultRetentionJson) -> String {
     }
 }
 
-/// The lines on versioning and object lock.
+/// The two output lines on a bucket's versioning and object lock.
 pub fn in_words(settings: VersioningJson) -> [String; 2] {
     let versions = match settings.versioning {
         VersioningState::Off => "off",

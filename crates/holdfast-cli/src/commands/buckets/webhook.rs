@@ -59,7 +59,6 @@ pub enum WebhookCommand {
     },
 }
 
-/// Runs `webhook …`.
 pub async fn run(command: WebhookCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {
@@ -136,7 +135,7 @@ fn waiting(webhook: &WebhookSummary) -> String {
     format!("{count}, since {} UTC", short_date(since))
 }
 
-/// Why the events of a webhook are late, and whose they are.
+/// The lines that say why a webhook fails, and how many events of each bucket are waiting.
 fn backlog_lines(webhook: &WebhookSummary) -> Vec<String> {
     let name = &webhook.name;
     let failure = webhook.failure.as_ref().map(|why| format!("{name} fails: {why}"));

@@ -32,7 +32,6 @@ pub struct BucketWebsiteArgs {
     configuration: ConfigurationArgs,
 }
 
-/// Runs `bucket website`.
 pub async fn run(args: BucketWebsiteArgs, json: bool) -> Result<(), Failure> {
     let (client, name) = (
         ConfigurationClient::new(&args.configuration, WEBSITE)?,
@@ -78,7 +77,7 @@ fn notes(name: &str, answer: &ConfigurationJson) -> String {
     notes
 }
 
-/// Keeps the routing rules, and the page that no flag names.
+/// Applies `--index` and `--error` to a website configuration. Keeps its routing rules, and a page without a flag.
 fn with_pages(current: &Value, args: &BucketWebsiteArgs) -> Value {
     let mut new = match current.get("IndexDocument") {
         Some(_) => current.clone(),

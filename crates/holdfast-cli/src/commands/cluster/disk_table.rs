@@ -9,10 +9,10 @@ use holdfast_client::types::drive::Drive;
 use holdfast_terminal::print::{TextTable, table};
 use holdfast_terminal::wording::amount;
 
-/// Up to this many disks are all listed.
+/// The disk table lists every disk if the cluster has at most this many.
 const LISTED_ALL_MAX: usize = 16;
 
-/// A member, an idle directory, or both.
+/// A row of the disk table: a member, an idle directory, or both.
 struct DiskRow<'a> {
     member: Option<&'a MemberJson>,
     idle: Option<&'a IdleDiskJson>,
@@ -34,7 +34,7 @@ impl DiskRow<'_> {
 
     fn state(&self) -> String {
         match self.idle {
-            // A disk is retired because it has failed repeatedly.
+            // Shows a retired disk as failed, because it was retired for failing repeatedly.
             Some(idle) if idle.cause == "retired" => "failed".to_owned(),
             Some(idle) => idle.cause.replace('_', " "),
             None => self.member.map(member_state).unwrap_or_default(),
@@ -82,7 +82,7 @@ pub(super) fn disk_table(cluster: &ClusterJson, drives: &BTreeMap<String, Drive>
         rows.add([host, &count, "-", &state, &used(&disks), "", ""].map(str::to_owned));
         for disk in &disks {
             let state = disk.state();
-            // The row of a host that is down says all about its disks.
+            // Omits the members of a host that is down, because the host's row says enough.
             if disk.idle.is_some() || (up > 0 && (lists_all || state != "up")) {
                 let (used, error) = (used([disk]), disk.idle.map_or("", |idle| &idle.error));
                 let drive = disk.member.and_then(|member| drives.get(&member.id));
@@ -94,7 +94,7 @@ pub(super) fn disk_table(cluster: &ClusterJson, drives: &BTreeMap<String, Drive>
     rows
 }
 
-/// How full those of the disks are that are up.
+/// Formats how full the disks that are up are together, in percent.
 fn used<'a>(disks: impl IntoIterator<Item = &'a DiskRow<'a>>) -> String {
     let up = disks.into_iter().filter(|disk| disk.is_up());
     let facts = up.filter_map(|disk| disk.member?.facts.as_ref());
@@ -109,7 +109,7 @@ fn used<'a>(disks: impl IntoIterator<Item = &'a DiskRow<'a>>) -> String {
         .map_or_else(|| "-".to_owned(), |percent| format!("{percent} %"))
 }
 
-/// The state to show. A member that is not connected is down, even if gossip has not noticed.
+/// A member's state for the table. A member that is not connected is down, even if gossip has not noticed.
 pub(super) fn member_state(member: &MemberJson) -> String {
     let state = if member.up || member.state == "stopped" {
         &*member.state

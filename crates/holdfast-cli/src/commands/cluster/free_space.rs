@@ -11,7 +11,6 @@ use tokio::time::timeout;
 
 use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
 
-/// Runs `cluster free-space`.
 pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
     let cluster = args.client()?.cluster().await?;
     if cluster.role == "gateway" {
@@ -21,7 +20,7 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
         ));
     }
     let down = Vec::from_iter(cluster.down.iter().map(|node| node.name.as_str()));
-    // Release 0.4.0 lacks this field, and frees nothing while a member is down.
+    // Release 0.4.0 lacks `frees_without_all`, and frees nothing while a member is down.
     if !down.is_empty() && cluster.json()["frees_without_all"] != true {
         let what = format!(
             "no space can be freed while {}: that needs a majority of the members, and release 0.5.0 on all",
@@ -68,7 +67,7 @@ fn are_down(names: &[&str]) -> String {
     format!("{} {verb} down", names.join(", "))
 }
 
-/// Beside an absent member the figure is an upper bound, because the node has not judged the newest garbage yet.
+/// Says how much a node frees. While a member is down that is an upper bound, as the newest garbage is not judged yet.
 fn frees(name: &str, bytes: u64, held_bytes: u64, is_all_up: bool) -> String {
     let (freed, held) = (show_bytes(bytes.saturating_sub(held_bytes)), show_bytes(held_bytes));
     match (held_bytes, is_all_up) {
@@ -104,7 +103,7 @@ async fn ask(endpoints: &MemberEndpoints<'_>, member: &MemberJson) -> Result<Res
     let rest = endpoints.client_of(member)?.ok_or_else(not_reached)?;
     let answer = timeout(ANSWER_WITHIN, rest.free_space()).await;
     let answer = answer.map_err(|_| not_reached().changes(Changes::Unknown))??;
-    // The address may belong to another node by now.
+    // Checks which node has answered, because the address may belong to another node by now.
     if answer.node.id != member.id {
         return Err(not_reached().changes(Changes::Unknown));
     }

@@ -8,7 +8,7 @@ use holdfast_terminal::failure::Failure;
 use holdfast_terminal::local_node::is_loopback;
 use holdfast_terminal::print::Printer;
 
-/// Standard output has only the token, so that it can go into a file.
+/// Creates a join token. Only the token goes to standard output, so that it can be redirected into a file.
 pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let answer = rest.client()?.create_join_token().await?;
     let JoinInvitation {

@@ -51,7 +51,6 @@ pub enum CliCommand {
     },
 }
 
-/// Runs the command.
 pub fn run(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {

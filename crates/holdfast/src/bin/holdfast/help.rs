@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Your shell", "setup env shell completions"),
 ];
 
-/// First words that people bring along from other tools, with what to write instead.
+/// Commands and flags that people know from other tools, each with a tip on what to write instead.
 const TIPS: [(&str, &str); 4] = [
     ("status", "`holdfast cluster status` shows the state of the cluster"),
     (
@@ -44,7 +44,7 @@ pub fn parse(words: Vec<OsString>) -> Cli {
     Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
-/// Replaces clap's guess by spelling, which would send `status` to `stat`.
+/// Replaces clap's "did you mean" with a tip from `TIPS`, because clap would suggest `stat` for `status`.
 fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let first = words.iter().skip(1).find(|word| *word != "--json");
     let first = first.and_then(|word| word.to_str()?.split('=').next());

@@ -9,10 +9,10 @@
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 
-/// The temporary failure of `netdb.h`.
+/// The code from `netdb.h` for a temporary failure of name resolution.
 const EAI_AGAIN: c_int = -3;
 
-/// The standard library reads `passwd` for the home directory if `HOME` is not set.
+/// The NSS sources of each database. The standard library reads `passwd` for the home directory if `HOME` is not set.
 const SOURCES: [(&CStr, &CStr); 2] = [(c"hosts", c"files dns"), (c"passwd", c"files")];
 
 // SAFETY: these are the signatures of `nss.h` and `netdb.h`, with `addrinfo` left opaque.
@@ -57,10 +57,10 @@ unsafe extern "C" fn getaddrinfo(
 fn is_this_machine(name: &CStr, failure: c_int) -> bool {
     let name = name.to_bytes().to_ascii_lowercase();
     let name = name.strip_suffix(b".").unwrap_or(&name);
-    // RFC 6761 §6.3 reserves these names for loopback.
+    // RFC 6761 §6.3 reserves `localhost` and the names below it for loopback.
     if name == b"localhost" || name.ends_with(b".localhost") {
         return true;
     }
-    // While DNS is down it may know a better address, and a server must not listen on loopback instead.
+    // The host's own name gets no fallback while DNS is down: a server must not listen on loopback by mistake.
     failure != EAI_AGAIN && name.eq_ignore_ascii_case(rustix::system::uname().nodename().to_bytes())
 }

@@ -1,4 +1,4 @@
-//! The running cluster that takes the offers of a salvage.
+//! The running cluster to which a salvage offers the records and pieces of old disks.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const SAME_RELEASE: &str = "name a node that runs the release of this command, w
 
 #[derive(Clone)]
 pub struct TargetCluster {
-    /// It has no timeout, because the node limits the time of each offer.
+    /// The REST client. It has no timeout, because the node limits the time of each offer.
     pub rest: Arc<RestClient>,
     pub id: ClusterId,
 }
@@ -33,7 +33,7 @@ impl TargetCluster {
         })
     }
 
-    /// Returns one outcome for each offer.
+    /// Sends a batch of salvage offers to the cluster, and returns one outcome for each.
     pub async fn offer(&self, offers: Vec<SalvageOffer>) -> Result<Vec<SalvageOutcome>, Failure> {
         let (count, cluster) = (offers.len(), self.id);
         if count == 0 {

@@ -26,7 +26,7 @@ use records::{RecordPass, offer_records};
 use report::SalvageReport;
 use source::SourceDisk;
 
-/// `directories` are data directories. `is_confirmed` stands for the answer to the question about records.
+/// Offers what the data `directories` hold to the cluster. With `is_confirmed`, records return without a prompt.
 pub async fn run(directories: &[PathBuf], is_confirmed: bool, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     directories.iter().try_for_each(|data| source::refuse_if_in_use(data))?;
     let cluster = TargetCluster::connect(rest).await?;

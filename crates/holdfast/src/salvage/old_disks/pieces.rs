@@ -16,10 +16,10 @@ use super::cluster::TargetCluster;
 use super::report::SalvageReport;
 use super::source::SourceDisk;
 
-/// Entries of a disk's index for one request. A node may have to read each of their chunks.
+/// How many entries of a disk's index one request offers. A node may have to read the chunk of each.
 const PAGE_PIECES: usize = 128;
 
-/// Chunks on their way to the cluster while the next one is read. The pieces of each take about 6 MiB at most.
+/// The most chunks being sent to the cluster while the next is read. The pieces of each take about 6 MiB at most.
 const CHUNKS_IN_FLIGHT: usize = 8;
 
 type Transfers = JoinSet<Result<Vec<SalvageOutcome>, Failure>>;

@@ -14,16 +14,16 @@ use super::pieces::supply_awaited;
 use super::report::{ObjectFinding, ObjectName, SalvageReport};
 use super::source::{SourceDisk, SourceStore};
 
-/// Previews in one request. With the longest headers they take 8 MiB.
+/// How many records one request offers, without their bodies. With the longest headers they take 8 MiB.
 const PAGE_RECORDS: usize = 512;
 
-/// Wanted records are sent once their bodies have this length.
+/// A batch of wanted records is sent once their bodies add up to this many bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 pub enum RecordPass<'a> {
-    /// Collects the records that the operator is shown.
+    /// Writes nothing, and collects the records that the operator is shown.
     Preview(&'a mut BTreeSet<Place>),
-    /// Writes only those, although a member that has returned meanwhile may settle more.
+    /// Writes only the records that the preview showed, even if a member that has returned since could settle more.
     WriteShown(&'a BTreeSet<Place>),
     WriteAll,
 }

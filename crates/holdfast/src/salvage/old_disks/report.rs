@@ -21,14 +21,14 @@ const LISTED_MAX: u64 = 50;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectFinding {
-    /// The cluster would take the record.
+    /// The cluster would accept the record, but the operator has not confirmed it.
     Previewed,
     Saved,
-    /// The cluster lacks the record, and does not take it.
+    /// The cluster lacks the record, and declines it.
     Withheld,
-    /// The cluster would take the record, but the old disks lack a part of its data.
+    /// The cluster would accept the record, but the old disks lack a part of its data.
     Damaged,
-    /// The cluster would take the record, but lacks the key that has encrypted it.
+    /// The cluster would accept the record, but lacks the key that has encrypted it.
     Undecryptable,
     /// The record's bucket does not exist in the cluster, or the record is a version and the bucket is unversioned.
     WithoutBucket,
@@ -37,7 +37,7 @@ pub enum ObjectFinding {
 }
 
 impl ObjectFinding {
-    /// The name in JSON, and the words before the object in text.
+    /// The finding's name in JSON, and the words that precede the object in text output.
     const fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Previewed => ("previewed", "would bring back"),
@@ -60,12 +60,12 @@ pub struct ObjectName {
     pub is_deletion: bool,
 }
 
-/// One pass through a disk or the cluster.
+/// The progress of one pass of a salvage, through a disk or the cluster.
 struct Stage {
     title: String,
     progress: Progress,
     done_count: u64,
-    /// From 0 to 1, if the end is known.
+    /// The fraction of the stage that is done, from 0 to 1, or `None` if the total is unknown.
     share: Option<f64>,
 }
 
@@ -132,7 +132,7 @@ impl SalvageReport {
     pub fn advance(&mut self, count: u64, share: Option<f64>) {
         let Some(stage) = &mut self.stage else { return };
         stage.done_count += count;
-        // The pieces that an index has lost follow the others, and begin at the first partition again.
+        // Never lets progress fall: pieces that an index has lost come last, and begin at the first partition again.
         stage.share = stage.share.into_iter().chain(share).reduce(f64::max);
         let percent = stage.share.map(|share| format!("{:.0} %, ", share * 100.0));
         let line = format!(
@@ -196,7 +196,7 @@ impl SalvageReport {
         self.advance(count, None);
     }
 
-    /// `None`: the preview has found no record to bring back.
+    /// The warning to confirm before records are brought back, or `None` if the preview has found none.
     pub fn warning_about_records(&self) -> Option<String> {
         let count = Some(self.count(ObjectFinding::Previewed)).filter(|count| *count > 0)?;
         Some(format!(
@@ -206,7 +206,7 @@ impl SalvageReport {
         ))
     }
 
-    /// The pass that writes the records meets them all again.
+    /// Resets the preview's counts, because the pass that writes the records counts them all again.
     pub fn forget_preview(&mut self) {
         self.counts.clear();
         self.unsettled_records = Unsettled::default();

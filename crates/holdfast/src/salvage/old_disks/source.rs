@@ -15,7 +15,7 @@ use holdfast_terminal::print::note;
 
 use crate::server::data_dir::is_in_use;
 
-/// A launcher locks a directory that it does not use for a moment whenever it tries it again.
+/// How often to check a directory's lock, because a launcher briefly locks an idle directory whenever it retries it.
 const LOCK_CHECKS: u32 = 20;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 

@@ -63,7 +63,7 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The same text as [`SystemTime`] writes, at a fraction of its cost.
+/// Writes a log line's timestamp in the format of [`SystemTime`], at a fraction of its cost.
 fn write_time(line: &mut Writer<'_>) -> fmt::Result {
     write!(line, "{:.6}", jiff::Timestamp::now())
 }
@@ -85,7 +85,7 @@ impl fmt::Write for EscapedText<'_> {
     }
 }
 
-/// Each write is one whole line, so no character is split between two writes.
+/// Escapes control characters in JSON log lines. Each write is one whole line, so no character is split.
 struct EscapedJson<W>(W);
 
 impl<'a, W: MakeWriter<'a>> MakeWriter<'a> for EscapedJson<W> {
@@ -112,10 +112,10 @@ impl<W: io::Write> io::Write for EscapedJson<W> {
     }
 }
 
-/// The storage engine logs every table that it writes, and every read of a damaged block, which the store reports itself.
+/// Quiets the storage engine, which logs each table it writes, and damaged blocks, which the store reports itself.
 const STORE_DIRECTIVES: &str = "fjall=warn,lsm_tree=warn,lsm_tree::table::block=off";
 
-/// The filter of the settings, and directives for libraries that it does not mention.
+/// Builds the log filter from `--log`, with default directives for the libraries that it does not mention.
 pub fn filter(written: &str) -> Result<EnvFilter, Failure> {
     // In release 0.2.0, `holdfast_api` was also the target of all that `holdfast_objects` logs. A later
     // directive for the same target wins, so a filter can still name the two apart.

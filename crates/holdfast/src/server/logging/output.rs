@@ -16,14 +16,14 @@ use holdfast_api::http::ACCESS_TARGET;
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// How long a line may wait for others. With 10 ms, waking the thread cost 1 % of a small get.
+/// How long an access log line may be buffered. With 10 ms, waking the flusher thread cost 1 % of a small get.
 const DELAY: Duration = Duration::from_millis(50);
-/// `PIPE_BUF` of Linux. A pipe may mix a longer write with those of other processes.
+/// The largest write to the log: Linux's `PIPE_BUF`. A pipe may interleave a longer one with other processes' writes.
 const BATCH_BYTES_MAX: usize = 4096;
 
 static BATCH: Mutex<Batch> = Mutex::new(Batch::new());
 
-/// The end of each line, and what replaces it.
+/// The ending of each log line and its replacement, by which a worker appends the field `disk`.
 static LINE_END: OnceLock<(&str, String)> = OnceLock::new();
 
 pub(super) fn replace_line_ends(end: &'static str, replacement: String) {
@@ -34,12 +34,12 @@ fn batch() -> MutexGuard<'static, Batch> {
     BATCH.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Writes the lines that wait. Call it before the process ends.
+/// Writes the buffered log lines. Call this before the process exits.
 pub fn flush() {
     batch().flush(&mut io::stderr());
 }
 
-/// Standard error, with a thread that writes the lines that have waited for [`DELAY`].
+/// Standard error, with a thread that flushes buffered log lines after [`DELAY`].
 pub(super) struct LogOutput {
     flusher: Thread,
 }
@@ -73,9 +73,9 @@ impl<'a> MakeWriter<'a> for LogOutput {
     }
 }
 
-/// Takes one whole line with each write.
+/// A log writer that expects one whole line with each write.
 pub(super) struct LineWriter<'a> {
-    /// `None`: the line must not wait.
+    /// The thread that flushes buffered lines, or `None` if this line must be written at once.
     flusher: Option<&'a Thread>,
 }
 
@@ -87,7 +87,7 @@ impl Write for LineWriter<'_> {
         let whole = replaced.as_deref().unwrap_or(line);
         let waits = batch().add(whole, self.flusher.is_some(), Instant::now(), &mut io::stderr());
         if let Some(flusher) = self.flusher.filter(|_| waits) {
-            // This takes a system call only if the thread is parked.
+            // Waking the flusher costs a system call only if it is parked.
             flusher.unpark();
         }
         Ok(line.len())
@@ -112,7 +112,7 @@ impl Batch {
         }
     }
 
-    /// Returns whether the line waits for a flush.
+    /// Adds a log line, and writes it unless it `may_wait` and the log is busy. Returns whether it stays buffered.
     fn add(&mut self, line: &[u8], may_wait: bool, now: Instant, out: &mut impl Write) -> bool {
         if self.lines.len() + line.len() > BATCH_BYTES_MAX {
             self.flush(out);

@@ -1,10 +1,10 @@
-//! Makes a bucket of each empty directory that lies beside a nested data directory, and removes the directory when its
-//! bucket is deleted.
+//! Makes a bucket of each empty directory next to a nested data directory, and removes the directory when its bucket is
+//! deleted.
 //!
-//! **Invariants:** only `rmdir` is used, which cannot remove a file. A directory that has stood for a bucket is recorded
-//! until it is gone, and creates no bucket meanwhile. So a deleted bucket does not return by its directory, even if that
-//! could not be removed or its disk was away. Of several disks only the first creates buckets, because the worker of
-//! another one might see its directory only after the bucket was deleted again.
+//! **Invariants:** only `rmdir` is used, which cannot remove a file. A directory that has stood for a bucket is
+//! recorded until it is gone, and creates no bucket meanwhile. So a deleted bucket does not return by its directory,
+//! even if that could not be removed or its disk was away. Of several disks only the first creates buckets, because the
+//! worker of another one might see its directory only after the bucket was deleted again.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -25,7 +25,7 @@ use crate::config::volume::volume_around;
 use crate::config::{BucketDirectories, ServerConfig};
 use crate::server::provisioning::directory_watch::DirectoryWatch;
 
-/// One name a line. It lies in `identity/`, because older releases refuse a data directory with other names in it.
+/// Lists the bucket directories. It is in `identity/`, as older releases refuse unknown names in a data directory.
 const RECORD_FILE: &str = "identity/bucket-directories";
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Bounds the recursion into a directory that holds only directories.
@@ -43,7 +43,7 @@ pub struct DirectoryBuckets {
 }
 
 impl DirectoryBuckets {
-    /// `None` unless the settings ask for it.
+    /// Loads the list of a volume's bucket directories. `None` unless the settings make directories mirror buckets.
     pub fn open(config: &ServerConfig, node: &RunningNode) -> Option<Self> {
         let mode = config.provisioning.bucket_directories?;
         let record_file = config.data.join(RECORD_FILE);
@@ -65,7 +65,7 @@ impl DirectoryBuckets {
         })
     }
 
-    /// Follows the directories and the buckets. It drops `first_pass` once it has tried the present directories.
+    /// Keeps directories and buckets in step forever. Drops `first_pass` once it has tried the present directories.
     pub async fn follow(mut self, first_pass: oneshot::Sender<()>) -> Infallible {
         let (entries, mut registry) = (DirectoryWatch::new(&self.volume), self.node.registry_changes());
         let mut first_pass = Some(first_pass);
@@ -99,14 +99,14 @@ impl DirectoryBuckets {
         Ok(())
     }
 
-    /// Returns whether the directory must be recorded.
+    /// Creates a new directory's bucket, or removes a deleted bucket's directory. Returns whether it stays on record.
     async fn follow_directory(&self, name: &str) -> BackendResult<bool> {
         let (client, path) = (self.node.client(), self.volume.join(name));
         if client.registry().bucket(name).is_some() {
             return Ok(true);
         }
         if self.adopted.contains(name) {
-            // This node's copy of the registry may lag behind.
+            // Confirms the bucket's deletion with the cluster, because this node's copy of the registry may lag behind.
             let is_left_over = self.mode == BucketDirectories::Removed && client.read_bucket(name).await?.is_none();
             return Ok(!is_left_over || std::fs::remove_dir(&path).is_err());
         }

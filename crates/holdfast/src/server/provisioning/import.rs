@@ -39,12 +39,12 @@ use crate::server::provisioning::receipt::volume_state;
 use crate::server::reexec::own_program;
 use crate::server::secrets;
 
-/// Set for the child, which then ends with this process.
+/// The variable that a server sets for its `holdfast import` child, which makes the child die with the server.
 const CHILD_VARIABLE: &str = "HOLDFAST_ENDS_WITH_PARENT";
-/// The pause before a child that has ended is run again. It grows far, because each run reads all metadata.
+/// The first delay before a failed import is rerun. It grows to minutes, because each run reads all metadata.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(600);
-/// Lines with these words are warnings, because a filter that hides the progress must still show what stays behind.
+/// Import lines with these words are logged as warnings, so that a filter that hides progress still shows omissions.
 const WARNING_WORDS: [&str; 8] = [
     "--leave-out",
     "left out",
@@ -64,7 +64,7 @@ pub struct StartupImport {
     variables: Vec<(&'static str, String)>,
 }
 
-/// What one child has printed.
+/// What one run of `holdfast import` has announced on standard error.
 #[derive(Default)]
 struct ChildReport {
     has_served: bool,
@@ -72,7 +72,7 @@ struct ChildReport {
 }
 
 impl StartupImport {
-    /// `None` unless the settings ask for an import.
+    /// Holds back client requests, and prepares the import. Returns `None` unless the settings ask for an import.
     pub async fn prepare(
         config: &ServerConfig,
         node: &RunningNode,
@@ -87,7 +87,7 @@ impl StartupImport {
             ("HOLDFAST_ENDPOINT", format!("http://{}", ports.s3)),
             ("HOLDFAST_REST_ENDPOINT", format!("http://{}", ports.rest)),
             ("HOLDFAST_ADMIN_TOKEN", admin_token),
-            // It tells the command whose service accounts are the root's.
+            // `MINIO_ROOT_USER` lets the import recognise the service accounts of the root user.
             ("MINIO_ROOT_USER", root.id.clone()),
             ("AWS_ACCESS_KEY_ID", root.id),
             ("AWS_SECRET_ACCESS_KEY", root.secret),
@@ -141,7 +141,7 @@ impl StartupImport {
         tokio::try_join!(importing, opening).map(drop)
     }
 
-    /// Succeeds once the import has ended, and the receipt is written.
+    /// Runs `holdfast import` once. Succeeds when the import has ended and the receipt is written.
     async fn run_child(&mut self, client: &ClusterClient, is_safe: &Notify) -> Result<(), Failure> {
         let mut ended = Vec::new();
         if let Some(served) = &self.wanted.served_buckets {
@@ -149,13 +149,13 @@ impl StartupImport {
             ended.extend(served.difference(&running).cloned());
         }
         let cannot_run = |error: io::Error| Failure::io("`holdfast import` cannot be run", &error);
-        // The state is taken first, so that no write falls between the child's last check and the receipt.
+        // Reads the volume's state first, so that no write falls between the child's last check and the receipt.
         let text = volume_state(&self.wanted.directory);
         let mut child = self.spawn(&ended).map_err(cannot_run)?;
         let (output, notes) = (child.stdout.take(), child.stderr.take());
         let ((), report) = tokio::try_join!(relay_output(output), self.follow_notes(notes, client, is_safe))?;
         let status = child.wait().await.map_err(cannot_run)?;
-        // The command fails for a few damaged files, but finishes first. Another run would not bring those back.
+        // An import that fails only for damaged files counts as finished, because another run would not recover them.
         let may_have_finished = report.has_served && report.last_error.is_some();
         let has_finished =
             status.success() || (may_have_finished && buckets_in(client, &[ImportState::Running]).await?.is_empty());
@@ -183,7 +183,7 @@ impl StartupImport {
         Ok(())
     }
 
-    /// Logs the child's standard error, and acts on its two announcements.
+    /// Logs the import's standard error, and acts on `DIRECTORY_IS_SERVED` and `DIRECTORY_STAYS_SERVED`.
     async fn follow_notes(
         &mut self,
         notes: Option<ChildStderr>,
@@ -233,7 +233,7 @@ impl StartupImport {
         Failure::new(what, &self.wanted.advice).changes(Changes::Partial(state))
     }
 
-    /// Returns the failure if the server must stop for it. Otherwise it shows the failure, and lets the clients in.
+    /// Handles a failed import: returns the failure if no client was served yet, or else logs it and lets clients in.
     fn halt(&self, failure: Failure, is_safe: &Notify) -> Result<(), Failure> {
         if self.wanted.served_buckets.is_none() {
             return Err(failure);
@@ -244,8 +244,8 @@ impl StartupImport {
         Ok(())
     }
 
-    /// The remote of a child that has ended names a free port, at which another user could pose as the source. Without
-    /// it, the imports wait until the next child defines it again.
+    /// Removes the remote of an ended import process, because it names a free port at which another user could pose as
+    /// the source. Without the remote, the imports wait until the next child defines it again.
     async fn forget_remote(&self, client: &ClusterClient) {
         let Some(remote) = &self.wanted.remote else { return };
         if let Err(error) = remove_remote(client, remote).await {
@@ -267,7 +267,7 @@ impl StartupImport {
         }
         command.args(self.wanted.allows_deletions.then_some("--allow-deletions"));
         command.args(self.wanted.leave_out.iter().map(|word| format!("--leave-out={word}")));
-        // The environment may name another cluster, or other keys.
+        // Clears `HOLDFAST_…` and `AWS_…` variables for the child, because they may name another cluster or other keys.
         let is_setting = |name: &OsString| {
             name.to_str()
                 .is_some_and(|name| name.starts_with("HOLDFAST_") || name.starts_with("AWS_"))
@@ -293,7 +293,7 @@ async fn buckets_in(client: &ClusterClient, states: &[ImportState]) -> Result<BT
     Ok(chosen.map(|bucket| bucket.name.clone()).collect())
 }
 
-/// Unlike `holdfast remote delete`, it also removes a remote that imports use.
+/// Deletes a remote's address and secret. Unlike `holdfast remote delete`, it does so even if imports use the remote.
 async fn remove_remote(client: &ClusterClient, remote: &str) -> BackendResult<()> {
     for prefix in [REMOTE_SECRETS, REMOTE_ADDRESSES] {
         let name = [prefix, remote].concat();
@@ -304,7 +304,7 @@ async fn remove_remote(client: &ClusterClient, remote: &str) -> BackendResult<()
     Ok(())
 }
 
-/// It never fails.
+/// Copies the import's standard output to the log. Never fails.
 async fn relay_output(output: Option<ChildStdout>) -> Result<(), Failure> {
     let Some(output) = output else { return Ok(()) };
     let mut lines = BufReader::new(output).split(b'\n');
@@ -322,7 +322,7 @@ fn log_line(line: &str) {
     }
 }
 
-/// In the child of a server, has the kernel end this process if that server is killed. It would retry for ever otherwise.
+/// Has the kernel kill a server's import child when that server dies. The child would otherwise retry forever.
 pub fn end_with_parent() {
     #[cfg(target_os = "linux")]
     if std::env::var_os(CHILD_VARIABLE).is_some() {

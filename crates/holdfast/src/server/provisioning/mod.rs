@@ -24,26 +24,26 @@ use tracing::warn;
 use crate::config::{Provisioning, ServerConfig};
 use bucket_directories::DirectoryBuckets;
 
-/// How long the ports stay closed for the first buckets and key, which clients expect at once.
+/// How long a start keeps its ports closed to create the first buckets and key, which clients expect at once.
 const FIRST_ENTRIES_WITHIN: Duration = Duration::from_secs(5);
-/// The same if there is more to set up. There is a limit, because a node without a majority must still take the
-/// operator's commands.
+/// How long a start keeps its ports closed if there is more to set up than the first buckets and key. The wait is
+/// limited, because a node without a majority must still accept the operator's commands.
 const PROVISIONED_WITHIN: Duration = Duration::from_secs(30);
 const MAJORITY_POLL_MIN: Duration = Duration::from_millis(10);
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// Owns the tasks, which end when it is dropped.
+/// Owns the background tasks that set up the cluster. They end when it is dropped.
 pub struct Provisioner {
     tasks: JoinSet<Infallible>,
-    /// Lets the buckets be created. An import must come first, because it takes no bucket that exists.
+    /// Signals that the buckets may be created. An import must come first, because it skips buckets that exist.
     allow_buckets: Option<oneshot::Sender<()>>,
     done: Option<oneshot::Receiver<()>>,
     patience: Duration,
 }
 
 impl Provisioner {
-    /// Returns once the cluster has all that it can have before an import, or after a timeout. It goes on trying then.
+    /// Starts the set-up, and waits for the steps that precede an import. After a timeout they go on in the background.
     pub async fn start(config: &ServerConfig, node: &RunningNode) -> Self {
         let (allow_buckets, buckets_allowed) = oneshot::channel();
         let (note_settings, has_settings) = oneshot::channel();
@@ -92,7 +92,7 @@ impl Provisioner {
         provisioner
     }
 
-    /// Returns once the rest is set up, or after a timeout. Later calls return at once.
+    /// Creates the first buckets and key, and waits for them up to a timeout. Later calls return at once.
     pub async fn create_buckets(&mut self) {
         if let Some((allow_buckets, done)) = self.allow_buckets.take().zip(self.done.take()) {
             let _ = allow_buckets.send(());
@@ -101,8 +101,8 @@ impl Provisioner {
     }
 }
 
-/// Scripts take the first line or probe for a store that serves, and do not retry. But when nothing is left to set up,
-/// the worker of one disk is ready a moment before the others answer it.
+/// Waits until a majority answers. Scripts take the first ready line or probe as final and do not retry, but with
+/// nothing left to set up, one disk's worker is ready a moment before the other workers answer it.
 async fn await_majority(node: &RunningNode) {
     let mut pause = MAJORITY_POLL_MIN;
     while node.client().buckets().await.is_err() {

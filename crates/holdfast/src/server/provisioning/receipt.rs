@@ -29,13 +29,13 @@ pub fn volume_state(volume: &Path) -> String {
 }
 
 pub struct ReceiptWatch {
-    /// `None` if there is no import, or once it has been reported as outdated.
+    /// The receipt to watch. `None` if there is no import, or once it has been reported as outdated.
     receipt: Option<ImportReceipt>,
     backend: Arc<Backend>,
 }
 
 impl ReceiptWatch {
-    /// Compares once, so that the first status after a start has the finding.
+    /// Compares the volume with the import's receipt once, so that the first status after a start has the finding.
     pub async fn start(config: &ServerConfig, backend: Arc<Backend>) -> Self {
         let receipt = config.provisioning.receipt.clone();
         let mut watch = Self { receipt, backend };
@@ -43,7 +43,7 @@ impl ReceiptWatch {
         watch
     }
 
-    /// Goes on comparing for some minutes. Call it once the import has ended.
+    /// Compares the volume with the receipt for five more minutes. Call this once the import has ended.
     pub async fn poll(mut self) {
         for _ in 0..POLL_COUNT {
             if self.receipt.is_none() {

@@ -1,7 +1,7 @@
 //! Writes to the registry what the settings ask for.
 //!
-//! Each step first looks whether it is done. A write soon after a restart waits for the leases of the last run (rule B4),
-//! and would delay every start by seconds.
+//! Each step first checks whether it is done. A write soon after a restart waits for the leases of the last run (rule
+//! B4), and would delay every start by seconds.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ use tracing::warn;
 
 use crate::config::{PublicBucket, ServerConfig};
 
-/// The configured secret of the root key at the last start, if that was not the secret of the founding.
+/// The registry setting with the root secret that the last start had configured, unless that is the founding's.
 const CONFIGURED_ROOT_SETTING: &str = "secret/configured-root-key";
 
-/// Everything that must precede the buckets.
+/// Stores what must precede the first buckets: root secret, cluster defaults, encryption key and webhooks.
 pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> BackendResult<()> {
     let (wanted, client) = (&config.provisioning, node.client());
     let operator = Operator::of_owner(client);
-    // Among several servers, one that restarted with an outdated secret would bring that back for all.
+    // Only a lone server follows its root secret. Among several, one with an outdated secret would restore it for all.
     let serves_all_members = node.layout().members().len() <= config.directories.len();
     if wanted.follows_root_secret && serves_all_members {
         follow_root_secret(config, node).await?;
@@ -52,7 +52,7 @@ pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> Backen
             continue;
         };
         let stored = stored.unwrap_or_default();
-        // An operator may have given it an authority or a limit, which stay.
+        // Keeps the webhook's other fields, because an operator may have set a CA or a limit.
         let webhook = webhooks::Webhook {
             url: url.clone(),
             token: token.clone(),
@@ -65,7 +65,8 @@ pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> Backen
     Ok(())
 }
 
-/// It compares with the last configured secret, not with the present one, or it would undo `holdfast secret replace`.
+/// Replaces the root secret if the configured one has changed since the last start. Comparing with the cluster's
+/// present secret instead would undo `holdfast secret replace`.
 async fn follow_root_secret(config: &ServerConfig, node: &RunningNode) -> BackendResult<()> {
     let (founded, client) = (&node.cluster().root, node.client());
     let Some(configured) = config.root_key.as_ref().filter(|key| key.id == founded.id) else {

@@ -22,7 +22,7 @@ pub fn require_support(status: &RestAnswer<LayoutStatus>) -> Result<(), Failure>
     }
 }
 
-/// Runs `cluster erasure` without a code.
+/// Runs `cluster erasure` without a code: shows the erasure code of each bucket, and the default.
 pub async fn show(args: &RestArgs, json: bool) -> Result<(), Failure> {
     let status = read_status(&args.client()?).await?;
     require_support(&status)?;
@@ -33,7 +33,7 @@ pub async fn show(args: &RestArgs, json: bool) -> Result<(), Failure> {
 
 fn codes_text(status: &LayoutStatus) -> String {
     let mut lines = Vec::new();
-    // The names of the cluster's own buckets begin with an underscore.
+    // Hides the cluster's own buckets, whose names begin with an underscore.
     let buckets = Vec::from_iter(status.buckets.iter().filter(|bucket| !bucket.name.starts_with('_')));
     if !buckets.is_empty() {
         let mut rows = table(&["bucket", "copies", "erasure", "set by"]);
@@ -69,7 +69,7 @@ pub fn is_converting(request: &ChangeRequest, status: &LayoutStatus) -> bool {
     })
 }
 
-/// A bucket that was deleted meanwhile does not count.
+/// Whether all buckets have the erasure codes of the preview. A bucket that was deleted meanwhile does not count.
 pub fn has_its_codes(wanted: &ErasurePreview, status: &LayoutStatus) -> bool {
     let mut pairs = wanted.buckets.iter().filter_map(|wanted| {
         let bucket = status.buckets.iter().find(|bucket| bucket.name == wanted.name)?;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-/// A row lists at most this many names, and counts more.
+/// The most member names that a table row lists. With more, it shows their number.
 const NAMED_MAX: usize = 2;
 
-/// One row for each member, or with `are_disks` for each value of `likeness`, which begins with the host.
+/// Groups members into rows: one each, or with `are_disks` one per value of `likeness`, which begins with the host.
 pub fn member_rows<'a, M, K: Ord>(members: &'a [M], are_disks: bool, likeness: impl Fn(&'a M) -> K) -> Vec<Vec<&'a M>> {
     if !are_disks {
         return members.iter().map(|member| vec![member]).collect();
@@ -18,12 +18,12 @@ pub fn member_rows<'a, M, K: Ord>(members: &'a [M], are_disks: bool, likeness: i
     rows.into_values().collect()
 }
 
-/// The titles of the columns that say whom a row is about.
+/// The titles of the columns that name a row's members.
 pub const fn name_titles(are_disks: bool) -> &'static [&'static str] {
     if are_disks { &["host", "disks"] } else { &["name"] }
 }
 
-/// The cells under [`name_titles`].
+/// The cells that name a row's members, in the columns of [`name_titles`].
 pub fn name_cells<'a>(are_disks: bool, host: &str, names: impl Iterator<Item = &'a String>) -> Vec<String> {
     let names: Vec<&str> = names.map(String::as_str).collect();
     let listed = match names.len() {

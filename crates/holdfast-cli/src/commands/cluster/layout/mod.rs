@@ -174,7 +174,7 @@ fn throttle(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-/// Links are sold in bits, so `16Mb` must not pass for eight times that rate.
+/// Parses `--uplink`. Rejects `16Mb`, because links are sold in bits and it would be read as eight times that rate.
 fn uplink(text: &str) -> Result<u64, &'static str> {
     let means_bits = ["Kb", "Mb", "Gb"]
         .iter()
@@ -203,7 +203,7 @@ fn replacements(mut names: impl Iterator<Item = String>) -> Result<Vec<MemberRep
 }
 
 fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recover::RecoverArgs, Failure> {
-    // A script whose variables are empty must not give up data.
+    // Refuses these flags without member names, so that a script with empty variables cannot give up data.
     if last_resort.force || last_resort.give_up || how.ignore_space {
         let advice = "name the members, or run `holdfast recover`";
         return Err(Failure::usage(
@@ -308,7 +308,7 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
     change(request, zones, &how, json).await
 }
 
-/// Runs `bucket set --erasure`.
+/// Runs `bucket set --erasure`, as a change of the layout.
 pub async fn set_bucket_code(bucket: String, code: String, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
     let request = ChangeRequest {
         erasure: [(bucket, code)].into(),
@@ -418,7 +418,7 @@ async fn change(mut request: ChangeRequest, zones: ZoneTuning, how: &ChangeArgs,
     out.finish()
 }
 
-/// Fails unless the layout has ended as the preview showed it.
+/// The last sentence of a layout command. Fails unless the layout has ended as the preview showed it.
 fn closing_sentence(preview: &ChangePreview, status: &LayoutStatus) -> Result<&'static str, Failure> {
     let edited: Vec<&PreviewedMember> = preview.members.iter().filter(|member| member.edited).collect();
     if !edited.iter().all(|wanted| is_as_wanted(wanted, status))

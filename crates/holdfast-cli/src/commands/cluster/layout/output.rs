@@ -55,7 +55,7 @@ pub fn preview_text(preview: &AnswerField<'_, ChangePreview>) -> String {
         ]);
     }
     lines.extend(preview.summary.iter().map(|sentence| escaped(sentence)));
-    // A node of release 0.2.0 has one list for both kinds.
+    // A node of release 0.2.0 has one list for both outdated partitions and those without a copy.
     let kinds: &[_] = match field!(preview.partitions_outdated).if_sent() {
         Some(outdated) => &[
             (&preview.partitions_without_copy, "with no copy left"),
@@ -101,7 +101,7 @@ fn previewed_members(members: &[PreviewedMember], are_disks: bool) -> String {
     rows.to_string()
 }
 
-/// The server's shares add up to the number of copies, so the plain sum for a host's disks could exceed 100 %.
+/// A row's share of the data. For disks it is normalised, because the server's shares add up to the number of copies.
 fn row_share<T>(row: &[&T], all: &[T], of: fn(&T) -> f64, are_disks: bool) -> f64 {
     let share: f64 = row.iter().copied().map(of).sum();
     let total: f64 = all.iter().map(of).sum();
