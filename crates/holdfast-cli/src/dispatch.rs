@@ -119,7 +119,7 @@ pub enum ClientCommand {
     Repair(RepairArgs),
 }
 
-/// Runs the command. This function is not async, because the caller's crate would then compile the code of all commands.
+/// Runs a client command. It is not async, because the caller's crate would then compile the code of all commands.
 pub fn run(command: ClientCommand, json: bool, find_local_node: FindLocalNode) -> Result<(), Failure> {
     LocalNode::find_with(find_local_node);
     client_runtime()?.block_on(run_client(command, json))

@@ -18,7 +18,7 @@ use holdfast_terminal::input::secret_file::read_argument;
 use holdfast_terminal::print::{Printer, note, print_warnings, table};
 use serde_json::{Value, json};
 
-/// The region is tried on this many buckets, because those of one AWS account may lie in several regions.
+/// How many buckets `remote set` tries its region on, because those of one AWS account may lie in several regions.
 const BUCKETS_TRIED_MAX: usize = 5;
 
 #[derive(Subcommand, Debug)]
@@ -83,7 +83,7 @@ pub struct RemoteStore {
     pub remote: RemoteDefinition,
 }
 
-/// Gets the key to a remote from the cluster. `rest` must sign as an operator.
+/// Fetches a remote's address and key from the cluster, and opens a client for it. `rest` must sign as an operator.
 pub async fn open(rest: &RestClient, name: &str) -> Result<RemoteStore, Failure> {
     RemoteStore::new(name, rest.remote_definition(name).await?.into_typed().remote)
 }
@@ -123,7 +123,7 @@ impl RemoteStore {
         })
     }
 
-    /// Fails if the store refuses the key. Returns a warning if the key may only not list the buckets.
+    /// Tests the remote's key, and fails if the store refuses it. Returns a warning if it merely may not list buckets.
     async fn try_key(&self) -> Result<Option<String>, Failure> {
         let buckets = match self.s3.list_buckets().await {
             Err(error) if error.has_code("AccessDenied") => {
@@ -133,7 +133,7 @@ impl RemoteStore {
             }
             listed => listed?,
         };
-        // MinIO lists its buckets for a signature of any region.
+        // Tests the region on a bucket, because MinIO lists its buckets for a signature of any region.
         let mut refusal = None;
         for bucket in buckets.iter().take(BUCKETS_TRIED_MAX) {
             let list = S3Request::bucket(Method::Get, &bucket.name).query("list-type", "2");
@@ -146,7 +146,6 @@ impl RemoteStore {
     }
 }
 
-/// Runs `remote …`.
 pub async fn run(command: RemoteCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {

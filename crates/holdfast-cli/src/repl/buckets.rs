@@ -54,7 +54,7 @@ pub async fn switch(session: &mut Session, name: &str) -> Result<Reply, Failure>
         Err(error) if error.has_code("no_such_bucket") => false,
         Err(error) => return Err(error.into()),
     };
-    // The first `save` creates the default bucket.
+    // The default bucket need not exist yet, because the first `save` creates it.
     if !exists && name != DEFAULT_BUCKET {
         return Err(Failure::new(
             format!("there is no bucket {name}"),
@@ -69,7 +69,7 @@ pub async fn switch(session: &mut Session, name: &str) -> Result<Reply, Failure>
     })
 }
 
-/// Accepts `photos` and `hf://photos`.
+/// Parses a bucket's name, as `photos` or `hf://photos`.
 fn uri(name: &str) -> Result<HfUri, Failure> {
     name.parse()
         .map_err(|error: UriError| Failure::usage(error.to_string(), "write the name of a bucket"))

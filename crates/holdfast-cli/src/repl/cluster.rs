@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::session::{Reply, Session, name, name_or_id};
 use crate::commands::cluster::{self, sentence_of};
 
-/// If the node cannot be reached, the session keeps its present one.
+/// Connects the shell to the node at `address`. If that cannot be reached, the session keeps its present node.
 pub async fn connect(session: &mut Session, address: &str) -> Result<Reply, Failure> {
     let url = if address.contains("://") {
         address.to_owned()
@@ -51,7 +51,7 @@ pub async fn connect(session: &mut Session, address: &str) -> Result<Reply, Fail
     Ok(Reply { text, value })
 }
 
-/// An answer that is not from the REST port is most often from the S3 port of the same node.
+/// Advises the REST port after an answer that is not from it, which most often comes from the node's S3 port.
 fn no_node(failure: Failure) -> Failure {
     match failure.exit {
         Exit::Failed | Exit::NotFound => Failure {
@@ -67,7 +67,7 @@ pub fn brief(member: &MemberJson) -> Value {
     json!({ "id": member.id, "name": member.name, "address": member.address, "rest": member.rest, "up": member.up })
 }
 
-/// A node may advertise a URL, or only host and port.
+/// Adds the scheme of `like` to an address without one, because a node may advertise a URL, or only host and port.
 fn with_scheme(address: &str, like: &str) -> String {
     match like.split_once("://") {
         Some((scheme, _)) if !address.contains("://") => format!("{scheme}://{address}"),
@@ -83,7 +83,7 @@ pub async fn members(session: &Session) -> Result<(), Failure> {
 /// Prints events for this many seconds.
 pub async fn events(session: &Session, seconds: u64) -> Result<(), Failure> {
     let mut events = session.rest()?.events().await?;
-    // More than a century would overflow the clock.
+    // Caps the duration at a century, because more could overflow the clock.
     let until = Instant::now() + Duration::from_secs(seconds.min(100 * 365 * 24 * 3600));
     while let Ok(event) = timeout_at(until, events.next()).await {
         let Some(event) = event? else { break };

@@ -27,10 +27,10 @@ pub enum ReplCommand {
     Quit,
 }
 
-/// What an argument names, for completion.
+/// What kind of thing an argument of a shell command names, for tab completion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ArgumentKind {
-    /// Nothing that can be completed.
+    /// An argument without tab completion.
     Anything,
     Key,
     Bucket,
@@ -45,19 +45,19 @@ pub struct CommandInfo {
     pub name: &'static str,
     /// The arguments, as `help` shows them.
     pub arguments: &'static str,
-    /// Fewest and most arguments.
+    /// The fewest and the most arguments that the command takes.
     pub count: (usize, usize),
-    /// One for each argument.
+    /// What each argument names, for tab completion.
     pub argument_kinds: &'static [ArgumentKind],
-    /// One line.
+    /// The command's description in one line, for `help`.
     pub summary: &'static str,
-    /// Details. May be empty.
+    /// Further text for `help COMMAND`. May be empty.
     pub details: &'static str,
 }
 
 const MANY: usize = usize::MAX;
 
-/// In the order in which `help` shows them.
+/// All commands of the shell, in the order in which `help` shows them.
 pub const COMMANDS: &[CommandInfo] = &[
     CommandInfo {
         command: ReplCommand::Connect,

@@ -14,7 +14,7 @@ pub struct CommandLine<'a> {
 #[derive(Debug, PartialEq, Eq)]
 struct Word {
     text: String,
-    /// Where the word begins in the line, with its quote.
+    /// The byte offset at which the word begins in the line, including its opening quote.
     at: usize,
 }
 
@@ -54,7 +54,7 @@ impl<'a> CommandLine<'a> {
         self.words.iter().map(|word| word.text.as_str()).collect()
     }
 
-    /// The line from a word on, unchanged. If that is a single word, without its quotes.
+    /// The rest of the line from the word at `index` on, unchanged. A single word is returned without its quotes.
     pub fn rest_from(&self, index: usize) -> &str {
         match self.words.get(index..) {
             Some([only]) => &only.text,

@@ -17,19 +17,19 @@ use tokio::time::timeout;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session, name, names};
 
-/// How long to wait for all homes. After that, an ordinary read must do.
+/// How long the shell waits for all homes of a key, before it falls back to an ordinary read.
 const ALL_HOMES_PATIENCE: Duration = Duration::from_secs(2);
 
-/// More answers than there are homes, so that all are asked.
+/// A read quorum above any number of homes, so that all homes are asked.
 const ALL: u8 = u8::MAX;
 
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
-/// The errors of a cluster that may take a plain write, but no conditional one.
+/// The error codes of a cluster that may accept a plain write, but no conditional one.
 const WITHOUT_CONDITIONS: [&str; 3] = ["needs_upgrade", "not_implemented", "unavailable"];
 
-/// What all homes know about a key, or, if one of them is down, as many as an ordinary read asks.
-/// `None` if the object or its bucket does not exist.
+/// Reads a key's metadata from all its homes, or by an ordinary read if one of them is down. `None` if the object or
+/// its bucket does not exist.
 pub async fn exists(rest: &RestClient, uri: &HfUri) -> Result<Option<RestAnswer<KeyInfo>>, Failure> {
     let meta = match timeout(ALL_HOMES_PATIENCE, rest.key_info(uri, Some(ALL))).await {
         Ok(Ok(meta)) => Ok(meta),
@@ -43,7 +43,7 @@ pub async fn exists(rest: &RestClient, uri: &HfUri) -> Result<Option<RestAnswer<
     }
 }
 
-/// The replicas that know the key.
+/// The nodes that have a record of the key.
 pub fn holders(meta: &RestAnswer<KeyInfo>) -> Vec<AnswerField<'_, NodeJson>> {
     let holding = field!(meta.clocks).items().filter(|replica| !replica.clock.is_empty());
     holding.map(|replica| field!(replica.node)).collect()
@@ -62,7 +62,7 @@ pub async fn save(session: &Session, key: &str, content: &str) -> Result<Reply, 
     let rest = session.rest()?;
     let create = || rest.create_object(&uri, PLAIN_TEXT, content.into());
     let (mut answer, mut text) = (create().await, String::new());
-    // An earlier release refuses the condition before it looks for the bucket.
+    // `not_implemented` may hide a missing bucket: an earlier release refuses the condition before it checks that.
     let may_lack_bucket = answer
         .as_ref()
         .is_err_and(|error| error.has_code("no_such_bucket") || error.has_code("not_implemented"));
@@ -161,7 +161,7 @@ fn written_in(written: &RestAnswer<WriteResultJson>) -> Vec<AnswerField<'_, Node
     field!(written.replicas_written).items().chain(stand_ins).collect()
 }
 
-/// Homes that have not stored a write yet.
+/// Names the homes that have not stored a write yet, as a suffix of the shell's reply.
 fn left_out(written: &WriteResultJson) -> String {
     let mut text = String::new();
     for (nodes, why) in [

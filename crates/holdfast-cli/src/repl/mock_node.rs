@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::session::Session;
 
-/// Text in the first line of a request, and the status and body of the answer to it.
+/// A mock node's answers: text to match in a request's first line, and the status and body to return for it.
 pub type MockAnswers = Vec<(&'static str, u16, Value)>;
 
 pub struct MockNode {

@@ -20,7 +20,7 @@ use crate::commands::objects::remove::{self, RmArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::transfers::DirectArgs;
 
-/// The default of `holdfast cp`.
+/// How many requests the shell's `put` and `get` make concurrently: the default of `holdfast cp`.
 const PARALLEL: u32 = 4;
 
 pub async fn list(session: &Session, prefix: &str) -> Result<(), Failure> {

@@ -24,7 +24,7 @@ use super::command::{self, ArgumentKind, COMMANDS};
 use super::session::{Next, Session};
 
 const HISTORY_LINES_MAX: usize = 1_000;
-/// A user who types must not wait for a node that is down.
+/// The timeout of a tab completion's request, because a user who types must not wait for a node that is down.
 const COMPLETION_PATIENCE: Duration = Duration::from_millis(800);
 const NAMES_MAX: u32 = 100;
 
@@ -33,7 +33,7 @@ pub fn run(session: Session, runtime: &Runtime) -> Result<(), Failure> {
     let mut editor = editor(Rc::clone(&session), runtime)?;
     let history = history_path();
     if let Some(path) = &history {
-        // The first session has no history.
+        // Ignores errors, because the first session has no history file.
         let _ = editor.load_history(path);
     }
     let hello = concat!("holdfast ", env!("CARGO_PKG_VERSION"), "; `help` lists the commands\n");
@@ -46,8 +46,7 @@ pub fn run(session: Session, runtime: &Runtime) -> Result<(), Failure> {
             Ok(line) if line.trim().is_empty() || line.trim_start().starts_with('#') => {}
             Ok(line) => {
                 if let Some(path) = &history {
-                    // Written at once, so that a session that is killed keeps its history. Failures
-                    // are ignored.
+                    // Saves each line at once, so that a killed session keeps its history. Failures are ignored.
                     let _ = editor.append_history(path);
                 }
                 let done = runtime.block_on(command(&mut session.borrow_mut(), &line));
@@ -64,7 +63,7 @@ pub fn run(session: Session, runtime: &Runtime) -> Result<(), Failure> {
     }
 }
 
-/// Runs one line, until it ends or Ctrl-C.
+/// Runs one line of the shell, until it ends or the user presses Ctrl-C.
 async fn command(session: &mut Session, line: &str) -> Result<Next, Failure> {
     tokio::select! {
         done = session.run(line) => done,
@@ -106,7 +105,7 @@ fn history_path() -> Option<PathBuf> {
     Some(dir.join("shell-history"))
 }
 
-/// Completes lines.
+/// The shell's tab completion of commands, buckets, keys and files.
 struct LineHelper<'a> {
     session: Rc<RefCell<Session>>,
     runtime: &'a Runtime,
@@ -158,7 +157,7 @@ impl Completer for LineHelper<'_> {
     }
 }
 
-/// Where the present word begins, and what it should name.
+/// Where the last word of a partial line begins, and what kind of argument it is.
 fn word_at(line: &str) -> (usize, ArgumentKind) {
     let at = line.rfind(char::is_whitespace).map_or(0, |blank| blank + 1);
     let mut before = line[..at].split_whitespace();

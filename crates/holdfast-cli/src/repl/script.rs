@@ -8,10 +8,10 @@ use tokio::runtime::Runtime;
 
 use super::session::{Next, Session};
 
-/// The text of a `save` is on its line.
+/// The longest line of a script. It is large, because the text of a `save` is on its line.
 const LINE_BYTES_MAX: u64 = 16 << 20;
 
-/// Ends at the end of the input, at `quit`, or at the first failure.
+/// Runs a script until its end, a `quit`, or the first failure unless `go_on`.
 pub fn run(mut session: Session, runtime: &Runtime, go_on: bool) -> Result<(), Failure> {
     let mut input = decoded(std::io::stdin().lock())?;
     let (mut failed, mut run, mut first) = (0_usize, 0_usize, None);

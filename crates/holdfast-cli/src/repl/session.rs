@@ -55,7 +55,7 @@ impl Session {
         self.json
     }
 
-    /// Node and bucket, for the prompt.
+    /// The text of the shell's prompt: the connected node and the current bucket.
     pub fn prompt_name(&self) -> String {
         match &self.node {
             Some(node) => format!("{node}/{}", self.bucket),
@@ -84,7 +84,7 @@ impl Session {
             ReplCommand::Path => chord::path(self, first).await?,
             ReplCommand::Use => buckets::switch(self, first).await?,
             ReplCommand::Stat => objects::stat(self, first).await?,
-            // These print by themselves, as on the command line.
+            // The remaining commands print their own output, as on the command line, and return no `Reply`.
             ReplCommand::Buckets => return buckets::list(self).await.map(|()| Next::Continue),
             ReplCommand::Mb => return buckets::make(self, first).await.map(|()| Next::Continue),
             ReplCommand::Rb => return buckets::remove(self, first).await.map(|()| Next::Continue),
@@ -113,18 +113,18 @@ impl Session {
         self.rest.client()
     }
 
-    /// A key in the current bucket.
+    /// Validates a key, and returns its URI in the current bucket.
     pub(super) fn object(&self, key: &str) -> Result<HfUri, Failure> {
         check_key(key)
             .map_err(|why| Failure::usage(format!("`{key}` is not a valid key: {why}"), "choose another key"))?;
         Ok(HfUri::new(&self.bucket, key))
     }
 
-    /// Ends the line after an object that did not, so that the prompt begins on a new one.
+    /// Prints a line break on a terminal after an object's bytes, so that the prompt begins on a new line.
     pub(super) fn end_line(&self) {
         let mut out = std::io::stdout();
         if out.is_terminal() {
-            // If the terminal is gone, there is nobody to tell.
+            // Ignores a write error, because without a terminal there is nowhere to report it.
             let _ = out.write_all(b"\n");
         }
     }

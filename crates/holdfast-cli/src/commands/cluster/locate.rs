@@ -22,7 +22,6 @@ pub struct LocateArgs {
     pub rest: RestArgs,
 }
 
-/// Runs `locate`.
 pub async fn run(args: LocateArgs, json: bool) -> Result<(), Failure> {
     args.uri.object()?;
     let rest = args.rest.client()?;

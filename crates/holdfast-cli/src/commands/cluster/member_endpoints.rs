@@ -29,7 +29,7 @@ impl<'a> MemberEndpoints<'a> {
         Ok(Self { args, given })
     }
 
-    /// A given endpoint wins, because the advertised one may not be reachable from here.
+    /// A REST client for one member. Prefers an endpoint that the user gave, as the advertised one may be unreachable.
     pub fn client_of(&self, member: &MemberJson) -> Result<Option<RestClient>, Failure> {
         let given = self.given.iter().find(|(id, _)| *id == member.id);
         let advertised = || Url::parse(&member.rest).ok();

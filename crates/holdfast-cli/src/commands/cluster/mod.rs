@@ -82,7 +82,6 @@ pub enum ClusterCommand {
     Maintenance(maintenance::MaintenanceArgs),
 }
 
-/// Runs `cluster …`.
 pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
     match command {
         ClusterCommand::Members { rest } => members(&rest, json).await,
@@ -142,7 +141,7 @@ fn display_value(value: &Value) -> String {
     }
 }
 
-/// Shows every member.
+/// Prints the table of `cluster members`, with one row for each member.
 pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let cluster = rest.client()?.cluster().await?;
     let mut out = Printer::new(json);
@@ -194,8 +193,7 @@ pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// Which node gave the answer, and with which founder it registered. A node knows the latter only of
-/// itself.
+/// The line that says which node gave the answer, and with which founder it registered, which only it knows.
 fn source_line(cluster: &ClusterJson) -> String {
     let seen_from = &cluster.node.name;
     let own = cluster.members.iter().find(|member| member.is_self);

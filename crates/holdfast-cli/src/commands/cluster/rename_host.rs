@@ -1,4 +1,4 @@
-//! `holdfast cluster rename-host`: tells the cluster that a machine has another name.
+//! `holdfast cluster rename-host`: records in the cluster that a machine has another name.
 
 use clap::Args;
 use holdfast_terminal::connection::RestArgs;
@@ -17,7 +17,7 @@ pub struct RenameHostArgs {
 }
 
 pub async fn run(args: &RenameHostArgs, json: bool) -> Result<(), Failure> {
-    // Other commands name a host with this prefix.
+    // Accepts the prefix `host:`, because other commands name a host with it.
     let [old, new] = [&args.old, &args.new].map(|name| name.strip_prefix("host:").unwrap_or(name));
     let answer = args.rest.client()?.rename_host(old, new).await?;
     let mut out = Printer::for_changes(json);

@@ -7,7 +7,6 @@ use holdfast_terminal::print::{Printer, escape_control, print_warnings, table};
 use holdfast_terminal::wording::{amount, grouped};
 use serde_json::json;
 
-/// Runs `cluster space`.
 pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let overview = rest.client_or_key()?.overview().await?;
     let stored = overview.stored;

@@ -56,7 +56,7 @@ pub(super) fn print(
         Some(HealthVerdict::Ok) => return Ok(()),
         Some(HealthVerdict::DataLoss) => Exit::Failed,
         Some(HealthVerdict::Degraded | HealthVerdict::Unknown) => Exit::Unavailable,
-        // A server of the first release gives no verdict.
+        // A server of the first release gives no verdict, so its level and its down members set the exit code.
         None if !down.is_empty() || (is_gateway && is_alarm) => Exit::Unavailable,
         None if is_alarm => Exit::Failed,
         None => return Ok(()),
@@ -71,7 +71,7 @@ pub(super) fn print(
     Err(failure.exit(exit))
 }
 
-/// `None` from a node of a release before 0.4.0.
+/// The diagnosis and tips in a cluster's status, or `None` from a node of a release before 0.4.0.
 fn guidance_of(cluster: &RestAnswer<ClusterJson>) -> Option<ClusterGuidance> {
     cluster.json().get("diagnosis")?;
     Some(
@@ -121,11 +121,11 @@ pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool, acti
     text
 }
 
-/// Each finding with its advice. Findings may share their advice.
+/// The lines of all findings with their advice. Advice that several findings share is printed once.
 fn finding_lines(cluster: &RestAnswer<ClusterJson>) -> Vec<String> {
     let (mut lines, mut given) = (Vec::new(), BTreeSet::new());
     for finding in &cluster.findings {
-        // The first release has no headline, and its sentence holds the messages.
+        // Omits the message for the first release, which has no headline, and whose sentence holds all messages.
         lines.extend(
             field!(cluster.headline)
                 .if_sent()

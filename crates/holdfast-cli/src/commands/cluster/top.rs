@@ -12,9 +12,9 @@ use holdfast_terminal::print::{Printer, escape_control};
 use holdfast_terminal::wording::grouped;
 use tokio::time::MissedTickBehavior;
 
-/// The nodes measure in windows of this length.
+/// How often `top` refreshes: the length of the windows in which the nodes measure their load.
 const REFRESH: Duration = Duration::from_secs(2);
-/// The rows of each table if all four are shown, so that they fit on one screen.
+/// How many rows each table of `top` has if all four are shown, so that they fit on one screen.
 const ROWS_OF_EACH: u8 = 4;
 const ROWS_OF_ONE: u8 = 20;
 /// Moves the cursor to the top and erases the screen (ECMA-48, CUP and ED).
@@ -52,7 +52,7 @@ enum TopTable {
 }
 
 impl TopTable {
-    /// The title of its first column, its field in the answer, and its rows.
+    /// The title of this table's first column, the name of its field in the JSON answer, and its rows.
     fn of(self, top: &TopLoad) -> (&'static str, &'static str, &[LoadRates]) {
         match self {
             Self::Bucket => ("bucket", "buckets", &top.buckets),
@@ -63,9 +63,8 @@ impl TopTable {
     }
 }
 
-/// Runs `top`.
 pub async fn run(args: TopArgs, json: bool) -> Result<(), Failure> {
-    // A gateway usually has no admin token, so an access key must do.
+    // Also accepts an access key, because a gateway usually has no admin token.
     let rest = args.rest.client_or_key()?;
     let tables = if args.by.is_empty() {
         TopTable::value_variants()
@@ -85,7 +84,7 @@ pub async fn run(args: TopArgs, json: bool) -> Result<(), Failure> {
         let mut out = Printer::new(json);
         let answer = rest.top().await.map_err(Failure::from);
         if redraws && (has_answered || answer.is_ok()) {
-            // A failure to write shows when the table is printed.
+            // Ignores a write error here, because printing the table reports it.
             let _ = std::io::stdout().write_all(CLEAR_SCREEN);
         }
         match answer {

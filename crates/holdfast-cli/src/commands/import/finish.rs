@@ -51,7 +51,7 @@ pub struct FinishArgs {
 }
 
 impl FinishArgs {
-    /// For the import of a directory, which finishes by itself.
+    /// The arguments with which the import of a directory finishes by itself.
     pub(super) fn new(selection: SelectionArgs, leave_out: Vec<String>, allow_deletions: bool, yes: bool) -> Self {
         Self {
             leave_out,
@@ -64,7 +64,6 @@ impl FinishArgs {
     }
 }
 
-/// Runs `import finish`.
 pub async fn run(args: FinishArgs, json: bool) -> Result<(), Failure> {
     let rest = args.selection.rest.client()?;
     let mut imports = selected(&rest, &args.selection.buckets).await?;
@@ -148,7 +147,7 @@ fn outcome(import: &ImportStatus, is_abandoned: bool) -> String {
     }
 }
 
-/// With `--yes`, the warning is still printed.
+/// Asks the user to confirm a warning. With `--yes` it only prints the warning.
 fn ask(args: &FinishArgs, warning: &str, otherwise: &str) -> Result<(), Failure> {
     if !args.yes {
         return confirm(warning, otherwise);
@@ -161,7 +160,7 @@ fn note_lines(lines: &[String]) {
     lines.iter().for_each(|line| note(escape_control(line)));
 }
 
-/// Returns the imports once all are verified and have no problems.
+/// Has the cluster verify the imports, and returns them once all are verified and have no problems.
 pub(super) async fn verify(
     args: &FinishArgs,
     rest: &RestClient,
@@ -196,7 +195,7 @@ pub(super) async fn verify(
         if !args.allow_deletions {
             confirm_deletions(args, held).map_err(not_finished)?;
         }
-        // A permission covers only the deletions that are held when it is given.
+        // Allows deletions anew in each round, because a permission covers only those held when it is given.
         begin(&held.bucket, true).await?;
     }
 }
@@ -215,7 +214,7 @@ fn require_verified(imports: &[ImportStatus]) -> Result<(), Failure> {
         let what = format!("somebody has paused the import of {}", paused.bucket);
         return Err(Failure::new(what, "run the command again"));
     }
-    // A change at the source also revokes a verification that has passed.
+    // An import that is not verified by now has a changing source, which also revokes a passed verification.
     let changing = imports
         .iter()
         .filter(|import| !matches!(import.stage, ImportStage::Verified | ImportStage::Finished));
@@ -257,7 +256,7 @@ pub(super) async fn settle(args: &FinishArgs, rest: &RestClient, imports: &[Impo
     confirm_expiry(args, rest, imports).await
 }
 
-/// Asks about what the remotes have beyond the verified keys.
+/// Asks for confirmation if the remotes have buckets without an import, or keys that their listings hide.
 async fn confirm_left_behind(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) -> Result<(), Failure> {
     let remote_names = imports
         .iter()
@@ -272,7 +271,7 @@ async fn confirm_left_behind(args: &FinishArgs, rest: &RestClient, imports: &[Im
     Ok(())
 }
 
-/// The old store is turned off after the finish, so a bucket without an import would be lost.
+/// Warns of source buckets without an import, which would be lost when the old store is turned off after the finish.
 async fn confirm_other_buckets(args: &FinishArgs, rest: &RestClient, source: &StoreReader) -> Result<(), Failure> {
     let name = &source.name;
     let warning = match source.bucket_names().await {
@@ -294,7 +293,7 @@ async fn confirm_other_buckets(args: &FinishArgs, rest: &RestClient, source: &St
     Ok(())
 }
 
-/// A finished import does not name its source, so it counts for the bucket of its own name.
+/// The `buckets` of a remote that have no import. A finished import names no source, so it counts for its own name.
 fn without_import(mut buckets: Vec<String>, remote: &str, imports: &[ImportStatus]) -> Vec<String> {
     let sources = imports.iter().filter_map(|import| match import.remote.as_str() {
         "" => (import.stage == ImportStage::Finished).then_some(&import.bucket),
@@ -357,7 +356,7 @@ fn hidden_keys(import: &ImportStatus, usage: &StoreUsage) -> Option<String> {
     })
 }
 
-/// Lifecycle rules begin to work when the import ends (rule M9).
+/// Shows what lifecycle rules will delete, as they begin to work when the import ends (rule M9). Asks if any is due.
 async fn confirm_expiry(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) -> Result<(), Failure> {
     for ImportStatus { bucket, .. } in imports {
         let Some(rules) = rest

@@ -1,4 +1,4 @@
-//! Reads what only MinIO's admin API tells: quotas, and how much each bucket holds.
+//! Reads what only MinIO's admin API reports: quotas, and how much each bucket holds.
 //!
 //! **Weak**: MinIO's scanner computes the usage in the background, so it lags by minutes or hours.
 
@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::commands::import::source::{SourceError, bounded_body, broken_body, with_retries};
 use crate::commands::remotes::connect;
 
-/// MinIO answers from stored figures, so a longer silence means that it hangs.
+/// The timeout for MinIO's admin API. It answers from stored figures, so a longer silence means that it hangs.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Default, Debug, Deserialize)]
@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct BucketUsage {
     pub size: u64,
     objects_count: u64,
-    /// With delete markers, but without what was written while versioning was off.
+    /// MinIO's count of versions. It includes delete markers, but not objects written while versioning was off.
     versions_count: u64,
 }
 
@@ -43,10 +43,10 @@ impl BucketUsage {
 #[serde(rename_all = "camelCase")]
 pub struct StoreUsage {
     pub last_update: String,
-    /// Holdfast answers this call, too.
+    /// Whether the answer comes from Holdfast, which also serves this call of MinIO's admin API.
     #[serde(default)]
     pub is_holdfast: bool,
-    /// Null until the first scan has ended.
+    /// The usage of each bucket. Null until MinIO's first scan has ended.
     buckets_usage_info: Option<BTreeMap<String, BucketUsage>>,
 }
 
@@ -56,7 +56,7 @@ impl StoreUsage {
     }
 }
 
-/// Clients set one of the two fields, depending on their release. Zero means no limit.
+/// A bucket's quota in MinIO, in bytes. Clients set one of the two fields, depending on their release. 0 is no limit.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct BucketQuota {
@@ -75,7 +75,7 @@ impl MinioAdmin {
         Ok(Self { http, remote })
     }
 
-    /// `None`: the store is not MinIO.
+    /// Fetches MinIO's usage figures. Returns `None` if the store is not MinIO.
     pub async fn usage(&self) -> Result<Option<StoreUsage>, SourceError> {
         let usage = self.get("datausageinfo").await?;
         if usage.is_none() && self.is_minio().await? {
@@ -93,7 +93,7 @@ impl MinioAdmin {
         Ok(server.is_some_and(|name| name.as_bytes().starts_with(b"MinIO")))
     }
 
-    /// Sends a browser's preflight from an origin that no list names, because its domain is reserved (RFC 6761 §6.4).
+    /// Whether a bucket's CORS allows all origins. Sends a preflight from a reserved domain (RFC 6761 §6.4).
     pub async fn allows_all_origins(&self, bucket: &str) -> Result<bool, SourceError> {
         const STRANGER: &str = "http://holdfast-import.invalid";
         let url = format!(
@@ -128,7 +128,7 @@ impl MinioAdmin {
         .await
     }
 
-    /// The admin API has paths of its own, which name no bucket.
+    /// Builds a signed GET for a raw path, because the paths of the admin API name no bucket.
     fn signed(&self, path: &str) -> Result<reqwest::RequestBuilder, SourceError> {
         let url = format!("{}/{path}", self.remote.url.trim_end_matches('/'));
         let url = reqwest::Url::parse(&url).map_err(SourceError::broken)?;
@@ -147,7 +147,7 @@ impl MinioAdmin {
     }
 }
 
-/// The admin API writes even its errors in JSON. Other stores take the path for a key, and answer in XML.
+/// Parses an admin API answer, whose errors are JSON too. `None` for other stores, which see a key and answer in XML.
 fn read_answer<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<Option<T>, SourceError> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     match answer["Code"].as_str() {

@@ -56,7 +56,6 @@ enum ImportCommand {
     Check(CheckArgs),
 }
 
-/// Runs `import …`.
 pub async fn run(args: ImportArgs, json: bool) -> Result<(), Failure> {
     match args.command {
         None if volume::is_meant(&args.start).await? => Box::pin(volume::run(args.start, json)).await,

@@ -10,16 +10,16 @@ use holdfast_terminal::print::{escape_control, note};
 use holdfast_terminal::wording::amount;
 use holdfast_text::text_file;
 
-/// About a million keys. A wrong path must not fill the memory.
+/// The size limit of the file of `--also`: about a million keys. A wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// The limit of the route.
+/// The most keys that the REST route for importing named keys accepts in one request.
 const BATCH_KEYS_MAX: usize = 1_000;
 
 #[derive(Default, Debug)]
 pub struct NamedKeys(BTreeMap<String, Vec<String>>);
 
 impl NamedKeys {
-    /// Keys are taken as written, because they may begin or end with a space. `origin` names the flag.
+    /// Parses BUCKET/KEY names without trimming, as keys may begin or end with a space. `origin` names the flag.
     pub fn parse<'a>(names: impl Iterator<Item = &'a str>, buckets: &[String], origin: &str) -> Result<Self, Failure> {
         let mut keys = Self::default();
         for name in names.filter(|name| !name.trim().is_empty()) {
@@ -56,7 +56,7 @@ impl NamedKeys {
         self.0.get(bucket).map_or(&[], Vec::as_slice)
     }
 
-    /// Has the cluster copy the keys of these buckets. `rest` must have no timeout.
+    /// Has the cluster copy the named keys of these buckets from the source. `rest` must have no timeout.
     pub async fn copy(&self, rest: &RestClient, buckets: &[String]) -> Result<(), Failure> {
         let mut failed = 0;
         for bucket in buckets {

@@ -48,25 +48,25 @@ pub const MINIO_DIFFERENCES: [&str; 6] = [
 
 pub struct Preview<'a> {
     pub plans: &'a [BucketImport],
-    /// Those that belong to no bucket.
+    /// The omissions that belong to no bucket.
     pub omissions: &'a [Omission],
-    /// The words of `--leave-out`.
+    /// The words that the user has passed to `--leave-out`.
     pub left_out: &'a [String],
-    /// About the source as a whole, and about its access keys.
+    /// Notes about the source as a whole, and about its access keys.
     pub notes: Vec<String>,
     /// Whether the source is a directory of MinIO.
     pub is_volume: bool,
 }
 
 impl Preview<'_> {
-    /// The words that the user must still pass.
+    /// The words of the omissions that the user has not yet accepted with `--leave-out`.
     pub fn missing_words(&self) -> BTreeSet<&str> {
         let omissions = self.plans.iter().flat_map(|plan| &plan.omissions).chain(self.omissions);
         let missing = omissions.filter(|omission| !self.left_out.contains(&omission.word));
         missing.map(|omission| omission.word.as_str()).collect()
     }
 
-    /// `None` if the import can start.
+    /// The `--leave-out` flags that the user must still add, or `None` if the import can start.
     pub fn missing_flags(&self) -> Option<String> {
         let flags = self
             .missing_words()

@@ -1,4 +1,4 @@
-//! Reads documents from an S3 store that may throttle, and tells "none" from "could not be read".
+//! Reads documents from an S3 store that may throttle, and distinguishes an absent one from an unreadable one.
 //!
 //! **Invariant**: a refusal or a server error is never taken for an absent configuration.
 
@@ -11,7 +11,7 @@ use holdfast_s3::encoding::xml::{self, Element};
 use holdfast_terminal::failure::{Exit, Failure};
 use reqwest::{Response, StatusCode};
 
-/// Ten times a page of 1,000 versions with the longest keys, percent-encoded.
+/// The size limit of a source's document: ten times a page of 1,000 versions with the longest, percent-encoded keys.
 const DOCUMENT_BYTES_MAX: usize = 32 << 20;
 
 /// Why a request to a store failed.
@@ -22,7 +22,7 @@ pub struct SourceError {
     pub reason: String,
     advice: String,
     exit: Exit,
-    /// The client of a remote has used up its retries.
+    /// Whether the remote's client has used up its own retries, so that the request must not be retried again.
     is_final: bool,
 }
 
@@ -49,7 +49,7 @@ impl SourceError {
         matches!(self.code.as_deref(), Some("NotImplemented" | "MethodNotAllowed"))
     }
 
-    /// Garage answers 404 without a body, which the client reports as `NotFound`.
+    /// Whether the error means that the resource does not exist. Garage's 404 has no body, and becomes `NotFound`.
     pub fn is_absent(&self) -> bool {
         let is_absence = |code: &str| code.starts_with("NoSuch") || code.contains("NotFound");
         self.code
@@ -66,7 +66,7 @@ impl SourceError {
         match self.code.as_deref() {
             _ if self.is_final => FailureClass::Refused,
             None => FailureClass::Transient,
-            // A 429, 502 or 504 without a body has this code.
+            // The client reports a 429, 502 or 504 without a body as `UnexpectedAnswer`.
             Some("UnexpectedAnswer") => FailureClass::Unavailable,
             Some(code) => FailureClass::of(StatusCode::BAD_REQUEST, code),
         }
@@ -93,7 +93,7 @@ impl From<Error> for SourceError {
 
 /// An S3 store that is only read.
 pub struct StoreReader {
-    /// Names the store in messages.
+    /// The store's name, for messages.
     pub name: String,
     s3: Arc<S3Client>,
 }
@@ -106,13 +106,13 @@ impl StoreReader {
         }
     }
 
-    /// `what` completes "cannot be read from the store".
+    /// Builds the failure "`what` cannot be read from" this store, with the error's reason and advice.
     pub fn failure(&self, what: &str, error: &SourceError) -> Failure {
         let what = format!("{what} cannot be read from {}: {}", self.name, error.reason);
         Failure::new(what, &error.advice).exit(error.exit)
     }
 
-    /// For callers that retry by themselves.
+    /// Sends a request without `with_retries`, for callers that retry by themselves.
     pub async fn send_once(&self, request: S3Request<'_>) -> Result<Response, SourceError> {
         let is_final = self.s3.remote().is_some();
         self.s3.send(request).await.map_err(|error| SourceError {
@@ -182,8 +182,7 @@ impl StoreReader {
     }
 }
 
-/// Garage answers 204 for an absent website. SeaweedFS ignores a sub-resource that it does not know,
-/// and lists the bucket.
+/// Whether a body means "not set": Garage answers 204, and SeaweedFS lists the bucket for an unknown sub-resource.
 fn means_none(body: &[u8]) -> bool {
     body.trim_ascii().is_empty() || xml::parse(body, "ListBucketResult").is_ok()
 }
@@ -203,12 +202,12 @@ pub async fn bounded_body(mut response: Response) -> Result<Vec<u8>, SourceError
     Ok(body)
 }
 
-/// The URL is left out, because it holds a signature.
+/// Converts a transport error. Leaves the URL out, because it holds a signature.
 pub fn broken_body(error: reqwest::Error) -> SourceError {
     SourceError::broken(error.without_url())
 }
 
-/// Retries what does not pass the client of a remote: requests to this cluster, and to MinIO's admin API.
+/// Retries requests that do not go through a remote's retrying client: to this cluster, and to MinIO's admin API.
 pub async fn with_retries<T>(attempt: impl AsyncFn() -> Result<T, SourceError>) -> Result<T, SourceError> {
     let mut schedule = RetrySchedule::begin();
     loop {

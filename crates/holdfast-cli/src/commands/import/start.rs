@@ -27,10 +27,10 @@ use crate::commands::import::source::StoreReader;
 use crate::commands::import::{status, wait};
 use crate::commands::remotes::{self, RemoteStore};
 
-/// Each bucket takes nearly 20 requests in a row.
+/// How many source buckets the preview reads concurrently. Each takes nearly 20 sequential requests.
 const BUCKETS_READ_AT_ONCE: usize = 8;
 
-/// Any name passes, so that the preview can say which ones Holdfast refuses.
+/// Parses a source bucket's name. Accepts any, so that the preview can say which ones Holdfast refuses.
 pub(super) fn source_bucket(text: &str) -> Result<String, std::convert::Infallible> {
     Ok(text.trim_end_matches('/').to_owned())
 }
@@ -108,7 +108,7 @@ fn listen_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 impl BeginArgs {
-    /// The name of a remote, or a directory.
+    /// The source of the import: the name of a remote, or a directory.
     pub(super) fn source(&self) -> &str {
         self.remote.as_deref().unwrap_or_default()
     }
@@ -125,7 +125,7 @@ impl BeginArgs {
     }
 }
 
-/// What to import.
+/// The store, the buckets and the IAM export from which an import reads.
 pub(super) struct ImportSource {
     pub store: StoreReader,
     pub remote: RemoteDefinition,
@@ -135,10 +135,10 @@ pub(super) struct ImportSource {
     pub working_key_id: String,
 }
 
-/// An import before anything has changed.
+/// The plan of a whole import, made before anything is changed.
 pub(super) struct PlannedImport {
     pub plans: Vec<BucketImport>,
-    /// What cannot come along, and belongs to no bucket.
+    /// The omissions that belong to no bucket.
     pub omissions: Vec<Omission>,
     pub notes: Vec<String>,
     pub is_volume: bool,
@@ -148,7 +148,6 @@ pub(super) struct PlannedImport {
     s3: Option<S3Client>,
 }
 
-/// Runs `import REMOTE`.
 pub async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     new_name(args.new_name.as_deref(), &args.buckets)?;
     if args.listen.is_some() || args.ignore_room || args.allow_deletions || !args.except.is_empty() {
@@ -209,7 +208,7 @@ impl PlannedImport {
                 let mut at_source = store.bucket_names().await.unwrap_or_default();
                 at_source.extend_from_slice(&buckets);
                 let mut closed = cluster.buckets_not_from(&store.name, &at_source);
-                // A `Deny` in a key's policy names the old bucket, and would not bind under the new name.
+                // Closes a renamed bucket to the imported keys, because a `Deny` for its old name would not bind.
                 closed.extend(new_name.filter(|new| names_here != buckets && !closed.contains(new)));
                 Some(KeyImport::plan(keys, rest, &working_key_id, &closed).await?)
             }
@@ -246,7 +245,7 @@ impl PlannedImport {
         self.plans.iter().filter(|plan| plan.action == BucketAction::Start)
     }
 
-    /// Requires the word of each omission, and asks.
+    /// Fails unless `--leave-out` accepts every omission, and then asks the user to confirm the import.
     pub(super) fn confirm(&self, args: &BeginArgs) -> Result<(), Failure> {
         let name = args.source();
         if let Some(flags) = self.preview(args).missing_flags() {
@@ -268,7 +267,7 @@ impl PlannedImport {
         confirm(&warning, "choose buckets with --bucket")
     }
 
-    /// Returns the buckets whose imports are running.
+    /// Starts the import of each new bucket, and creates the access keys. Returns the buckets being imported.
     pub(super) async fn start(
         &self,
         args: &BeginArgs,
@@ -319,7 +318,7 @@ fn interrupted(failure: Failure) -> Failure {
     failure.changes(Changes::Partial(state.to_owned()))
 }
 
-/// Returns the plans, and notes about the source as a whole.
+/// Plans the import of each bucket. Returns the plans, and notes about the source as a whole.
 async fn plan_all(
     source: &StoreReader,
     remote: RemoteDefinition,

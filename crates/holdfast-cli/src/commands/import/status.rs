@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::commands::import::wait::{self, select};
 use crate::commands::import::wording::{attention_lines, has_begun, progress_line};
 
-/// Nodes report their progress only every few seconds.
+/// How often `import status --watch --json` polls. Nodes report their progress only every few seconds.
 const JSON_WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Args, Debug)]
@@ -37,7 +37,6 @@ pub struct StatusArgs {
     selection: SelectionArgs,
 }
 
-/// Runs `import status`.
 pub async fn run(args: StatusArgs, json: bool) -> Result<(), Failure> {
     let (rest, buckets) = (args.selection.rest.client()?, &args.selection.buckets);
     let is_busy = |import: &ImportStatus| matches!(import.stage, ImportStage::Copying | ImportStage::Verifying);
@@ -83,7 +82,7 @@ pub fn print(out: &mut Printer, list: &RestAnswer<ImportList>, buckets: &[String
     out.flush()
 }
 
-/// The imports that a command changes. It fails if the cluster has none at all.
+/// The unfinished imports of these buckets, or of all. Fails if the cluster has no import at all.
 pub async fn selected(rest: &RestClient, buckets: &[String]) -> Result<Vec<ImportStatus>, Failure> {
     let list = rest.imports().await?;
     let mut imports = select(&list, buckets)?;
@@ -98,7 +97,7 @@ pub async fn selected(rest: &RestClient, buckets: &[String]) -> Result<Vec<Impor
     Ok(imports)
 }
 
-/// `holdfast import` sets the configurations before it resumes an import for the first time.
+/// Warns if an import was never resumed, because `holdfast import` may not have set its configurations yet.
 pub fn warn_if_unconfigured(import: &ImportStatus) {
     if !has_begun(import) {
         note(format_args!(

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the command keeps polling a cluster that does not answer. A node can restart within this time.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// A board that is higher than the terminal cannot be redrawn.
+/// The most lines of import progress on the terminal. A board that is higher than the terminal cannot be redrawn.
 const BOARD_LINES_MAX: usize = 20;
 
 /// The imports of the named buckets. Without names, those that are not finished.
@@ -54,7 +54,7 @@ pub async fn until(
     outcome.map_err(|failure| failure.changes(Changes::Partial("the import goes on".to_owned())))
 }
 
-/// It installs no handler for Ctrl-C, because one would stay, and keep Ctrl-C from ending a later question.
+/// Polls the imports until all have ended. It installs no Ctrl-C handler, which would stay and block a later prompt.
 async fn poll(
     rest: &RestClient,
     buckets: &[String],
@@ -87,7 +87,7 @@ async fn poll(
     }
 }
 
-/// With JSON output, only failures are reported: without them, the command would seem to hang.
+/// Prints the progress of running imports. With `--json` it prints only failures, lest the command seem to hang.
 fn report(running: &[&ImportStatus], json: bool) {
     for import in running.iter().filter(|import| !json || import.failure.is_some()) {
         lines_of(import).for_each(|line| note(escape_control(&line)));
@@ -111,7 +111,7 @@ fn board_lines(running: &[&ImportStatus]) -> Vec<String> {
     lines
 }
 
-/// The bar cannot go back, so it stays empty until all buckets are counted.
+/// The overall progress of the imports. It is 0 until all buckets are counted, because the bar cannot go back.
 fn percent(imports: &[ImportStatus], has_ended: impl Fn(&ImportStatus) -> bool) -> f64 {
     let (mut done, mut total) = (0.0, 0.0);
     for import in imports {

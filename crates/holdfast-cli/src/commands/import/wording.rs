@@ -1,4 +1,4 @@
-//! Puts the status of an import into words.
+//! Formats the status of an import as text.
 
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
@@ -13,7 +13,7 @@ pub fn has_begun(import: &ImportStatus) -> bool {
         || import.versions_total.is_some()
 }
 
-/// One line, such as `photos: 1,204,311 of about 3,000,000 versions, 412 MiB/s, 2 h left`.
+/// An import's progress in one line, such as `photos: 1,204,311 of about 3,000,000 versions, 412 MiB/s, 2 h left`.
 pub fn progress_line(import: &ImportStatus) -> String {
     let copied = format!(
         "copied {}, {}",
@@ -47,7 +47,7 @@ fn position(import: &ImportStatus) -> String {
 
 fn pass_progress(import: &ImportStatus) -> String {
     let mut parts = vec![position(import)];
-    // The rate and the estimate of an import that is stuck would mislead.
+    // Omits the rate and the estimate of an import that is stuck, because they would mislead.
     if import.failure.is_none() {
         let rate = Some(import.bytes_per_second).filter(|rate| *rate > 0);
         parts.extend(rate.map(|rate| format!("{}/s", show_bytes(rate))));
@@ -100,7 +100,7 @@ pub fn leave_out_flags(import: &ImportStatus) -> String {
     Vec::from_iter(import.problems.iter().map(|problem| flag(&problem.key))).join(" ")
 }
 
-/// What needs an operator's attention, each with the next step.
+/// The lines on what needs an operator's attention in an import, each with the next step.
 pub fn attention_lines(import: &ImportStatus) -> Vec<String> {
     let mut lines = Vec::from_iter(failure_line(import));
     if import.stage == ImportStage::Finished {

@@ -16,10 +16,10 @@ use holdfast_terminal::print::note;
 
 use crate::commands::objects::ends::Stores;
 
-/// After this many unavailable keys, an outage is more likely than a busy moment, and retries would only delay each key.
+/// Conditional writes are not retried after this many unavailable keys, which suggest an outage, not a busy moment.
 const RETRIED_KEYS_MAX: u64 = 8;
 
-/// `seen` is the ETag that was read, or `None` if there was no object. `write` may be called twice.
+/// Calls `write` if the object still has the ETag `seen`, or for `None` is still absent. It may be called twice.
 pub async fn write_if_unchanged<T, W>(
     stores: &Stores,
     to: &HfUri,
@@ -55,7 +55,7 @@ where
     };
     match is_as_seen(s3, to, seen).await {
         Ok(false) => return changed(),
-        // A condition also fails for an unchanged key that has siblings, and in a store that compares ETags wrongly.
+        // Falls back to a plain write: conditions also fail for keys with siblings, or if a store misreads ETags.
         Ok(true) if !error.has_code("NoSuchKey") => {}
         _ => return Err(error),
     }
@@ -66,7 +66,8 @@ where
     Ok(written)
 }
 
-/// A lack of majority concerns only some keys, so the cluster still gets a condition with every further write.
+/// Records that the target refused a conditional write. The cluster still gets conditions after a lack of majority,
+/// which concerns only some keys.
 fn remember_refusal(stores: &Stores, error: &Error) {
     let code = error.code.as_deref().unwrap_or_default();
     if error.kind == ErrorKind::Unavailable {
@@ -76,7 +77,7 @@ fn remember_refusal(stores: &Stores, error: &Error) {
                 "note: a conditional write was refused ({code}); such objects are only checked just before they are written"
             ));
         }
-        // A remote that keeps answering conditions with 503 would cost a minute of retries for each key.
+        // Gives up conditions for a remote that keeps answering 503, which would cost a minute of retries per key.
         if earlier < RETRIED_KEYS_MAX || stores.target().remote().is_none() {
             return;
         }
@@ -107,7 +108,7 @@ async fn is_as_seen(s3: &S3Client, object: &HfUri, seen: Option<&str>) -> Result
         Err(error) if error.kind == ErrorKind::NotFound => return Ok(seen.is_none()),
         _ => {}
     }
-    // A listing needs neither the right to read nor a customer's key, and shows the ETag as the first listing did.
+    // Falls back to a listing, which needs no read right and no customer's key, and shows the ETag as the first did.
     let first = s3.list_objects(object, "", None).await?.entries.into_iter().next();
     let etag = first.filter(|entry| entry.key == object.key).map(|entry| entry.etag);
     Ok(etag.as_deref() == seen)

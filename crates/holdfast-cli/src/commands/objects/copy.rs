@@ -79,12 +79,11 @@ struct Copier {
     quiet: bool,
     out: Printer,
     skipped: SkippedObjects,
-    /// The copies of all sources so far.
+    /// The number of files copied from all sources so far.
     files: u64,
     sum: TransferStats,
 }
 
-/// Runs `cp`.
 pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
     let is_single = !cp.recursive && cp.from.len() == 1;
     match copy(&cp, json).await {
@@ -151,7 +150,7 @@ fn stores_of(cp: &CpArgs, ends: &Ends) -> Result<Stores, Failure> {
 }
 
 impl Copier {
-    /// Copies one source.
+    /// Copies one source argument of `cp` to its target.
     async fn copy(&mut self, cp: &CpArgs, ends: Ends) -> Result<(), Failure> {
         let is_in_cluster = ends.from_remote.is_none();
         let from = match ends.from {
@@ -353,7 +352,7 @@ impl Copier {
                 .await?;
             let mut jobs = Vec::new();
             let mut total = 0;
-            // Some tools mark an empty folder with a key that ends in a slash. It has no file.
+            // Skips keys that end in a slash, with which some tools mark empty folders.
             for entry in page.entries.into_iter().filter(|entry| !entry.key.ends_with('/')) {
                 total += entry.size;
                 let to = to.join(path_below(&base, &entry.key)?);
@@ -400,7 +399,7 @@ impl Copier {
 
     async fn copy_tree(&mut self, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
         let base = as_folder(&from.key);
-        // A target inside the source would show up in later pages of the listing. Copying objects onto
+        // Refuses a target inside the source, which would show up in later pages of the listing. Copying objects onto
         // themselves, to encrypt them, adds no key and is allowed.
         let target = as_folder(&to.key);
         if self.stores.is_same_bucket(from, to) && target.starts_with(&base) && target != base {

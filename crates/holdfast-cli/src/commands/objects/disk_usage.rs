@@ -70,12 +70,12 @@ impl Sum {
     }
 }
 
-/// The sums of the folders that a listing is in.
+/// The running sums of the folders that contain the current key of a listing.
 struct FolderSums {
     root_bytes: usize,
     depth: usize,
     total: Sum,
-    /// The outermost folder comes first.
+    /// The folders that contain the current key, the outermost first.
     open: Vec<(String, Sum)>,
     /// The folders that the listing has left, and that have not been printed yet.
     complete: Vec<(String, Sum)>,
@@ -116,7 +116,6 @@ struct UsageReport<'a> {
     spinner: Spinner,
 }
 
-/// Runs `du`.
 pub async fn run(du: DuArgs, json: bool) -> Result<(), Failure> {
     let s3 = du.s3.client()?;
     let mut report = UsageReport {
@@ -180,7 +179,7 @@ impl UsageReport<'_> {
         folders.try_for_each(|(folder, sum)| self.print(Some(&root.with_key(folder)), sum))
     }
 
-    /// `None` stands for all buckets.
+    /// Prints one line of `du`. A `place` of `None` stands for the total of all buckets.
     fn print(
         &mut self,
         place: Option<&HfUri>,

@@ -22,10 +22,10 @@ use crate::commands::objects::copy_encryption::{EncryptionArgs, note_named_key};
 use crate::commands::objects::transfers::{DirectArgs, transfer_client};
 use crate::commands::remotes::RemoteStore;
 
-/// A definite answer to the question for a remote.
+/// The definite result of looking up a remote by name.
 enum Lookup {
     Found(Box<RemoteStore>),
-    /// With the reason why the caller has no such remote.
+    /// The caller has no such remote. The failure says why.
     Absent(Failure),
 }
 
@@ -37,15 +37,15 @@ pub struct Ends {
     pub to_remote: Option<Arc<S3Client>>,
 }
 
-/// The clients of a copy.
+/// The S3 clients for the source and the target of a copy.
 #[derive(Clone)]
 pub struct Stores {
-    /// For the target. If the target is local, for the source.
+    /// The client for the target, or for the source if the target is local.
     pub transfer: TransferClient,
-    /// For the source, if its bytes must pass this process on their way to another client.
+    /// The client for the source, if its bytes are relayed through this process to another store.
     relayed_source: Option<Arc<S3Client>>,
     encryption: CopyEncryption,
-    /// Set once the target has taken a plain write after it had refused a conditional one.
+    /// Set once the target has accepted a plain write after it had refused a conditional one.
     pub refuses_conditions: Arc<AtomicBool>,
     /// How many keys were written plainly, because their conditional write found the target unavailable.
     pub unavailable_keys: Arc<AtomicU64>,
@@ -120,7 +120,7 @@ impl Stores {
         self.source().remote() == self.target().remote() && from.bucket == to.bucket
     }
 
-    /// Copies an object to another. `target` is `self.transfer`, with any conditions.
+    /// Copies one object, within a store or by relay. `target` is `self.transfer`, with any conditions.
     pub async fn copy_object(
         &self,
         target: TransferClient,
@@ -153,7 +153,7 @@ async fn resolve(
     };
     let shown = path.display();
     let exists = std::fs::symlink_metadata(format!("{name}:{}", uri.bucket)).is_ok();
-    // A path that exists must keep working without the REST port, as it did before there were remotes.
+    // Ignores a failed lookup if the local path exists: it must work without the REST port, as before remotes.
     let lookup = match find_remote(name, s3, direct).await {
         Err(failure) if exists => Ok(Lookup::Absent(failure)),
         lookup => lookup,
@@ -180,7 +180,7 @@ async fn resolve(
         Lookup::Absent(failure) => {
             let what = format!("{shown} is no local path, and no remote was found: {}", failure.what);
             let exit = match failure.exit {
-                // This is the code for a file that does not exist.
+                // A missing local file exits with `Exit::Failed`, so an unknown remote does too.
                 Exit::NotFound => Exit::Failed,
                 exit => exit,
             };
@@ -197,7 +197,7 @@ fn as_remote(path: &Path) -> Option<(&str, HfUri)> {
     Some((name, HfUri::new(bucket, key)))
 }
 
-/// Asks with the admin token if the environment has one, and otherwise with the access key.
+/// Looks up a remote, with the admin token if the environment has one, and otherwise with the access key.
 async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<Lookup, Failure> {
     let rest = match direct.rest.operator_client(s3) {
         Err(failure) if !direct.rest.has_endpoint() => return Ok(Lookup::Absent(failure)),

@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 
 use holdfast_terminal::failure::Failure;
 
-/// A prefix with a slash at its end, unless it is empty.
+/// Appends a slash to a key prefix, unless it is empty or ends with one.
 pub fn as_folder(key: &str) -> String {
     if key.is_empty() || key.ends_with('/') {
         key.to_owned()
@@ -19,7 +19,7 @@ pub fn join_key(prefix: &str, rest: &str) -> String {
     format!("{}{rest}", as_folder(prefix))
 }
 
-/// A relative path as a key.
+/// Converts a relative path into an object key. Fails if it is not UTF-8.
 pub fn key_of(path: &Path) -> Result<String, Failure> {
     let mut parts = Vec::new();
     for part in path.components() {
@@ -39,7 +39,7 @@ pub fn key_of(path: &Path) -> Result<String, Failure> {
 pub fn path_below(base: &str, key: &str) -> Result<PathBuf, Failure> {
     let rest = key.strip_prefix(base).unwrap_or(key);
     let path = Path::new(rest);
-    // `a//b` and `a/b` are different keys, but would be the same file.
+    // Also rejects empty segments: `a//b` and `a/b` are different keys, but would be the same file.
     let inside = rest.split('/').all(|part| !matches!(part, "" | "." | ".."));
     if !inside || rest.contains('\0') {
         return Err(Failure::new(
@@ -63,7 +63,7 @@ pub fn file_size(path: &Path) -> Result<u64, Failure> {
     Ok(found.len())
 }
 
-/// Why a copy leaves something out.
+/// The reason that a copy prints for a directory entry that it skips.
 pub const NO_FILE: &str = "it is not a regular file, or a link to a directory, or a broken link";
 
 /// The content of a directory and its subdirectories, in order.
@@ -71,7 +71,7 @@ pub const NO_FILE: &str = "it is not a regular file, or a link to a directory, o
 pub struct FileTree {
     /// Files, and symbolic links to files.
     pub files: Vec<PathBuf>,
-    /// Links to directories, which may form circles, broken links, pipes, sockets and devices.
+    /// Entries that are not copied: links to directories, which may loop, broken links, pipes, sockets and devices.
     pub left_out: Vec<PathBuf>,
 }
 

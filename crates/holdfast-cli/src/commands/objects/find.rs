@@ -77,7 +77,7 @@ impl SearchCriteria {
     }
 }
 
-/// macOS stores an accent as a character of its own, and keyboards do not. A sigma has another form at the end of a word.
+/// Normalises text for a search: composes accents, which macOS stores apart, and folds case and the final sigma.
 fn folded(text: &str) -> String {
     text.nfc().collect::<String>().to_lowercase().replace('ς', "σ")
 }
@@ -96,7 +96,6 @@ fn name_pattern(text: &str) -> Result<String, &'static str> {
     lower_case(text)
 }
 
-/// Runs `find`.
 pub async fn run(find: FindArgs, json: bool) -> Result<(), Failure> {
     let s3 = find.s3.client()?;
     let (mut out, spinner) = (Printer::new(json), Spinner::new(json));

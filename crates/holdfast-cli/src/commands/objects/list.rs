@@ -38,7 +38,6 @@ pub struct LsArgs {
     pub rest: RestUrlArgs,
 }
 
-/// Runs `ls`.
 pub async fn run(ls: LsArgs, json: bool) -> Result<(), Failure> {
     let s3 = ls.s3.client()?;
     let mut out = Printer::new(json);

@@ -9,7 +9,7 @@ use holdfast_text::escape::escape_control;
 
 use crate::commands::versions::past::pattern_advice;
 
-/// `what` says what has not happened.
+/// Prints a note that a command has matched nothing. `what` says what has not happened, and `cause` why.
 pub fn note_no_match(what: &str, cause: &str) {
     note(escape_control(&format!("{what}: {cause}")));
 }

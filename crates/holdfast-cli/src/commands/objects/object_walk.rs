@@ -50,14 +50,14 @@ pub async fn object_at(s3: &S3Client, uri: &HfUri) -> Result<Option<ObjectEntry>
         return Ok(None);
     }
     let first = match s3.list_objects(uri, "", None).await {
-        // A key that is limited to `reports/` may not list `reports`, but it may work on the folder.
+        // A refusal counts as no object: a key limited to `reports/` may not list `reports`, but may use the folder.
         Err(failure) if failure.kind == ErrorKind::Denied => None,
         listed => listed?.entries.into_iter().next(),
     };
     Ok(first.filter(|entry| entry.key == uri.key))
 }
 
-/// The given place, or else every bucket that the caller may list. A note names each of the others.
+/// The given URI, or else every bucket that the caller may list. Prints a note for each bucket that it may not.
 pub async fn given_or_all_buckets(s3: &S3Client, given: Option<HfUri>) -> Result<Vec<HfUri>, Failure> {
     if let Some(uri) = given {
         return Ok(vec![uri]);
@@ -70,7 +70,7 @@ pub async fn given_or_all_buckets(s3: &S3Client, given: Option<HfUri>) -> Result
                 note(format_args!("left out: {uri}, which this key may not list"));
                 refusal = Some(error);
             }
-            // The walk reports any other failure.
+            // Keeps the bucket after any other failure, which the later walk reports.
             _ => listable.push(uri),
         }
     }

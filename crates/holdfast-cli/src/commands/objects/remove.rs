@@ -56,7 +56,6 @@ pub struct RmArgs {
     pub rest: RestUrlArgs,
 }
 
-/// Runs `rm`.
 pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
     if rm.all_versions || rm.version_id.is_some() {
         return remove_versions(&rm, json).await;
@@ -87,7 +86,7 @@ pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
                 print_removed(&uri.key)?;
                 count = 1;
             }
-            // The same keys that `cp -r` would copy.
+            // Removes the keys below `KEY/`, the same that `cp -r` would copy.
             count += remove_all(&s3, &uri.with_key(as_folder(&uri.key)), print_removed).await?;
         } else if remove_one(&s3, uri, rm.if_match.is_some()).await? {
             print_removed(&uri.key)?;
@@ -102,7 +101,7 @@ pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// Returns false if there was no object. A plain deletion would succeed then, too, and add a delete marker.
+/// Deletes one object. Returns false if there was none, where a plain DELETE would succeed and add a delete marker.
 async fn remove_one(s3: &S3Client, uri: &HfUri, has_condition: bool) -> Result<bool, Failure> {
     if uri.key.is_empty() {
         return Err(Failure::usage(
@@ -117,7 +116,7 @@ async fn remove_one(s3: &S3Client, uri: &HfUri, has_condition: bool) -> Result<b
             .send(head)
             .await
             .is_err_and(|error| error.kind == ErrorKind::NotFound);
-    // Without versions, a deletion adds no marker, and still removes siblings that a concurrent deletion hides.
+    // Deletes even an absent key if unversioned: that adds no marker, and removes siblings that a deletion hides.
     if !(is_absent && may_have_versions(s3, &uri.bucket).await?) {
         s3.delete_object(uri).await?;
     }

@@ -22,7 +22,7 @@ use crate::commands::objects::object_walk::{ObjectWalk, object_at};
 use crate::commands::objects::transfers;
 use crate::commands::versions::past::Viewpoint;
 
-/// A key that may not delete leaves a copy of each object. So the command ends after this many refusals without a move.
+/// `mv` gives up after this many refusals without a move, because a key that may not delete leaves a copy of each.
 const REFUSALS_MAX: u64 = 100;
 
 /// Move or rename objects and folders within the cluster
@@ -70,12 +70,11 @@ struct MoveRun<'a> {
     moved: u64,
     bytes: u64,
     left: u64,
-    /// Of those that are left: how many the key may not move, and how many may have a copy at the target.
+    /// Of the objects that were not moved: how many were denied, and how many may have a copy at the target.
     refused: u64,
     copied: u64,
 }
 
-/// Runs `mv`.
 pub async fn run(mv: MvArgs, json: bool) -> Result<(), Failure> {
     let (PathOrUri::Uri(from), PathOrUri::Uri(to)) = (&mv.from, &mv.to) else {
         return Err(Failure::usage(
@@ -147,7 +146,7 @@ impl MoveRun<'_> {
             for object in page {
                 let step = Move::within_tree(from, to, &object.key)?;
                 match step.obstacle(from) {
-                    // The marker of the folder itself has no place at the top of a bucket.
+                    // Deletes the source folder's marker if its target is a bucket's top, where it would have no key.
                     _ if step.to.key.is_empty() && object.size == 0 => self.drop_marker(&step.from).await?,
                     Some(failure) => spinner.suspend(|| self.report(&step, Err(failure)))?,
                     None if self.args.dry_run => self.report(&step, Ok(object.size))?,
@@ -172,7 +171,7 @@ impl MoveRun<'_> {
         self.summarise(from)
     }
 
-    /// The object `p` keeps its name in a target folder, where `p/p` would get the same one.
+    /// Refuses to move both `p` and `p/p` into a folder, where both would get the name `p`.
     async fn require_distinct_targets(&self, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
         let inner = from.with_key(join_key(&from.key, from.key.rsplit('/').next().unwrap_or_default()));
         if to.key != as_folder(&to.key)
@@ -288,14 +287,14 @@ impl Move {
         })
     }
 
-    /// Why this object of the tree below `root` cannot move, as far as its keys tell.
+    /// Why this object of the tree below `root` cannot move, judging only by its source and target keys.
     fn obstacle(&self, root: &HfUri) -> Option<Failure> {
         let Self { from, to } = self;
         if let Err(why) = check_key(&from.key).and(check_key(&to.key)) {
             let what = format!("{from} cannot become {to}: {why}");
             return Some(Failure::new(what, "move it with an S3 client, or to a shorter name"));
         }
-        // A later page of the listing could show the moved object, which would then move again.
+        // Refuses a target inside the source: a later page of the listing could show it, and it would move again.
         let stays_inside =
             root.bucket == to.bucket && (to.key.starts_with(&as_folder(&root.key)) || to.key == root.key);
         stays_inside.then(|| {
@@ -306,7 +305,7 @@ impl Move {
         })
     }
 
-    /// The outer error ends the command, because the other objects would meet it, too.
+    /// Moves one object. The inner error concerns only it. The outer one ends the command, as all others would meet it.
     async fn carry_out(&self, mover: &ObjectMover, progress: &Progress) -> Result<MoveResult, Failure> {
         let Self { from, to } = self;
         Ok(match mover.move_object(from, to, progress).await {

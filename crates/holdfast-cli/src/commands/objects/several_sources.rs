@@ -8,7 +8,7 @@ use holdfast_terminal::input::arguments::PathOrUri;
 use crate::commands::objects::ends::Ends;
 use crate::commands::objects::file_tree::{as_folder, join_key, key_of, path_below};
 
-/// Replaces the common target of all ends with a place inside it.
+/// Gives each source of a `cp` its own target: its name inside the common target folder.
 pub fn give_own_targets(all: &mut [Ends]) -> Result<(), Failure> {
     let store_of = |ends: &Ends| {
         let remote = ends.from_remote.as_ref().and_then(|remote| remote.remote());

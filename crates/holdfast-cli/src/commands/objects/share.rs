@@ -33,7 +33,6 @@ pub struct ShareArgs {
     pub rest: RestEndpointArgs,
 }
 
-/// Runs `share`.
 pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
     let expires_s = seconds(&args.lifetime).ok_or_else(|| {
         Failure::usage(

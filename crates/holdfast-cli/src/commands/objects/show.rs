@@ -38,7 +38,7 @@ pub struct CatArgs {
     pub s3: S3Args,
 }
 
-/// Headers that say nothing about the object.
+/// The response headers that `stat` hides, because they say nothing about the object.
 const CONNECTION_HEADERS: [&str; 6] = [
     "accept-ranges",
     "connection",
@@ -48,7 +48,7 @@ const CONNECTION_HEADERS: [&str; 6] = [
     "x-amz-request-id",
 ];
 
-/// Words for headers, in the order of the output. A name that ends with `-` stands for a family.
+/// The labels that `stat` prints for headers, in the order of the output. A name that ends with `-` is a prefix.
 const LABELS: [(&str, &str); 23] = [
     ("place", "object"),
     ("x-amz-version-id", "version"),
@@ -82,12 +82,11 @@ fn label_index(name: &str) -> Option<usize> {
         .position(|(known, _)| name == *known || (known.ends_with('-') && name.starts_with(known)))
 }
 
-/// Runs `stat`.
 pub async fn stat(stat: StatArgs, json: bool) -> Result<(), Failure> {
     let s3 = stat.s3.client()?;
     let uri = stat.uri.with_version(stat.version_id);
     let call = || S3Request::version(Method::Head, &uri);
-    // The checksum of an encrypted object needs its key, which may be gone. The other facts do not.
+    // Retries without checksums, because those of an encrypted object need its key, which may be gone.
     let response = match s3.send(call()?.header("x-amz-checksum-mode", "ENABLED")).await {
         Err(failure) if failure.kind == ErrorKind::Failed => s3.send(call()?).await?,
         sent => sent?,
@@ -146,7 +145,6 @@ fn describe(name: &str, value: &str) -> String {
     format!("{label:12} {}", shown.as_deref().unwrap_or(value))
 }
 
-/// Runs `cat`.
 pub async fn cat(cat: CatArgs) -> Result<(), Failure> {
     let s3 = cat.s3.client()?;
     for uri in cat.uris {

@@ -22,7 +22,7 @@ pub struct DirectArgs {
     pub rest: RestUrlArgs,
 }
 
-/// Large files move directly if a REST endpoint is set, unless the user wants one node.
+/// Builds the transfer client. Large files go directly to their nodes, given a REST endpoint and no `--via-one-node`.
 pub fn transfer_client(s3: &S3Args, direct: &DirectArgs, parallel: u32) -> Result<TransferClient, Failure> {
     let direct = match parse_endpoints(
         direct.rest.rest_endpoint.as_deref(),
@@ -78,7 +78,7 @@ pub fn listed_copy_failed(error: holdfast_client::Error) -> Failure {
 #[derive(Default)]
 pub struct SkippedObjects {
     count: u64,
-    /// A local file that cannot be uploaded ends the command with [`Exit::Failed`].
+    /// Whether a local file could not be uploaded, which makes the command end with [`Exit::Failed`].
     has_failed_file: bool,
 }
 
@@ -139,8 +139,7 @@ pub fn stats_json(stats: &TransferStats) -> Value {
     json!({ "bytes": stats.bytes, "moved": stats.moved, "resumed": stats.resumed, "nodes": stats.nodes })
 }
 
-/// Runs several jobs at a time, and calls `on_done` for each that is done. After a failure no new job
-/// starts.
+/// Runs up to `parallel` jobs concurrently, and calls `on_done` with each result. After a failure no new job starts.
 pub async fn run_all<J, F, W, T>(
     jobs: Vec<J>,
     parallel: usize,

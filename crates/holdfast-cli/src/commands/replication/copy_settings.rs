@@ -108,7 +108,7 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// Deleted keys are null. They are always included, so that their copies are deleted, too.
+/// The access keys with these ids, and all deleted keys, which are null, so that the replica deletes its copies too.
 fn chosen_keys(access: &Value, ids: &[String]) -> Result<Value, Failure> {
     let mut keys = access["keys"].as_object().cloned().unwrap_or_default();
     if let Some(id) = ids.iter().find(|id| !keys.contains_key(*id)) {

@@ -60,7 +60,6 @@ pub struct BucketArgs {
     rest: RestArgs,
 }
 
-/// Runs `replication …`.
 pub async fn run(command: ReplicationCommand, json: bool) -> Result<(), Failure> {
     match command {
         ReplicationCommand::Status { bucket, rest } => status::run(&rest.client()?, bucket.as_deref(), json).await,

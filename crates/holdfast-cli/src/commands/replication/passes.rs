@@ -27,9 +27,9 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the command waits for a cluster or a target that fails. A node can restart within this time.
 pub const FAILURE_MAX: Duration = Duration::from_secs(60);
-/// The status names a differing key once the queue has passed the time of its discovery by this much.
+/// How far the replication queue must pass the discovery of a differing key before the status names that key.
 const DIFFERENCE_DELAY: Duration = Duration::from_secs(1);
-/// A board that is higher than the terminal cannot be redrawn.
+/// The most lines of replication progress on the terminal. A board higher than the terminal cannot be redrawn.
 const BOARD_LINES_MAX: usize = 20;
 
 pub async fn sync(rest: &RestClient, name: &str, json: bool) -> Result<(), Failure> {
@@ -107,7 +107,7 @@ fn finish(
     Err(failure.exit(Exit::Partly).changes(changes))
 }
 
-/// Returns when the pass has ended, and the writes that were queued until then are sent or have failed.
+/// Orders a replication pass, and waits until it has ended and the writes queued by then are sent or have failed.
 async fn run_pass(
     rest: &RestClient,
     name: &str,

@@ -43,7 +43,7 @@ pub async fn run(rest: &RestClient, only: Option<&str>, json: bool) -> Result<()
     out.finish()
 }
 
-/// Names the first keys that wait for a failing target. An older release cannot, and the status must work without them.
+/// Names the first keys that wait for a failing target. Errors give `None`, because an older release cannot list them.
 async fn waiting_keys(rest: &RestClient, bucket: &ReplicatedBucket) -> Option<String> {
     bucket.failure.as_ref().filter(|_| bucket.writes_waiting > 0)?;
     let ledger = rest
@@ -71,7 +71,7 @@ pub fn target_of(bucket: &ReplicatedBucket) -> String {
     format!("{}/{}", bucket.remote, bucket.target_bucket)
 }
 
-/// One line, such as `photos to offsite/photos: 4 s behind, 312 writes waiting`.
+/// A replicated bucket's state in one line, such as `photos to offsite/photos: 4 s behind, 312 writes waiting`.
 pub fn headline(bucket: &ReplicatedBucket) -> String {
     let behind = rough_duration(bucket.lag_ms.div_ceil(1_000));
     let state = match bucket.writes_waiting {
@@ -91,7 +91,7 @@ pub fn headline(bucket: &ReplicatedBucket) -> String {
     format!("{} to {}: {state}", bucket.bucket, target_of(bucket))
 }
 
-/// For how many keys sending has failed. The other problems are keys that differ although nothing is left to send.
+/// How many keys have failed to replicate. Keys that differ although nothing is left to send do not count.
 pub fn unsent_key_count(bucket: &ReplicatedBucket) -> u64 {
     let named = bucket.problems.iter().filter(|problem| !is_difference(&problem.why));
     let passes = bucket.pass.iter().chain(&bucket.last_pass);
@@ -109,7 +109,7 @@ pub fn problem_lines(bucket: &ReplicatedBucket) -> impl Iterator<Item = String> 
     })
 }
 
-/// The lines below the headline.
+/// The lines below a replicated bucket's headline: its failure, the progress of its pass, and its problems.
 pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
     let failure = bucket.failure.iter();
     let mut lines = Vec::from_iter(failure.map(|why| match why.as_str() {

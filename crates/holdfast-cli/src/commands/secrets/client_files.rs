@@ -22,7 +22,7 @@ pub(super) async fn own_root_key_file(args: &RestArgs) -> Option<&Path> {
     args.client_with_root_key(path).ok()?.secrets().await.ok().map(|_| path)
 }
 
-/// Writes the new secret into the file if that has the replaced key. A failure must not hide the printed secret.
+/// Writes the new root secret into the key file if that has the old one. Only warns, so the secret is still printed.
 pub(super) fn renew_root_key(path: &Path, id: &str, secret: &str) {
     if root_key_file::read(path).is_ok_and(|(old_id, old_secret)| old_id == id && old_secret != secret) {
         match secret_file::write_secret(path, &root_key_file::text(id, secret)) {
@@ -32,8 +32,8 @@ pub(super) fn renew_root_key(path: &Path, id: &str, secret: &str) {
     }
 }
 
-/// A client's copy of the authority outlasts one replacement, but not two. A script is stopped only if it would lock
-/// itself out.
+/// Asks before the certificates are replaced again, as a client's copy of the authority outlasts only one replacement.
+/// A script is stopped only if it would lock itself out.
 pub(super) async fn confirm_lock_out(args: &RestArgs, rest: &RestClient) -> Result<(), Failure> {
     let listed = rest.secrets().await?.into_typed().secrets;
     if !(listed.iter()).any(|it| it.name == CERTIFICATES && (it.replaced.is_some() || it.progress.is_some())) {
@@ -78,7 +78,7 @@ async fn renewal_command(args: &RestArgs, rest: &RestClient) -> Option<String> {
     {
         return None;
     }
-    // Nodes with a certificate of their own fail this handshake, and their clients must keep their bundle.
+    // Tries the authority first: nodes with their own certificate fail this, and their clients must keep their bundle.
     let http = endpoints.http().ok()?;
     for url in endpoints.urls() {
         if http.get(url.join("health/live").ok()?).send().await.is_ok() {

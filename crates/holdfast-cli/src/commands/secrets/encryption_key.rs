@@ -36,7 +36,6 @@ pub enum EncryptionKeyCommand {
     },
 }
 
-/// Runs `encryption-key …`.
 pub async fn run(command: EncryptionKeyCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {

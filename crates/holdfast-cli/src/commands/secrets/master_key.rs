@@ -8,7 +8,7 @@ pub const MASTER_KEY: &str = "master-key";
 /// Limits how many buckets the warning names. It only counts the others.
 const BUCKETS_NAMED_MAX: usize = 20;
 
-/// Says what giving up the key loses, and asks.
+/// Explains what giving up the master key loses, and asks for confirmation.
 pub async fn confirm_loss(rest: &RestClient) -> Result<(), Failure> {
     let buckets = rest.encryption_keys().await?.into_typed().encrypted_buckets;
     let (named, others) = buckets.split_at(buckets.len().min(BUCKETS_NAMED_MAX));

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
 
-/// A secret that the command draws has 160 bits, in hex.
+/// The length of a root secret or admin token that the command generates: 160 bits, in hex.
 const DRAWN_SECRET_DIGITS: usize = 40;
 
 const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\
@@ -76,7 +76,6 @@ pub enum SecretCommand {
     },
 }
 
-/// Runs `secret …`.
 pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {
@@ -106,7 +105,7 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             yes,
             rest,
         } => {
-            // Release 0.2.0 refuses `skip_down`, even if it is false.
+            // Sends `skip_down` only if it is true, because release 0.2.0 refuses the field.
             let new = NewSecret {
                 value,
                 keep_old_s,
@@ -161,7 +160,7 @@ async fn replace(args: &RestArgs, name: &str, mut new: NewSecret, out: &mut Prin
             if let (Some(path), Some(id), Some(secret)) = (key_file, &answer.access_key_id, value) {
                 client_files::renew_root_key(path, id, secret);
             }
-            // A secret from a file must not end up in the log of a script.
+            // Prints no secret that came from a file, because it must not end up in the log of a script.
             if let Some(secret) = value.take_if(|_| is_chosen) {
                 let fields = json.as_object_mut().into_iter().flat_map(|fields| fields.values_mut());
                 fields
@@ -192,7 +191,7 @@ async fn replace(args: &RestArgs, name: &str, mut new: NewSecret, out: &mut Prin
     }
 }
 
-/// Prints each step of a replacement that it sees.
+/// Polls the progress of a secret's replacement forever, and prints each new step.
 async fn show_progress(rest: &RestClient, name: &str) -> std::convert::Infallible {
     let mut shown = String::new();
     loop {
@@ -209,7 +208,7 @@ async fn show_progress(rest: &RestClient, name: &str) -> std::convert::Infallibl
     }
 }
 
-/// Prints what clients read from their environment as lines for a shell.
+/// Prints a new secret: as `export` lines for a shell if clients read it from their environment, or else bare.
 fn print(name: &str, key_id: Option<&str>, value: Option<&str>, json: Value, out: &mut Printer) -> Result<(), Failure> {
     let export = |variable: &str, value: &str| format!("export {variable}={}", quote(value));
     let lines = match (name, key_id, value) {

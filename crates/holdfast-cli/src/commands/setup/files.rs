@@ -1,10 +1,10 @@
-//! The texts of the two files of settings that `setup` writes. This is pure.
+//! Builds the texts of the two settings files that `setup` writes, without any I/O.
 
 use holdfast_client::shell_quote::quote;
 use holdfast_terminal::failure::Failure;
 
 pub(super) const ARCHIVE_PREFIX: &str = "HOLDFAST_ARCHIVE_";
-/// These would take precedence over what the file sets, or belong to another cluster's key or authority.
+/// The variables that the operator's shell file unsets: they would override it, or belong to another cluster.
 const UNSET: &str = "HOLDFAST_ENDPOINT HOLDFAST_REST_ENDPOINT HOLDFAST_ADMIN_TOKEN HOLDFAST_ADMIN_TOKEN_FILE \
                      HOLDFAST_SECRET_KEY_FILE AWS_SESSION_TOKEN AWS_CA_BUNDLE";
 
@@ -35,7 +35,7 @@ impl UnitSettings {
         names.filter(is_wanted).filter_map(|name| Some((name, self.get(name)?)))
     }
 
-    /// `None` removes the variable.
+    /// Sets a variable in the backup unit's settings, or removes it for `None`.
     pub(super) fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Failure> {
         if value.is_some_and(|value| value.contains(|c: char| c.is_control() || "\\'\"".contains(c))) {
             return Err(Failure::usage(

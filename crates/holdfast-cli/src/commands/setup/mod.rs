@@ -41,7 +41,7 @@ const UNITS: [(&str, &str); 2] = [
 ];
 const SETTINGS_TEMPLATE: &str = include_str!("../../../../../deploy/backup/holdfast-backup.env");
 
-// The places below the root directory. The unit names some of them, too.
+// The paths that `setup` uses, relative to the root directory. The systemd unit names some of them, too.
 const SHELL_SETTINGS: &str = "etc/holdfast/operator.env";
 const ROOT_KEY: &str = "etc/holdfast/root-key";
 const AUTHORITY: &str = "etc/holdfast/ca.pem";
@@ -92,7 +92,6 @@ struct MachineSetup {
     cluster: IdentityFile,
 }
 
-/// Runs `setup`.
 pub async fn run(args: SetupArgs, json: bool) -> Result<(), Failure> {
     let copies = args.files.iter().map(|path| IdentityFile::read(path));
     let copies = copies.collect::<Result<Vec<_>, _>>()?;
@@ -198,7 +197,7 @@ impl MachineSetup {
         Ok(settings)
     }
 
-    /// Refuses if there is an archive already, which a new key could not open.
+    /// Whether a new backup key is needed. Fails if the archive exists already, because a new key could not open it.
     fn lacks_backup_key(&self, archive: &str) -> Result<bool, Failure> {
         let is_lacking = self.root.join(BACKUP_KEY).symlink_metadata().is_err();
         if is_lacking && fs::read_dir(archive).is_ok_and(|mut files| files.next().is_some()) {
@@ -213,7 +212,7 @@ impl MachineSetup {
         Ok(is_lacking)
     }
 
-    /// Tries the endpoints and the key. Returns the members that could be refilled from a copy of their identity.
+    /// Tests the endpoints and the root key. Returns the members that could be refilled from a copy of their identity.
     async fn single_disk_members(&self) -> Result<Vec<String>, Failure> {
         let (cluster, mut endpoints) = (&self.cluster, Endpoints::parse(&self.cluster.rest_endpoints)?);
         if let Some(pem) = &cluster.authority {
@@ -274,8 +273,8 @@ impl MachineSetup {
         write_secret(&place(SHELL_SETTINGS), &shell_settings(&variables))
     }
 
-    /// Writes the copy into a new directory, which then replaces the earlier copy. So a failed write keeps the earlier
-    /// copy, and the files of two copies never mix.
+    /// Stores a node's identity in a new directory, which then replaces the earlier copy. So a failed write keeps the
+    /// earlier copy, and the files of two copies never mix.
     fn store_identity(&self, copy: &IdentityFile) -> Result<(), Failure> {
         let parent = self.identities().join(&copy.node);
         let (new, identity) = (parent.join("identity.new"), parent.join("identity"));
@@ -315,7 +314,7 @@ impl MachineSetup {
     }
 }
 
-/// An existing directory keeps its mode, and a new one gets this one whatever the umask is.
+/// Creates a directory with `mode`, whatever the umask is. An existing directory keeps its mode.
 fn create_directory(path: &Path, mode: u32) -> Result<(), Failure> {
     if path.is_dir() {
         return Ok(());

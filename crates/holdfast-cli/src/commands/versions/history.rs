@@ -27,7 +27,6 @@ pub struct HistoryArgs {
     pub rest: RestUrlArgs,
 }
 
-/// Runs `history`.
 pub async fn run(args: HistoryArgs, json: bool) -> Result<(), Failure> {
     let (uri, rest) = (&args.uri, args.rest.client(&args.s3)?);
     let mut out = Printer::new(json);

@@ -64,7 +64,6 @@ pub fn retention_in_words(retention: &RetentionJson) -> String {
     format!("{} until {} UTC", retention.mode.name(), short_date(&retention.until))
 }
 
-/// Runs `lock`.
 pub async fn run(args: LockArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client(&args.s3)?;
     args.uri.object()?;
@@ -103,7 +102,7 @@ pub async fn run(args: LockArgs, json: bool) -> Result<(), Failure> {
             }
             answer => answer?,
         };
-        // A write in between must not split the two changes over two versions.
+        // Pins the version, so that a concurrent write cannot split retention and legal hold over two versions.
         uri.version = Some(answer.version_id.clone());
         changed = Some(answer);
     }

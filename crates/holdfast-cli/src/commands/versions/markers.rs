@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::commands::versions::selection::VersionPages;
 
-/// Keeps these commands quick, however large the buckets are.
+/// The most listing pages read to count delete markers, so that the count is quick however large the buckets are.
 const PAGES_MAX: usize = 10;
 
 pub struct ListedMarkers {
@@ -18,7 +18,7 @@ pub struct ListedMarkers {
 }
 
 impl ListedMarkers {
-    /// `None` if none of the buckets can have markers. A listing that fails leaves the count incomplete.
+    /// Counts the buckets' delete markers. `None` if none is versioned. A failed listing leaves the count incomplete.
     pub async fn of(rest: &RestClient, mut buckets: Vec<&BucketJson>) -> Option<Self> {
         buckets.retain(|bucket| {
             matches!(

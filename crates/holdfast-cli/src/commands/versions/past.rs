@@ -7,7 +7,7 @@ use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::moment::Moment;
 
-/// The time from which a command reads.
+/// The point in time at which a command reads a bucket: now, or that of `--at`.
 pub enum Viewpoint {
     Now,
     At(Moment, Box<RestClient>),
@@ -40,7 +40,7 @@ impl Viewpoint {
         }
     }
 
-    /// Adds the version that the object had then.
+    /// With `--at`, adds to `uri` the version that the object had at that time. Fails if it did not exist.
     pub async fn find(&self, uri: HfUri) -> Result<HfUri, Failure> {
         let Self::At(at, rest) = self else { return Ok(uri) };
         let page = page_at(rest, &uri.bucket, KeySelection::Key(uri.object()?), *at, None).await?;
@@ -79,7 +79,7 @@ async fn page_at(
     after: Option<&str>,
 ) -> Result<ListPage, Failure> {
     let page = rest.objects_at(bucket, keys, &at.rfc_3339(), after).await?.into_typed();
-    // An earlier release ignores the time, and lists the present.
+    // Detects an earlier release by its missing version ids, because it ignores the time and lists the present.
     if page.objects.iter().any(|object| object.version_id.is_none()) {
         return Err(Failure::new(
             "the server runs a release without versions",

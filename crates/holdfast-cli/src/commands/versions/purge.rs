@@ -16,13 +16,13 @@ const PARALLEL: usize = 32;
 pub struct Purge {
     rest: RestClient,
     bypasses_governance: bool,
-    /// Versions and delete markers.
+    /// The number of versions and delete markers removed so far.
     removed: u64,
     locked: u64,
 }
 
 impl Purge {
-    /// Asks the user first, unless `is_confirmed`. `what` names the objects.
+    /// Begins a purge of versions, and asks first unless `is_confirmed`. `what` names the objects in the prompt.
     pub fn begin(rest: RestClient, what: &str, is_confirmed: bool, bypasses_governance: bool) -> Result<Self, Failure> {
         if !is_confirmed {
             confirm(

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::commands::versions::selection::{KeyTree, counted};
 
-/// The preview must fit on a screen, with the question below it.
+/// The most changes that the preview of a rewind lists, so that it fits on a screen with the prompt below it.
 const PREVIEW_LINES_MAX: u64 = 20;
 
 /// Make a folder of a versioned bucket what it was at an earlier time
@@ -63,9 +63,9 @@ struct Tally {
     deleted: u64,
     /// The size of the versions that are copied.
     bytes: u64,
-    /// Objects that stay, because their version of that time may have expired.
+    /// How many objects stay unchanged, because their version at the target time may have expired.
     unknown: u64,
-    /// Set if the time lies before the versions that lifecycle rules keep.
+    /// Since when lifecycle rules keep old versions. Set only if the rewind's target time lies before that.
     kept_since: Option<String>,
 }
 
@@ -115,7 +115,6 @@ struct Rewind<'a> {
     tree: KeyTree,
 }
 
-/// Runs `rewind`.
 pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client_without_timeout(&args.s3)?;
     let (uri, to) = (&args.uri, args.to);
@@ -165,7 +164,7 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
 }
 
 impl Rewind<'_> {
-    /// Calls `on_page` with each page of the plan. Returns how many keys there are.
+    /// Calls `on_page` with each page of the rewind's plan. Returns how many keys were examined.
     async fn walk(&self, mut on_page: impl AsyncFnMut(&RewindPage) -> Result<(), Failure>) -> Result<u64, Failure> {
         let (bucket, to) = (&self.args.uri.bucket, self.args.to.rfc_3339());
         let mut examined = 0;
@@ -243,7 +242,7 @@ impl Rewind<'_> {
                             out.line("", || json!(change))?;
                         }
                     }
-                    // The other objects would fail in the same way.
+                    // An outage or a wrong bucket state ends the rewind, as all other objects would fail, too.
                     Err(error) if error.kind == ErrorKind::Unavailable || error.has_code("invalid_bucket_state") => {
                         return Err(error.into());
                     }

@@ -1,4 +1,4 @@
-//! Says which keys and versions a command is about.
+//! Selects the keys and versions on which a command works.
 
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::types::versions::{ListedVersionJson, VersionPageJson};
@@ -72,7 +72,7 @@ pub fn uri_of(bucket: &str, version: &ListedVersionJson) -> HfUri {
     HfUri::new(bucket, &version.key).with_version(Some(version.version_id.clone()))
 }
 
-/// `1 object`, `2 objects`.
+/// Formats a count with its noun, as in `1 object` or `2 objects`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

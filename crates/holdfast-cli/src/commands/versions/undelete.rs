@@ -29,7 +29,6 @@ pub struct UndeleteArgs {
     pub rest: RestUrlArgs,
 }
 
-/// Runs `undelete`.
 pub async fn run(args: UndeleteArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client(&args.s3)?;
     let mut out = Printer::for_changes(json);
@@ -80,7 +79,7 @@ async fn undelete_tree(
             let mut answers = stream::iter(requests).buffered(PARALLEL);
             while let Some(answer) = answers.next().await {
                 match answer {
-                    // The marker hides nothing: its versions have expired, or never existed.
+                    // Skips a delete marker that hides nothing: its versions have expired, or never existed.
                     Err(failure) if failure.has_code("no_such_object") => {}
                     answer => {
                         is_any = true;

@@ -16,14 +16,14 @@ use tokio::time::sleep;
 use super::{PREVIEWS_MAX, read_status, wait};
 use crate::commands::cluster::status;
 
-/// A recovery does not wait for the conversion that it has interrupted, which may take weeks.
+/// The phases that end a recovery. It does not wait for a conversion that it has interrupted, which may take weeks.
 const ENDS: [ChangePhase; 2] = [ChangePhase::Idle, ChangePhase::Converting];
-/// Members learn of a death or a new disk within about this time of each other, and disagree until then.
+/// How often a recovery polls. Members learn of a death or a new disk within about this time of each other.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// Members compare their records after a rebuild. That may take long in a large cluster, so the wait is limited.
+/// How long to wait while members compare their records after a rebuild, which may take long in a large cluster.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
-/// An admitted node asks again within three seconds, and then starts.
+/// How long to wait for an admitted node to join. It retries within three seconds, and then starts.
 const JOIN_WITHIN: Duration = Duration::from_secs(60);
 const ADMIT_STEP: &str = "admit";
 
@@ -71,7 +71,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
         };
         let before = read_status(&rest).await?;
         let Some(proposal) = &recovery.proposal else {
-            // If something is broken, the status that follows says what to do or to wait for.
+            // Stays silent about a broken cluster here, because the status that follows says what to do or to wait for.
             let action = recovery.diagnosis.as_ref().map(|found| found.action.clone());
             if json || action.is_none() {
                 out.line("The cluster has no step to propose.", || recovery.into_json())?;
@@ -92,14 +92,14 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
             rest.recover(&proposal.id, args.give_up).await
         };
         match answer {
-            // The admitted node's replacement of its former self is a further step, with a question of its own.
+            // After an admission the loop goes on: replacing the node's former self is a step with its own prompt.
             Ok(_) if admits => {
-                // The flag must not also admit a node that asks later.
+                // Clears `--admit`, which must not also admit a node that asks later.
                 args.admit = false;
                 await_admitted(&rest, &proposal.id, json).await?;
             }
             Ok(applied) => break (before, applied, proposal.step == "end_refill"),
-            // The next proposal might give up more, or admit another node, and with --yes nobody would read it.
+            // No retry with --yes if the next proposal might give up more or admit another node, as nobody reads it.
             Err(error) if is_retried(&error) && !((args.give_up || admits) && args.yes) => {
                 wait::note_unless_json("The cluster has changed meanwhile. Checking it again.", json);
                 sleep(POLL_INTERVAL).await;
@@ -122,7 +122,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// A launcher looks for new mounts only once per tick, and the disk's new state must then reach the node that we ask.
+/// Notes that a new mount takes seconds to show: a launcher polls mounts once per tick, and must then inform the node.
 async fn note_mount_delay(rest: &RestClient, json: bool) {
     if !json
         && let Ok(cluster) = rest.cluster().await
@@ -158,7 +158,7 @@ async fn final_state(rest: &RestClient) -> Result<String, Failure> {
     }
 }
 
-/// The cluster may have begun to heal by itself since the operator read the status.
+/// Prints the status if no step is proposed, after waiting for any healing that the cluster has begun by itself.
 async fn without_proposal(
     args: &RecoverArgs,
     layout: &LayoutStatus,

@@ -18,11 +18,11 @@ use super::read_status;
 use crate::commands::cluster::member_endpoints::ANSWER_WITHIN;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often a line of progress is printed when standard error is not a terminal.
+/// How often a progress line is printed when standard error is not a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Returns the first status from `epoch` on whose phase is one of `ends`. `known` is an earlier status.
+/// Polls until the layout, from `epoch` on, is in one of the phases `ends`. `known` supplies the members' endpoints.
 pub async fn until(
     ends: &[ChangePhase],
     args: &RestArgs,
@@ -81,7 +81,7 @@ async fn poll(
     }
 }
 
-/// The filling phase gets the first tenth of the progress bar, unless it also moves the chunks.
+/// The percentage of the progress bar. The filling phase gets the first tenth, unless it also moves the chunks.
 fn bar_percent(status: &LayoutStatus) -> f64 {
     let percent = status.progress.percent.unwrap_or_default() as f64;
     let moves_chunks = status.members.iter().any(|member| member.bytes_left > Some(0));

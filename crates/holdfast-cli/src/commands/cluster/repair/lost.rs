@@ -8,21 +8,20 @@ use holdfast_terminal::print::{Printer, note};
 
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
 
-/// The result of the check that one node makes of all objects. `None` if no node has finished one.
+/// The result of the repair's check of all objects, which one node makes. `None` if no node has finished it.
 pub fn object_check(members: &[RepairingNode]) -> Option<&CheckedObjects> {
     let over = members.iter().filter(|member| member.state == RepairState::Over);
     let checks = over.filter_map(|member| member.report()?.typed().objects.as_ref());
     checks.max_by_key(|check| check.lost)
 }
 
-/// `BUCKET/KEY`, with the version if the bucket has versions. The key alone would name the current version, which
-/// may be intact.
+/// Names a lost object as `BUCKET/KEY`, with its version if it has one, because the current version may be intact.
 pub fn path_of(object: &LostKeyJson) -> String {
     let version = object.version_id.iter().map(|id| format!(" (version {id})"));
     format!("{}/{}{}", object.bucket, object.key, String::from_iter(version))
 }
 
-/// Runs `repair --lost`.
+/// Runs `repair --lost`, which lists all objects whose data are known to be lost.
 pub async fn list_all(args: &RestArgs, json: bool) -> Result<(), Failure> {
     let (rest, mut out) = (args.client()?, Printer::new(json));
     let mut next = Some(String::new());

@@ -49,11 +49,11 @@ pub struct RepairArgs {
     pub rest: RestArgs,
 }
 
-/// A short repair is polled more often, so that the command ends soon.
+/// The interval of a repair's first polls. It is short, so that the command ends soon after a short repair.
 const POLL_SOON: Duration = Duration::from_millis(100);
 const POLL: Duration = Duration::from_millis(500);
 const POLLS_SOON: u32 = 10;
-/// The client stops waiting for a node that is silent for longer.
+/// How long `holdfast repair` waits for a node that has stopped answering.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 
 pub struct RepairingNode {
@@ -72,17 +72,16 @@ pub struct RepairingNode {
 pub enum RepairState {
     Running,
     Over,
-    /// The node does not take part, or its result is not known.
+    /// The node does not take part in the repair, or its result is not known.
     Skipped(SkipReason),
 }
 
-/// Runs `repair`.
 pub async fn run(args: RepairArgs, json: bool) -> Result<(), Failure> {
     if args.lost {
         return lost::list_all(&args.rest, json).await;
     }
     let mut members = find(&args).await?;
-    // The handler comes first, so that a Ctrl-C at any moment after the start says that the repair goes on.
+    // Installs the handler before the start, so that a Ctrl-C at any later moment says that the repair goes on.
     let mut interrupts =
         signal(SignalKind::interrupt()).map_err(|error| Failure::io("signals cannot be received", &error))?;
     start_all(&mut members).await?;
@@ -97,7 +96,7 @@ pub async fn run(args: RepairArgs, json: bool) -> Result<(), Failure> {
             return Err(interrupted(&args));
         }
     }
-    // The result of the repair must be printed even if the node no longer answers.
+    // Ignores a failure to fetch the cluster's status, because the repair's result must be printed anyway.
     let context = args
         .rest
         .client()?
@@ -147,7 +146,7 @@ async fn find(args: &RepairArgs) -> Result<Vec<RepairingNode>, Failure> {
     watched.collect()
 }
 
-/// A token that one node refuses is refused by all, so that is a failure of the command.
+/// Starts the repair on all members. A denied token fails the whole command, because every node would refuse it.
 async fn start_all(members: &mut [RepairingNode]) -> Result<(), Failure> {
     let asked = members.iter().map(|member| async move {
         let Some(rest) = &member.rest else {
@@ -173,7 +172,7 @@ async fn start_all(members: &mut [RepairingNode]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The address of a node may belong to another node by now.
+/// Whether an answer comes from `member`, whose address may belong to another node by now.
 fn is_from(member: &RepairingNode, answer: &RepairStatus) -> bool {
     answer.node.id == member.id
 }
@@ -192,13 +191,13 @@ impl RepairingNode {
         }
     }
 
-    /// The node's last report.
+    /// The node's last report on its repair.
     pub fn report(&self) -> Option<AnswerField<'_, Repair>> {
         let status = self.status.as_ref()?;
         field!(status.repair).some()
     }
 
-    /// Empty if the node runs a release before 0.4.0.
+    /// The keys that still lack a copy or fragment, by this node's report. Empty from a release before 0.4.0.
     fn degraded_keys(&self) -> Vec<UnhealedKey> {
         let keys = self
             .status
@@ -247,7 +246,7 @@ async fn poll(member: &mut RepairingNode) {
     }
 }
 
-/// The progress of all is the mean of that of the nodes, so it never goes back.
+/// Shows each node's progress, and their mean as the total, so that the bar never goes back.
 fn show_progress(members: &[RepairingNode], board: &StatusBoard) {
     let percents: Vec<f64> = members
         .iter()
@@ -287,7 +286,7 @@ fn print_result(members: &[RepairingNode], context: &RepairContext, json: bool) 
     for member in members {
         out.line(node_line(member), || value_of(member))?;
     }
-    // With `--json`, the summary line lists these keys.
+    // With `--json`, the degraded keys get no lines of their own, because the summary lists them.
     for key in degraded_keys(members).iter().filter(|_| !json) {
         out.line(format!("degraded  hf://{key}"), Value::default)?;
     }

@@ -18,12 +18,12 @@ use crate::commands::cluster::repair::{RepairState, RepairingNode};
 /// Limits how many unhealed keys the summary names.
 const NAMED_MAX: usize = 5;
 
-/// Why a node was skipped, or its result is not known.
+/// Why a node was skipped by a repair, or its result is not known.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SkipReason {
     Down,
     Refused(String),
-    /// Another node answers at its address.
+    /// Another node answers at the member's address.
     Elsewhere,
     /// The node restarted, and no longer knows of the repair.
     Restarted,
@@ -32,7 +32,7 @@ pub enum SkipReason {
 }
 
 impl SkipReason {
-    /// The word in JSON output.
+    /// The reason as one word, for JSON output.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Down => "down",
@@ -58,9 +58,9 @@ impl fmt::Display for SkipReason {
 
 pub struct RepairSummary {
     pub sentence: String,
-    /// The same as JSON.
+    /// The repair's summary as JSON.
     pub total: Value,
-    /// `None` if everything was checked and is in order.
+    /// The failure with which the command exits, or `None` if everything was checked and is in order.
     pub failure: Option<Failure>,
 }
 
@@ -128,7 +128,7 @@ fn checked_text(report: &Repair) -> String {
     )
 }
 
-/// Empty if nothing was found.
+/// Formats a node's counts of damaged, different and healed items as a suffix. Empty if it found nothing.
 fn findings_text(report: &Repair) -> String {
     let HealedJson { records, chunks, sent } = report.healed;
     let counts = [
@@ -207,7 +207,7 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
             "{unchecked} objects or buckets could not be checked for lost data"
         ));
     } else if check.is_none() && reports().any(|report| field!(report.objects).if_sent().is_some()) {
-        // Release 0.2.0 has neither the check nor the field.
+        // Says so only if a node sends `objects`, because release 0.2.0 has neither the check nor the field.
         skipped.push("The objects were not checked for lost data".to_owned());
     }
     let nodes = amount(over as u64, if context.members_are_disks { "disk" } else { "node" });
@@ -305,7 +305,7 @@ fn skipped_sentences(members: &[RepairingNode]) -> Vec<String> {
     for member in members.iter().filter(|member| member.state == RepairState::Over) {
         let others = member.report().into_iter().flat_map(|report| &report.typed().left_out);
         let others = others.map(|other| other.name.as_str()).filter(|name| {
-            // A node that is down was named above.
+            // Leaves out skipped nodes, which already have a sentence of their own.
             let is_named = |node: &RepairingNode| node.name == *name && matches!(node.state, RepairState::Skipped(_));
             !members.iter().any(is_named)
         });

@@ -1,7 +1,7 @@
-//! Walks the listings of one bucket in both stores side by side, and compares each key.
+//! Walks the listings of one bucket in both stores in step, and compares each key.
 //!
-//! A key that one listing lacks is looked up in that store before it is reported. So neither a store that
-//! sorts keys differently nor one that hides keys causes a false report.
+//! A key that one listing lacks is looked up in that store before it is reported. So neither a store that sorts keys
+//! differently nor one that hides keys causes a false report.
 //!
 //! **Weak**: a key that the source lists out of order is counted twice.
 
@@ -22,7 +22,7 @@ use crate::commands::import::source::{SourceError, StoreReader};
 const KEYS_AT_ONCE: usize = 16;
 const VERSIONS_AT_ONCE: usize = 4;
 
-/// A key, and its versions in each listing.
+/// A key, with its versions in the source's listing and in this cluster's.
 struct ListedKey {
     key: String,
     source: Vec<CheckedVersion>,
@@ -46,7 +46,7 @@ pub struct BucketCheck<'a> {
 }
 
 impl BucketCheck<'_> {
-    /// Each key with its comparison. `alike` then holds the versions that are equal in everything.
+    /// Streams each key of the bucket with its comparison, whose `alike` holds the fully equal versions.
     pub fn comparisons(&self) -> impl Stream<Item = Result<(String, KeyComparison), Failure>> {
         let keys = stream::try_unfold(self.listings(), async |mut sides| {
             Ok::<_, Failure>(self.next_key(&mut sides).await?.map(|key| (key, sides)))
@@ -149,8 +149,8 @@ impl BucketCheck<'_> {
         Ok((key, comparison))
     }
 
-    /// Those of the versions here that the source has, although its listing lacks their key at this place.
-    /// The source answers a HEAD of a delete marker with 405.
+    /// Finds by HEAD which of the versions in `here` the source has, although its listing lacks their key at this
+    /// place. The source answers a HEAD of a delete marker with 405.
     async fn hidden_versions(&self, key: &str, here: &[CheckedVersion]) -> Result<Vec<CheckedVersion>, Failure> {
         // The source may answer a HEAD of `/a` with its object `a`, so only its listing counts.
         if key.starts_with('/') {
@@ -168,7 +168,7 @@ impl BucketCheck<'_> {
                 Err(error) if version.is_marker && error.code.as_deref() == Some("MethodNotAllowed") => {
                     found.push(version.clone());
                 }
-                // A store may refuse an id that is not of its own form with 400.
+                // A 400 counts as absent too, because a store may refuse a version id that is not of its own form.
                 Err(error) if error.is_absent() || error.code.as_deref() == Some("BadRequest") => {}
                 Err(error) => return Err(self.source.failure(&format!("{}/{key}", self.bucket), &error)),
             }
@@ -177,7 +177,7 @@ impl BucketCheck<'_> {
     }
 }
 
-/// The version that a HEAD describes. Its date has only seconds, so within the same second the copy's is taken.
+/// The version that a HEAD describes. Its date has only seconds, so `copy`'s date is used if the second is equal.
 fn version_in(headers: &HeaderMap, copy: &CheckedVersion) -> CheckedVersion {
     let text = |name| {
         headers

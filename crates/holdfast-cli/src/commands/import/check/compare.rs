@@ -15,10 +15,10 @@ use super::listing::{CheckedVersion, NULL_ID};
 pub enum DifferenceKind {
     Missing,
     Differs,
-    /// It is older than the bucket here, so it was imported, but the source no longer has it.
+    /// The version is older than the bucket here, so it was imported, but the source no longer has it.
     OnlyHere,
     Unreadable,
-    /// The only kind that is no fault.
+    /// A client has written or deleted the key in this cluster. This is the only difference that is no fault.
     ChangedHere,
 }
 
@@ -37,7 +37,7 @@ pub struct KeyComparison {
 }
 
 impl KeyComparison {
-    /// `created_ms` is when the bucket was created here. No client can have written before that.
+    /// Compares a key's listed versions. `created_ms` is the bucket's creation here, before which no client wrote.
     pub fn of(source: &[CheckedVersion], here: &[CheckedVersion], created_ms: u64) -> Self {
         let mut comparison = Self::default();
         let mut unmatched: BTreeMap<&str, (usize, &CheckedVersion)> = here

@@ -12,7 +12,7 @@ use reqwest::header::HeaderMap;
 
 use crate::commands::import::source::{SourceError, StoreReader, broken_body, with_retries};
 
-/// Each header or tag by its name.
+/// A version's headers and tags, by name.
 type VersionDetails = BTreeMap<String, String>;
 
 /// A version that both stores have.
@@ -20,7 +20,7 @@ type VersionDetails = BTreeMap<String, String>;
 pub struct SharedVersion<'a> {
     pub bucket: &'a str,
     pub key: &'a str,
-    /// `None`: the current version. A store without versions may refuse every id.
+    /// The version id, or `None` for the current version, because a store without versions may refuse every id.
     pub id: Option<&'a str>,
 }
 
@@ -31,7 +31,7 @@ impl<'a> SharedVersion<'a> {
         request
     }
 
-    /// Says what differs, if anything does.
+    /// Compares a version's headers and tags in both stores, and its bytes if `bodies`. Describes any difference.
     pub async fn compare(
         self,
         source: &StoreReader,
@@ -99,7 +99,7 @@ fn kept_headers(headers: &HeaderMap) -> VersionDetails {
     kept.collect()
 }
 
-/// Stores return the same text as UTF-8, as Latin-1, or in the encoded words of RFC 2047.
+/// Decodes a header value, which stores return as UTF-8, as Latin-1, or in the encoded words of RFC 2047.
 fn header_text(bytes: &[u8]) -> String {
     let Ok(text) = str::from_utf8(bytes) else {
         return bytes.iter().copied().map(char::from).collect();
@@ -114,7 +114,7 @@ fn header_text(bytes: &[u8]) -> String {
 fn differences(original: &VersionDetails, copy: &VersionDetails) -> Vec<String> {
     let names: BTreeSet<&String> = original.keys().chain(copy.keys()).collect();
     let shown = |value: Option<&String>| value.map_or("absent".to_owned(), |value| format!("\"{value}\""));
-    // A bucket's default may encrypt a copy more strongly than its original: none, then SSE-S3, then SSE-KMS.
+    // Only weaker encryption is a difference, as a bucket's default may raise it: none, then SSE-S3, then SSE-KMS.
     let strength = |details: &VersionDetails| details.get(SSE_HEADER).map(|kind| kind.starts_with("aws:kms"));
     let unequal = names.into_iter().filter(|name| match name.as_str() {
         SSE_HEADER => strength(copy) < strength(original),

@@ -16,7 +16,7 @@ pub struct CheckedVersion {
     pub id: String,
     pub is_marker: bool,
     pub modified_ms: u64,
-    /// Empty for a delete marker.
+    /// The version's ETag. Empty for a delete marker.
     pub etag: String,
     pub size: u64,
 }
@@ -48,7 +48,7 @@ impl<'a> VersionListing<'a> {
         }
     }
 
-    /// The versions of exactly this key. It is the first one with itself as the prefix.
+    /// Lists the versions of exactly this key, which comes first in a listing with itself as the prefix.
     pub async fn of_key(store: &StoreReader, bucket: &str, key: &str) -> Result<Vec<CheckedVersion>, SourceError> {
         let first = VersionListing::new(store, bucket, key).next_key().await?;
         Ok(first
@@ -60,7 +60,7 @@ impl<'a> VersionListing<'a> {
     pub async fn next_key(&mut self) -> Result<Option<CheckedKey>, SourceError> {
         while self.keys.is_empty() && !self.walk.is_over {
             match self.read_page().await {
-                // Garage has no ListObjectVersions.
+                // Falls back to a plain listing, because Garage has no ListObjectVersions.
                 Err(error) if error.is_unimplemented() && !self.has_begun => self.walk.lists_versions = false,
                 read => read?,
             }

@@ -31,7 +31,7 @@ use crate::commands::remotes;
 
 pub(super) use bucket::BucketCheck;
 
-/// Clients write all the time, and their changes must not bury the faults. JSON has all of them.
+/// The most changes by clients that `import check` prints per bucket, lest they bury the faults. JSON has all.
 const CHANGES_SHOWN_MAX: u64 = 10;
 
 /// Compare buckets with their source: versions, ids, dates, ETags, metadata, tags, locks and encryption
@@ -107,7 +107,6 @@ const fn label(kind: DifferenceKind) -> &'static str {
     }
 }
 
-/// Runs `import check`.
 pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
     let new_name = new_name(args.new_name.as_deref(), &args.buckets)?;
     let here = StoreReader::new("this cluster", args.s3.client()?.into());

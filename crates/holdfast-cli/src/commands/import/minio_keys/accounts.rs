@@ -24,14 +24,14 @@ use super::catalog::{Attachments, Catalog, PolicyWrite, are_same, state};
 use super::export::{IamExport, MinioUser, ServiceAccount};
 use super::inventory::IdentityInventory;
 
-/// The longest name of a key.
+/// The longest name of an access key.
 const NAME_CHARS_MAX: usize = 256;
-/// The longest description of a key.
+/// The longest description of an access key.
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
-/// A key keeps MinIO's text only if that and its policies have at most this size together, so that they fit its row.
+/// A key keeps its MinIO policy text or description only if that and its policies fit this size, and so its row.
 const KEPT_TEXTS_BYTES_MAX: usize = 12 << 10;
 const EXPIRED: &str = "it has expired";
-/// In MinIO's dialect.
+/// A policy that allows every S3 action, in MinIO's dialect.
 const ALLOW_ALL: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
 const DENY_ALL: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"s3:*","Resource":"*"}]}"#;
 
@@ -50,9 +50,9 @@ pub(super) struct IdentityPlan {
 pub(super) struct PlannedKey {
     pub id: String,
     pub new: NewKey,
-    /// The text in MinIO's dialect of which the key's policy is the translation, for `mc admin` to show.
+    /// The key's policy as MinIO had it, before translation, for `mc admin` to show.
     pub minio_policy: Option<String>,
-    /// What `mc admin` shows beside the name. It may be empty.
+    /// The key's description, which `mc admin` shows next to its name. It may be empty.
     pub description: String,
     /// The key or its user is disabled.
     pub is_off: bool,
@@ -62,7 +62,7 @@ pub(super) struct PlannedKey {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
-    /// The cluster had the key or its user.
+    /// The cluster had the key or its user, and has deleted it.
     Deleted,
     /// The cluster has a key or user that an earlier run may have created.
     Alike,
@@ -70,7 +70,7 @@ pub(super) enum Obstacle {
     Foreign,
 }
 
-/// What an import knows apart from the export.
+/// What an import of keys knows besides MinIO's export: the cluster's state, the source key and the time.
 pub(super) struct Circumstances<'a> {
     pub cluster: &'a IdentityInventory,
     /// The id of a key that works in MinIO. If no user has it, it is the root's.
@@ -80,25 +80,25 @@ pub(super) struct Circumstances<'a> {
     pub now: Timestamp,
 }
 
-/// What a key gets from its user or its parent.
+/// The rights and the state that a key inherits from its MinIO user or parent account.
 #[derive(Clone, Default)]
 struct Inheritance {
-    /// Has `user` or, for a plain key, `policy`.
+    /// The template of the key. It has `user` set or, for a key without a user, `policy`.
     key: NewKey,
     minio_policy: Option<String>,
-    /// The user's own state disables the key.
+    /// Whether the key's user, or one of that user's groups, is disabled.
     is_user_off: bool,
     /// Why the key is disabled here, although it is not in MinIO.
     flaw: Option<String>,
-    /// The boundary against the closed buckets goes on the key, because no user has it.
+    /// Whether the key itself needs the boundary that denies `closed_buckets`, because no user of it has that.
     needs_boundary: bool,
     obstacle: Option<Obstacle>,
 }
 
-/// What people read of a key.
+/// The name and the description of an imported key.
 struct KeyLabels {
     name: String,
-    /// The name that release 0.4.0 gave it, by which a repeated import recognises the key, too.
+    /// The name that release 0.4.0 gave the key, by which a repeated import recognises it, too.
     former_name: String,
     description: String,
 }
@@ -109,9 +109,9 @@ struct Planner<'a> {
     catalog: Catalog<'a>,
     /// The groups of each user.
     memberships: BTreeMap<&'a str, BTreeSet<&'a str>>,
-    /// The boundary against the closed buckets.
+    /// The boundary policy that denies `closed_buckets`, or `None` if there are none.
     boundary: Option<S3Result<String>>,
-    /// What the new users refer to.
+    /// The policies and groups that the new users refer to.
     needed: Attachments<'a>,
     plan: IdentityPlan,
 }
@@ -188,7 +188,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The names of all policies that apply, and the flaw of one. It adds their notes to the preview.
+    /// All policies that apply directly or through groups, and the first flaw of any. Adds their notes to the preview.
     fn applying(&mut self, attached: &Attachments<'a>) -> (BTreeSet<&'a str>, Option<String>) {
         let (mut names, mut flaw) = (attached.policies.clone(), None);
         for group in &attached.groups {
@@ -254,7 +254,7 @@ impl<'a> Planner<'a> {
             ..Inheritance::default()
         };
         if let Some(here) = cluster.users.get(name) {
-            // The user stays as it is, so a key that is still missing takes the limits that the user lacks.
+            // An existing user is not changed, so a key that is still missing gets the limits that the user lacks.
             inheritance.obstacle = (!has_same_rights(here, &new)).then_some(Obstacle::Alike);
             inheritance.key.disabled = here.is_enabled() && !is_enabled;
             inheritance.needs_boundary = here.boundary != new.boundary;
@@ -281,7 +281,7 @@ impl<'a> Planner<'a> {
         inheritance
     }
 
-    /// The rights of MinIO's user `name`, for a plain key.
+    /// Joins all policies of MinIO's user `name` into one, for a key without a user.
     fn plain(&mut self, name: &str, attached: &Attachments<'a>) -> Inheritance {
         let mut enabled = attached.clone();
         enabled.groups.retain(|group| self.catalog.groups[*group].is_enabled);
@@ -298,8 +298,8 @@ impl<'a> Planner<'a> {
         inheritance
     }
 
-    /// The export does not name MinIO's root. A parent that it lacks may be a former root, whose accounts have no
-    /// rights. A key that works in MinIO and is not in the export can only be the present root.
+    /// The rights of a service account whose parent is not in the export, which omits MinIO's root. It is enabled only
+    /// if the parent is `source_key`, and so the present root, because the accounts of a former root have no rights.
     fn root_rights(&mut self, id: &str, parent: &str) -> Inheritance {
         self.note(format!(
             "the key {id} of MinIO's root may use buckets, but not manage keys or the cluster"
@@ -312,7 +312,7 @@ impl<'a> Planner<'a> {
         Inheritance::plain(translate_for_name(&[ALLOW_ALL], parent), flaw)
     }
 
-    /// An error says why the account is left out.
+    /// Plans the key for a service account. An error says why the account is left out.
     fn add_service_account(
         &mut self,
         id: &str,
@@ -345,7 +345,7 @@ impl<'a> Planner<'a> {
         (attached.groups).extend(own_groups.filter(|name| self.catalog.groups.contains_key(name)));
         let mut rights = match of_parent {
             None => self.root_rights(id, parent),
-            // MinIO adds the account's own groups to its parent's, which a user's key cannot do.
+            // An account with groups of its own becomes a key without a user, because a user's key cannot add groups.
             Some(of_parent) if attached.groups.len() > count => Inheritance {
                 obstacle: of_parent.obstacle,
                 ..self.plain(parent, &attached)

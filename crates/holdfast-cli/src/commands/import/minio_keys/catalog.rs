@@ -15,7 +15,7 @@ use holdfast_s3::policy::dialect::{AdminRights, Dialect, NarrowedPolicy, narrow_
 use super::export::{AttachedPolicies, IamExport};
 use super::inventory::IdentityInventory;
 
-/// Leaves room for the suffix in a name of 128 characters.
+/// The longest stem of a renamed policy or group. It leaves room for the suffix in a name of 128 characters.
 const STEM_CHARS_MAX: usize = 100;
 
 /// MinIO's policies and groups, by their names there.
@@ -36,7 +36,7 @@ pub(super) struct CatalogGroup<'a> {
     pub target: Target,
 }
 
-/// The name of a policy or group here, and how it gets there.
+/// The name of a MinIO policy or group in this cluster, and whether it is adopted, created or overwritten.
 pub(super) struct Target {
     pub name: String,
     step: Step,
@@ -46,7 +46,7 @@ pub(super) struct Target {
 enum Step {
     Adopt,
     Create,
-    /// MinIO has changed a built-in policy that nothing here has changed or uses.
+    /// Replaces a built-in policy that MinIO has changed, and that nothing in this cluster has changed or uses.
     Overwrite,
 }
 
@@ -121,7 +121,7 @@ impl<'a> Catalog<'a> {
         catalog
     }
 
-    /// MinIO skips the name of a policy that was deleted.
+    /// The attached policies that exist. Like MinIO, it skips the name of a policy that was deleted.
     pub fn existing(&self, attached: Option<&'a AttachedPolicies>) -> BTreeSet<&'a str> {
         let names = attached.into_iter().flat_map(AttachedPolicies::names);
         names.filter(|name| self.policies.contains_key(name)).collect()
@@ -141,7 +141,7 @@ impl<'a> Catalog<'a> {
             .collect()
     }
 
-    /// What to write: all that new users need, and all else whose own name has never been used.
+    /// The policies and groups to write: all that new users need, and all others whose own name has never been used.
     pub fn writes(
         &self,
         mut needed: Attachments<'a>,
@@ -176,7 +176,7 @@ impl<'a> Catalog<'a> {
 }
 
 impl Target {
-    /// Takes the first name for which `step_of` has a step. `reserved` has the names that others of the export take.
+    /// Picks `own`, or else `own-minio` and so on: the first for which `step_of` has a step, and not in `reserved`.
     fn choose(own: &str, reserved: &mut BTreeSet<String>, step_of: &dyn Fn(&str) -> Option<Step>) -> Self {
         let legal = |it: char| {
             if it.is_ascii_alphanumeric() || "_.@+=".contains(it) {
@@ -202,7 +202,7 @@ impl Target {
         }
     }
 
-    /// Decides whether the import writes it, and notes every outcome but the usual one.
+    /// Decides whether the import writes this policy or group, and notes if it is renamed, replaced or left out.
     fn is_written(&self, kind: &str, own: &str, is_needed: bool, notes: &mut BTreeSet<String>) -> bool {
         let why = "its name is not valid here, or the cluster has or had a different one of that name";
         let is_renamed = self.name != own;
@@ -228,7 +228,7 @@ pub(super) fn are_same(names: &[String], others: &[String]) -> bool {
     BTreeSet::from_iter(names) == BTreeSet::from_iter(others)
 }
 
-/// All that judges a request. Two texts that differ only in their layout have the same.
+/// The parts of a policy that decide requests. They are equal for two texts that differ only in their layout.
 fn meaning(text: &str, dialect: Dialect) -> Option<(String, AdminRights, bool)> {
     let translation = translate(text, dialect).ok()?;
     Some((translation.text, translation.admin, translation.lists_buckets))

@@ -12,11 +12,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zip::ZipArchive;
 
-/// Limits the archive, and each unpacked file. It is enough for some 100,000 service accounts with policies.
+/// The size limit of MinIO's IAM export and of each file in it. Enough for some 100,000 service accounts with policies.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 const DIRECTORY: &str = "iam-assets";
 
-/// The entities by their names. It holds secrets, so it has no `Debug`.
+/// The users, groups, policies and service accounts of a MinIO, by name. It holds secrets, so it has no `Debug`.
 #[derive(Default)]
 pub struct IamExport {
     pub(super) policies: BTreeMap<String, Value>,
@@ -58,7 +58,7 @@ pub(super) struct ServiceAccount {
 
 #[derive(Deserialize)]
 pub(super) struct AttachedPolicies {
-    /// Names with commas between them.
+    /// The names of the attached policies, separated by commas.
     policy: String,
 }
 
@@ -69,7 +69,7 @@ impl AttachedPolicies {
 }
 
 impl ServiceAccount {
-    /// `None`: it has the rights of its parent. MinIO's console stores a policy without any element for that.
+    /// The account's own policy, or `None` if it has its parent's rights, which MinIO's console stores as a blank one.
     pub fn own_policy(&self) -> Option<&Value> {
         let is_blank = |policy: &Value| {
             policy["Statement"].is_null()
@@ -79,7 +79,7 @@ impl ServiceAccount {
         self.session_policy.as_ref().filter(|policy| !is_blank(policy))
     }
 
-    /// Whether its parent signed in by LDAP, OpenID Connect or a certificate.
+    /// Whether the service account's parent signed in by LDAP, OpenID Connect or a certificate.
     pub fn has_external_parent(&self) -> bool {
         let mut claims = self.claims.iter().flat_map(BTreeMap::keys);
         claims.any(|name| name.starts_with("ldap") || ["sub", "iss", "roleArn"].contains(&name.as_str()))
@@ -87,7 +87,7 @@ impl ServiceAccount {
 }
 
 impl IamExport {
-    /// Reads the zip file, or its unpacked directory.
+    /// Reads MinIO's IAM export from its zip file, or from the unpacked directory.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let export = if path.is_dir() {
             let directory = Some(path.join(DIRECTORY))
@@ -95,7 +95,7 @@ impl IamExport {
                 .unwrap_or_else(|| path.to_owned());
             Self::from_files(&mut |name| text_file::read(&directory.join(name), FILE_BYTES_MAX))
         } else {
-            // A zip file is read from its end, which a pipe does not allow.
+            // Loads the whole file first, because a zip file is read from its end, which a pipe does not allow.
             let mut archive = Vec::new();
             File::open(path)
                 .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut archive))
@@ -110,7 +110,7 @@ impl IamExport {
         })
     }
 
-    /// Takes the text of each file of an export, by its name.
+    /// Parses an IAM export from the text of each of its files, by file name.
     pub fn of_texts(files: &BTreeMap<&str, String>) -> Result<Self, String> {
         Self::from_files(&mut |name| files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into()))
     }
@@ -126,7 +126,7 @@ impl IamExport {
         Self::from_files(&mut |name| text_file::read_from(archive.by_name(&format!("{folder}{name}"))?, FILE_BYTES_MAX))
     }
 
-    /// Every file that can hold a `Deny` or lead to one must be there, or a key would get more rights than it had.
+    /// Parses an export's files. Each that can hold or lead to a `Deny` is required, or a key would gain rights.
     fn from_files(read: &mut impl FnMut(&str) -> io::Result<String>) -> Result<Self, String> {
         Ok(Self {
             policies: entities(read, "policies.json")?,
@@ -146,7 +146,7 @@ fn entities<T: DeserializeOwned>(
 ) -> Result<BTreeMap<String, T>, String> {
     let path = format!("{DIRECTORY}/{name}");
     let text = read(name).map_err(|error| format!("{path}: {error}"))?;
-    // The parser's own message may quote a secret.
+    // Reports only the error's position, because the parser's own message may quote a secret.
     let parsed: Option<_> = serde_json::from_str(&text)
         .map_err(|error| format!("{path} is invalid at line {}, column {}", error.line(), error.column()))?;
     Ok(parsed.unwrap_or_default())

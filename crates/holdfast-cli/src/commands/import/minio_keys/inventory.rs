@@ -10,15 +10,15 @@ use holdfast_types::levels::IDENTITY_LEVEL;
 
 #[derive(Default)]
 pub(super) struct IdentityInventory {
-    /// A member runs a release without shared users. Then only `keys` and `users` are known.
+    /// Whether a member runs a release without shared users. In that case only `keys` and `users` are filled.
     pub awaits_upgrade: bool,
-    /// The name for people of each key, by its id.
+    /// The display name of each access key, by its id.
     pub keys: BTreeMap<String, String>,
     pub users: BTreeMap<String, UserDetails>,
     pub groups: BTreeMap<String, GroupJson>,
     pub policies: BTreeMap<String, PolicyJson>,
     pub deleted: DeletedNames,
-    /// The groups of a provider's tokens name policies, so any policy may be in use.
+    /// Whether an OpenID Connect provider maps its tokens' groups to policy names, so that any policy may be in use.
     pub tokens_name_policies: bool,
 }
 

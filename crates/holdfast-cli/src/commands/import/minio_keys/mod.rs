@@ -28,14 +28,14 @@ use holdfast_text::escape::escape_control;
 use inventory::IdentityInventory;
 use jiff::Timestamp;
 
-/// Creations at a time. Each waits for all nodes, and for seconds if one is down.
+/// The most users, keys or policies created concurrently. Each waits for all nodes, and for seconds if one is down.
 const CREATIONS_MAX: usize = 8;
 
 const DIFFERENCES: &str = "a key may see more names of buckets and attributes of objects than in MinIO, and \
                            conditions on encryption see a bucket's default; see \"What still differs\" in \
                            docs/operate/minio-keys.md";
 
-/// An export of MinIO, and what it becomes in one cluster.
+/// An IAM export of MinIO, and the plan for importing it into one cluster.
 pub struct KeyImport {
     export: IamExport,
     plan: IdentityPlan,
@@ -54,8 +54,8 @@ pub struct KeysCreated {
 }
 
 impl KeyImport {
-    /// `source_key` is the key with which the remote is read. If that is MinIO's root, the root's service accounts are
-    /// enabled. `closed_buckets` are those of the cluster that do not come from the remote.
+    /// Plans the import of an IAM export. If the remote's key `source_key` is MinIO's root, the root's service accounts
+    /// are enabled. `closed_buckets` are the cluster's buckets that do not come from the remote.
     pub async fn plan(
         export: IamExport,
         rest: &RestClient,
@@ -88,13 +88,13 @@ impl KeyImport {
         )
     }
 
-    /// All that is left out or narrowed, one line each.
+    /// The preview's notes on the keys and rights that are left out or narrowed, one line each.
     pub fn notes(&self) -> Vec<String> {
         let notes = self.plan.notes.iter().map(String::as_str).chain([DIFFERENCES]);
         notes.map(|note| escape_control(note).into_owned()).collect()
     }
 
-    /// The ids that cannot become keys, and those that are taken. `is_repeated`: an earlier run may have created keys.
+    /// The ids that cannot become keys, or that are in use here. With `is_repeated`, an earlier run may have made keys.
     ///
     /// **Weak**: secrets cannot be compared, so a repeated run takes a key with the same id and name for its own.
     pub fn staying_behind(&self, is_repeated: bool) -> Vec<String> {
@@ -106,7 +106,7 @@ impl KeyImport {
         self.plan.left_out.iter().cloned().chain(taken).collect()
     }
 
-    /// Creates what the plan found missing. After a failure, a new plan continues.
+    /// Creates the planned policies, groups, users and keys. After a failure, a new plan continues.
     pub async fn apply(&self, rest: &RestClient) -> Result<KeysCreated, Failure> {
         let plan = &self.plan;
         let policies = stream::iter(&plan.policies).map(|it| async move { (&it.name, write_policy(rest, it).await) });
@@ -144,11 +144,11 @@ impl KeyImport {
         Ok(done)
     }
 
-    /// Returns whether the id was free.
+    /// Creates a planned key. Returns `false` if it has an obstacle, or its id is in use.
     async fn create_key(&self, rest: &RestClient, key: &PlannedKey) -> Result<bool, Error> {
         let answer = match key.obstacle {
             Some(_) => return Ok(false),
-            // Until the upgrade has ended, no user can be deleted, and older members do not know the option.
+            // An upgrade needs a plain creation: older members lack the import option, and no user can be deleted.
             None if self.awaits_upgrade => rest.create_key(&key.new).await,
             None => {
                 let mut new = key.new.clone();

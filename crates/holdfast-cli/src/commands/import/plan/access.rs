@@ -21,7 +21,7 @@ const SWITCHES: [&str; 4] = [
 ];
 
 impl BucketImport {
-    /// `is_restricted`: the source's public access block may keep a public policy from having effect.
+    /// Plans the bucket's policy. With `is_restricted`, the source's public access block may neutralise a public one.
     pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool, is_minio: bool) {
         let Some(text) = self.with_name_here(text) else {
             return self.omit(
@@ -57,7 +57,7 @@ impl BucketImport {
         self.policy = Some(text);
     }
 
-    /// Says what a policy that lets everybody write will mean in this cluster.
+    /// Notes whether a policy that lets everybody write will also allow unsigned writes in this cluster.
     pub(super) fn note_unsigned_writes(&mut self, follow_policy: bool) {
         let (text, bucket) = (self.policy.as_deref().unwrap_or_default(), &self.bucket);
         if !AccessPolicy::parse(text, PolicyHolder::Bucket(bucket)).is_ok_and(|it| it.allows_writes_to_everybody()) {
@@ -92,7 +92,7 @@ impl BucketImport {
         Some(renamed)
     }
 
-    /// Garage names no owner, but lists the key that asks. MinIO leaves the ids empty.
+    /// Omits an ACL that grants access to others. Garage names no owner but the asking key, and MinIO leaves ids empty.
     pub(super) fn add_acl(&mut self, acl: &Element, own_key_id: &str) {
         let owner = acl.child("Owner").and_then(|owner| owner.child_text("ID"));
         let grants = acl
@@ -114,7 +114,7 @@ impl BucketImport {
         }
     }
 
-    /// SeaweedFS answers with an empty value if none was set.
+    /// Plans the bucket's object ownership. Ignores an empty value, which SeaweedFS returns if none was set.
     pub(super) fn add_ownership(&mut self, controls: &Element) {
         let name = controls
             .child("Rule")
@@ -126,7 +126,7 @@ impl BucketImport {
         }
     }
 
-    /// Returns whether the block restricts a public policy.
+    /// Plans the bucket's public access block. Returns whether the block restricts a public policy.
     pub(super) fn add_public_access_block(&mut self, block: &Element, can_be_set: bool) -> bool {
         let is_on = |name: &&str| {
             block

@@ -15,7 +15,7 @@ use holdfast_terminal::print::note;
 use super::BucketImport;
 
 impl BucketImport {
-    /// `source_advice` is added to the advice if the node cannot read the source.
+    /// Creates, configures and resumes a bucket's import. `source_advice` extends the advice if the source fails.
     pub async fn start(
         &self,
         remote: &str,
@@ -57,7 +57,7 @@ impl BucketImport {
                 .set_configuration(&self.bucket, kind, &NewConfiguration { configuration })
                 .await
             {
-                // Nodes of an earlier release lack this kind, and can import all the same.
+                // Only warns if nodes of an earlier release lack the compatibility setting, as they can still import.
                 Err(error)
                     if *kind == COMPATIBILITY.name
                         && (error.has_code("bad_request") || error.has_code("needs_upgrade")) =>
@@ -74,7 +74,7 @@ impl BucketImport {
         if self.default_retention.is_some() {
             let update = VersioningUpdate {
                 default_retention: self.default_retention,
-                // The preview has warned of compliance locks.
+                // Needs no second confirmation, because the preview has warned of compliance locks.
                 confirm_compliance: true,
                 ..VersioningUpdate::default()
             };
@@ -91,7 +91,7 @@ impl BucketImport {
             };
             rest.change_ownership(&self.bucket, &change).await?;
         }
-        // After an interruption the block may be set already, and would refuse the same public policy.
+        // Skips an unchanged policy: after an interruption the public access block may be set, and would refuse it.
         if self.policy.is_some() && rest.bucket_policy(&self.bucket).await?.policy != self.policy {
             let policy = NewBucketPolicy {
                 policy: self.policy.clone(),

@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use super::BucketImport;
 use super::read::Planner;
 
-/// A large folder can take minutes to list, and the preview does not depend on it.
+/// The timeout for listing a sample of the source. A large folder can take minutes, and the preview works without.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The storage classes whose objects must be restored before a get.
 const ARCHIVES: [&str; 2] = ["GLACIER", "DEEP_ARCHIVE"];
-/// More keys would bury the rest of the preview.
+/// The most archived keys that the preview names. More would bury the rest of it.
 const KEYS_SHOWN_MAX: usize = 5;
 
 impl Planner<'_> {
@@ -65,18 +65,18 @@ impl Planner<'_> {
         Some((document, entries))
     }
 
-    /// Whether the source finds a listed object with a slash before its key. `None`: its answers do not tell.
+    /// Whether the source finds a listed object with a slash before its key. `None` if its answers are inconclusive.
     async fn drops_slashes(&self, bucket: &str, object: &RemoteEntry) -> Option<bool> {
         let key = format!("/{}", object.key);
         if let Err(error) = self.source.send(|| S3Request::object(Method::Head, bucket, &key)).await {
             return error.is_absent().then_some(false);
         }
-        // The source may really have both keys.
+        // Checks the listing too, because the source may really have both `/a` and `a`.
         let (_, entries) = self.first_page(bucket, "/").await?;
         Some(!entries.iter().any(|entry| entry.key.starts_with('/')))
     }
 
-    /// For a bucket that has no CORS rules at the source.
+    /// Probes whether the source allows all origins for a bucket without CORS rules, and plans such a rule if so.
     pub(super) async fn probe_cors(&self, plan: &mut BucketImport) {
         match self.admin.allows_all_origins(&plan.source_bucket).await {
             Ok(true) => {

@@ -24,10 +24,10 @@ use crate::commands::import::minio_admin::BucketUsage;
 
 pub use read::Planner;
 
-/// Something that cannot come along.
+/// A setting or bucket of the source that cannot be imported.
 #[derive(Debug, Serialize)]
 pub struct Omission {
-    /// What `--leave-out` takes to accept it.
+    /// The word with which `--leave-out` accepts this omission.
     pub word: String,
     pub what: String,
 }
@@ -35,10 +35,10 @@ pub struct Omission {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BucketAction {
-    /// Also for an import that was created, but was interrupted before its first pass.
+    /// Starts the bucket's import, even if it was created earlier but interrupted before its first pass.
     #[default]
     Start,
-    /// Its import has begun, so its configurations stay as they are.
+    /// The bucket's import has begun, so its configurations stay as they are.
     Continue,
     Finished,
     Skip,
@@ -47,7 +47,7 @@ pub enum BucketAction {
 #[derive(Default, Debug)]
 pub struct BucketImport {
     pub bucket: String,
-    /// It differs from `bucket` only with `--as`.
+    /// The bucket's name at the source. It differs from `bucket` only with `--as`.
     pub source_bucket: String,
     pub action: BucketAction,
     pub usage: Option<BucketUsage>,
@@ -57,13 +57,13 @@ pub struct BucketImport {
     pub omissions: Vec<Omission>,
     pub notes: Vec<String>,
     default_retention: Option<DefaultRetentionJson>,
-    /// The name of each kind, and its valid document.
+    /// The configurations to set, each as the name of its kind and its validated document.
     configurations: Vec<(&'static str, String)>,
     /// The named key of the default encryption, if it must be created.
     encryption_key: Option<String>,
     policy: Option<String>,
     ownership: Option<ObjectOwnership>,
-    /// The switches that are on.
+    /// The switches of the public access block that are on.
     public_access_block: Vec<&'static str>,
 }
 
@@ -80,7 +80,7 @@ impl BucketImport {
         });
     }
 
-    /// Takes a configuration as a whole, or omits it.
+    /// Plans to set a configuration if it is valid as a whole, and records an omission otherwise.
     fn configure(&mut self, kind: &'static ConfigurationKind, document: Element) {
         match checked(kind, document) {
             Ok(document) => self.configurations.push((kind.name, document)),
@@ -88,7 +88,7 @@ impl BucketImport {
         }
     }
 
-    /// The names of all that will be set, apart from versioning and object lock.
+    /// The names of all bucket settings that the import will set, apart from versioning and object lock.
     pub fn setting_names(&self) -> Vec<&'static str> {
         let others = [
             self.default_retention.map(|_| "default retention"),
@@ -101,7 +101,7 @@ impl BucketImport {
     }
 }
 
-/// The document to store, or why a node would refuse it.
+/// Validates a bucket configuration. Returns the document to store, or why a node would refuse it.
 fn checked(kind: &ConfigurationKind, document: Element) -> Result<String, String> {
     let stored = kind
         .validate(document)
@@ -114,7 +114,7 @@ fn checked(kind: &ConfigurationKind, document: Element) -> Result<String, String
     })
 }
 
-/// What this cluster has already.
+/// The imports, buckets, webhooks, encryption keys and defaults that this cluster has before an import.
 #[derive(Default)]
 pub struct ClusterInventory {
     pub imports: Vec<ImportStatus>,

@@ -28,7 +28,7 @@ pub struct Planner<'a> {
     pub key_id: &'a str,
     pub is_minio: bool,
     pub admin: &'a MinioAdmin,
-    /// `None`: the store is not MinIO, or its admin API does not answer.
+    /// MinIO's usage figures. `None` if the store is not MinIO, or its admin API does not answer.
     pub usage: Option<&'a StoreUsage>,
     pub cluster: &'a ClusterInventory,
 }
@@ -97,7 +97,7 @@ impl Planner<'_> {
                     plan.add_ownership(&controls);
                 }
             }
-            // The block decides what a policy allows, so `read_policy` reads both.
+            // `read_policy` also reads the public access block, which decides what a policy allows.
             P::PublicAccessBlock => {}
             P::Policy => self.read_policy(plan).await,
             P::Quota => self.read_quota(plan).await,
@@ -121,13 +121,13 @@ impl Planner<'_> {
                     );
                 }
             }
-            // No document shows it, so `probe_keys` finds it out.
+            // No document shows whether the source drops leading slashes, so `probe_keys` tests that.
             P::Compatibility => {}
         }
         Ok(())
     }
 
-    /// No import can start without these two, so they cannot be left out.
+    /// Reads a bucket's versioning and object lock. A failure is fatal, because no import can start without them.
     async fn read_versioning(&self, plan: &mut BucketImport) -> Result<(), Failure> {
         let bucket = plan.source_bucket.clone();
         let read = async |name, root| {
@@ -148,7 +148,7 @@ impl Planner<'_> {
         plan.unless_unreadable(name, document)
     }
 
-    /// Takes a configuration as it is. Returns whether the source has shown one that is not empty.
+    /// Plans to copy a configuration unchanged. Returns whether the source has one that is not empty.
     async fn copy(&self, plan: &mut BucketImport, kind: &'static ConfigurationKind) -> bool {
         let document = self.read(plan, kind.name, kind.root).await;
         let Some(document) = document.filter(|document| !document.children.iter().all(Element::is_empty)) else {
@@ -216,7 +216,7 @@ fn action_for(
     }
     match cluster.imports.iter().find(|import| import.bucket == bucket) {
         Some(import) if import.stage == ImportStage::Finished => Ok(BucketAction::Finished),
-        // The node failed after it had created the bucket.
+        // An import without a remote starts anew: the node failed after it had created the bucket.
         Some(import) if import.remote.is_empty() => Ok(BucketAction::Start),
         Some(import) if import.remote != remote || import.source_bucket != source_bucket => Err(format!(
             "hf://{bucket} is being imported from {}:{}",
@@ -241,7 +241,7 @@ impl BucketImport {
         })
     }
 
-    /// A bucket that an interrupted run has created has passed this check of the cluster already.
+    /// Skips a bucket with object lock if the default code has too little parity, unless an earlier run has created it.
     fn skip_if_lock_is_refused(&mut self, cluster: &ClusterInventory) {
         let Some(code) = &cluster.code_unfit_for_locks else {
             return;
@@ -323,7 +323,7 @@ impl BucketImport {
         self.configure(ENCRYPTION, document);
     }
 
-    /// Imported versions count for the quota, so a bucket that exceeds it could never be copied.
+    /// Plans the quota, unless the bucket exceeds it: imported versions count too, so the copy could never finish.
     fn add_quota(&mut self, bytes: u64) {
         if self.usage.is_some_and(|usage| usage.size > bytes) {
             let what = format!("its quota of {}, which is less than it holds", show_bytes(bytes));

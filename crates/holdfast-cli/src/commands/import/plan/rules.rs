@@ -11,7 +11,7 @@ use holdfast_s3::encoding::xml::Element;
 
 use super::{BucketImport, checked};
 
-/// MinIO's extensions, which remove all versions of a key at once.
+/// The names of MinIO's two lifecycle extensions that remove all versions of a key at once.
 const ALL_VERSIONS: &str = "ExpiredObjectAllVersions";
 const MARKED_KEYS: &str = "DelMarkerExpiration";
 
@@ -95,7 +95,7 @@ fn document_of(kind: &ConfigurationKind, rules: Vec<Element>) -> Element {
     }
 }
 
-/// Removes the flag from the rule, and returns whether it was on.
+/// Removes MinIO's `ExpiredObjectAllVersions` from a lifecycle rule, and returns whether it was on.
 fn take_all_versions_flag(rule: &mut Element) -> bool {
     let expirations = rule.children.iter_mut().filter(|part| part.name == "Expiration");
     let flags: Vec<Element> = expirations.flat_map(|part| part.take_all(ALL_VERSIONS)).collect();

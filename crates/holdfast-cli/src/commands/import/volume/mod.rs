@@ -39,10 +39,10 @@ use crate::commands::remotes::RemoteStore;
 
 /// The progress of a survey is updated after this many keys.
 const KEYS_PER_UPDATE: u64 = 500;
-/// No process can listen at port 0.
+/// The address for a remote whose directory is no longer served. No process can listen at port 0.
 const CLOSED_URL: &str = "http://127.0.0.1:0";
 
-/// Whether the argument is a directory. The name of a remote has no slash, and goes before a directory of that name.
+/// Whether the source argument is a directory. A remote's name has no slash, and wins over a directory of that name.
 pub(super) async fn is_meant(args: &BeginArgs) -> Result<bool, Failure> {
     let name = args.source();
     if name.contains('/') || matches!(name, "." | "..") {
@@ -55,11 +55,10 @@ pub(super) async fn is_meant(args: &BeginArgs) -> Result<bool, Failure> {
     Ok(known.remotes.iter().all(|remote| remote.name != name))
 }
 
-/// Runs `import DIR`.
 pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     new_name(args.new_name.as_deref(), &args.buckets)?;
     let volume = MinioVolume::open(Path::new(args.source())).map_err(refused)?;
-    // A dry run has no watch.
+    // A dry run does not watch the volume for writes, and only warns if MinIO is running.
     let watch = match volume.require_stopped() {
         Err(error) if args.dry_run => {
             note(format_args!("warning: {}", error.what));
@@ -85,7 +84,7 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let is_of_volume = |import: &ImportStatus| {
         import.remote == name || (import.stage == ImportStage::Finished && surveys.contains_key(&import.bucket))
     };
-    // A volume without buckets leaves no trace of an earlier run.
+    // A volume without buckets leaves no trace of an earlier run, so it always counts as a repeat.
     let is_repeated = imports.iter().any(is_of_volume) || surveys.is_empty() || !args.except.is_empty();
     let access = users::read(&args, &volume)?;
     let (store, remote) = serve(&args, volume, surveys.clone()).await?;
@@ -155,7 +154,7 @@ async fn release_remote(rest: &RestClient, name: &str, remote: &RemoteDefinition
         Err(error) if error.has_code("remote_in_use") => {}
         Err(error) => return Err(error.into()),
     }
-    // A second command may be serving the same volume by now.
+    // Closes the remote only if it still has our address, because a second command may serve the volume by now.
     let known = rest.list_remotes().await?.into_typed().remotes;
     if known.iter().any(|known| known.name == name && known.url == remote.url) {
         let closed = RemoteDefinition {
@@ -167,7 +166,7 @@ async fn release_remote(rest: &RestClient, name: &str, remote: &RemoteDefinition
     Ok(())
 }
 
-/// Reports the failure and never returns, if unfinished buckets need the directory. They would answer 503 otherwise.
+/// After a failure, reports it and serves the directory forever if unfinished buckets need it, or they would get 503.
 async fn keep_serving(rest: &RestClient, name: &str, remote: &RemoteDefinition, failure: &Failure) {
     let is_unused = (rest.imports().await).is_ok_and(|list| list.imports.iter().all(|import| import.remote != name));
     if is_unused || rest.define_remote(name, remote).await.is_err() {
@@ -183,7 +182,7 @@ fn refused(error: VolumeError) -> Failure {
     Failure::new(error.what, error.advice)
 }
 
-/// Returns the chosen buckets, and a survey for each bucket of the volume. It is empty for the others.
+/// Surveys the volume's chosen buckets. Returns their names, and a survey for each bucket, empty if it is not chosen.
 fn survey(
     args: &BeginArgs,
     volume: &MinioVolume,
@@ -274,7 +273,7 @@ async fn copy(
     if !json {
         note(DIRECTORY_IS_SERVED);
     }
-    // The verification resumes a paused import, and asks about held deletions.
+    // Also stops waiting at a pause or at held deletions, because the verification resumes and asks about those.
     let is_ready = |import: &ImportStatus| import.stage != ImportStage::Copying || import.deletions_held > 0;
     wait::until(rest, &buckets, json, is_ready).await.map_err(unfinished)?;
     let names_key = |word: &&String| {
@@ -290,7 +289,7 @@ async fn copy(
     let imports = loop {
         let known = store.flaws().len();
         match finish::verify(&finishing, rest, &buckets, json).await {
-            // The store has listed a version whose body then proved damaged. It no longer lists that.
+            // Verifies again if a listed version has proved damaged, because the store now no longer lists it.
             Err(_) if store.flaws().len() > known => {}
             verified => break verified.map_err(unfinished)?,
         }
@@ -304,7 +303,7 @@ async fn copy(
             "run the command again, which compares that bucket with the directory",
         )));
     }
-    // An unfinished import still follows the directory, whereas a finished one would miss MinIO's next write.
+    // Checks that MinIO has not written meanwhile, because a finished import no longer follows the directory.
     watch.require_unchanged().map_err(refused).map_err(unfinished)?;
     let damage = findings::judge(&store.flaws(), &args.leave_out).map_err(unfinished)?;
     finish::settle(&finishing, rest, &imports).await.map_err(unfinished)?;

@@ -9,7 +9,7 @@ use holdfast_terminal::input::byte_size::show_bytes;
 
 use crate::commands::import::start::PlannedImport;
 
-/// The cluster does not list its gateways, so no check can find them.
+/// The preview's warning about gateways on other machines. The cluster does not list them, so no check can find them.
 pub(super) const GATEWAYS: &str = "Gateways read the directory from this command, too. Without --listen, one on another \
                                    machine answers 503 for these buckets until the import is finished.";
 

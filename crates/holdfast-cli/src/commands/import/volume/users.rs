@@ -18,7 +18,7 @@ const CHECK_CONFIG: &str = "If they turn off the root user, or turn on LDAP, a p
 #[derive(Default)]
 pub(super) struct VolumeAccess {
     pub keys: Option<IamExport>,
-    /// MinIO refused its root user, so that user's service accounts must arrive disabled.
+    /// Whether MinIO's root user was turned off, so that its service accounts must be imported disabled.
     pub is_root_off: bool,
     pub omissions: Vec<Omission>,
     pub warning: Option<String>,
@@ -35,7 +35,7 @@ pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<VolumeAcces
                 access.omissions.push(Omission { word, what });
             }
         }
-        // A warning is enough, because MinIO then encrypts its users too, and leaving those out already needs consent.
+        // Encrypted settings only warn: MinIO then encrypts its users too, and leaving those out needs consent.
         Err(flaw) if flaw.kind == FlawKind::Encrypted => {
             access.warning = Some(format!("warning: {UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}."));
         }
@@ -56,7 +56,7 @@ pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<VolumeAcces
     Ok(access)
 }
 
-/// The access keys to import, or why MinIO's stay behind.
+/// Reads MinIO's users and service accounts from the volume, or returns the omission that says why they stay behind.
 fn stored_users(args: &BeginArgs, volume: &MinioVolume) -> Result<Option<IamExport>, Omission> {
     let read = match volume.users() {
         Ok(None) => return Ok(None),
@@ -75,7 +75,7 @@ fn stored_users(args: &BeginArgs, volume: &MinioVolume) -> Result<Option<IamExpo
     Err(Omission { word, what })
 }
 
-/// Names the single keys that cannot be created. `is_repeated`: an earlier run may have created keys.
+/// The omission that names the keys that cannot be created. With `is_repeated`, an earlier run may have created keys.
 pub(super) fn staying_behind(keys: &KeyImport, is_repeated: bool) -> Option<Omission> {
     let ids = keys.staying_behind(is_repeated);
     (!ids.is_empty()).then(|| Omission {

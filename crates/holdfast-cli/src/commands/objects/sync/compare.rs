@@ -23,13 +23,13 @@ use crate::commands::objects::ends::Stores;
 use crate::commands::objects::sync::equal_pairs::{EqualPairs, PairId};
 use crate::commands::objects::sync::listing::FileInfo;
 
-/// The parts of `holdfast cp` up to 78 GiB, and by default of the aws cli.
+/// The multipart size for which a file's ETag is tried: that of `holdfast cp` up to 78 GiB, and the aws cli's default.
 const USUAL_PART_BYTES: u64 = 8 << 20;
 
-/// What to compare if the lengths are equal.
+/// How `sync` compares a source and a target of equal length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompareBy {
-    /// Another time of the last change means a copy, and earlier comparisons count.
+    /// A different modification time forces a copy. Otherwise the content decides, and cached comparisons are trusted.
     TimeAndContent,
     Content,
 }
@@ -46,7 +46,7 @@ pub enum SyncSide {
 struct ComparedObject {
     size: u64,
     mtime: Option<SystemTime>,
-    /// Only checksums of the whole object. Those of parts depend on where it was cut.
+    /// The object's whole-object checksums. Composite ones are left out, because they depend on the sizes of the parts.
     checksums: Vec<(Algorithm, String)>,
     etag: String,
     has_named_key: bool,
@@ -58,7 +58,7 @@ impl ComparedObject {
         found.map(|(_, value)| value)
     }
 
-    /// `None` if only a read can tell.
+    /// Whether two objects have equal content, judging by size, ETag and checksums. `None` if only a read can decide.
     fn has_content_of(&self, other: &Self) -> Option<bool> {
         if self.size != other.size {
             return Some(false);
@@ -73,7 +73,7 @@ impl ComparedObject {
     }
 }
 
-/// The comparison of one path.
+/// Compares the source and the target of one path of a `sync`.
 pub struct PathComparison<'a> {
     pub stores: &'a Stores,
     pub pairs: &'a EqualPairs,
@@ -82,7 +82,7 @@ pub struct PathComparison<'a> {
 }
 
 impl PathComparison<'_> {
-    /// `side` is that of the object.
+    /// Whether a file and an object have the same content. `side` says whether the object is the source or the target.
     pub async fn of_file(&self, file: &Path, info: &FileInfo, object: &HfUri, side: SyncSide) -> Result<bool, Failure> {
         let s3 = match side {
             SyncSide::Source => self.stores.source(),
@@ -101,7 +101,7 @@ impl PathComparison<'_> {
         let pair = PairId::of_file(self.path, info, &head.etag, SystemTime::now());
         self.read_unless_known(pair, async {
             let (size, etag) = (head.size, head.etag.clone());
-            // An ETag that differs proves nothing, because the parts may be others, or it may be no MD5.
+            // Only a matching ETag is conclusive. A different one may come from other part sizes, or be no MD5.
             if head.checksum(Algorithm::Crc64Nvme).is_none()
                 && !head.has_named_key
                 && read_file(file, move |file| has_etag(file, &etag, &usual_parts(size))).await? == Some(Some(true))
@@ -116,11 +116,11 @@ impl PathComparison<'_> {
         .await
     }
 
-    /// `listed` has the listings of the source and the target.
+    /// Whether two objects have the same content. `listed` has the listing entries of the source and the target.
     pub async fn of_objects(&self, from: &HfUri, to: &HfUri, listed: [&FileInfo; 2]) -> Result<bool, Failure> {
         let ([source, target], stores) = (listed, self.stores);
         if !source.etag.is_empty() && source.etag == target.etag {
-            // Encryption makes a body a little longer, so the limit of inline bodies is not exact.
+            // Assumes chunks from half the inline limit on, because encryption makes a body a little longer.
             let may_have_chunks = target.etag.contains('-') || target.size > INLINE_BYTES_MAX as u64 / 2;
             if !may_have_chunks || stores.target().remote().is_some() {
                 return Ok(true);
@@ -139,7 +139,7 @@ impl PathComparison<'_> {
             return Ok(false);
         };
         let pair = PairId::of_objects(self.path, &original.etag, &copy.etag);
-        // An imported ETag may look like an MD5, and still differ from that of its copy.
+        // A cached pair overrides the ETags: an imported ETag may look like an MD5, and differ from its copy's.
         if let Some(is_same) = original.has_content_of(&copy).filter(|_| !self.pairs.has(pair)) {
             return Ok(is_same);
         }
@@ -163,8 +163,8 @@ impl PathComparison<'_> {
     }
 }
 
-/// `None` if the object or its encryption key is gone, or if it is a target whose data are lost, so
-/// that a restore replaces it.
+/// Fetches an object's ETag and checksums by HEAD. `None` if the object or its encryption key is gone, or if it is a
+/// target whose data are lost, so that a restore replaces it.
 async fn head_of(
     s3: &S3Client,
     object: &HfUri,
@@ -200,7 +200,7 @@ async fn head_of(
     }))
 }
 
-/// The stored CRC64-NVME, or else that of a read. `None` if the object has changed, or is archived or damaged.
+/// An object's CRC64-NVME: the stored one, or else by a read. `None` if it has changed, or is archived or damaged.
 async fn crc_of(s3: &S3Client, object: &HfUri, head: &ComparedObject) -> Result<Option<String>, Failure> {
     if let Some(stored) = head.checksum(Algorithm::Crc64Nvme) {
         return Ok(Some(stored.clone()));
@@ -216,7 +216,7 @@ fn usual_parts(size: u64) -> Vec<u64> {
     (0..size.div_ceil(USUAL_PART_BYTES)).map(part).collect()
 }
 
-/// `None` if the file cannot be read. It then counts as different, and its copy reports the cause.
+/// Runs `read` on a file in a blocking thread. An unreadable file gives `None`, and its copy then reports the cause.
 async fn read_file<T: Send + 'static>(
     file: &Path,
     read: impl FnOnce(&File) -> std::io::Result<T> + Send + 'static,

@@ -13,7 +13,7 @@ use crate::commands::objects::sync::direction::{Direction, SyncEnds};
 use crate::commands::objects::sync::listing::{self, FileInfo, FileMap};
 use crate::commands::objects::transfers::run_all;
 
-/// S3's limit for one `DeleteObjects`.
+/// The most keys in one `DeleteObjects` request, which is S3's limit.
 const BATCH_KEYS_MAX: usize = 1_000;
 
 /// Checks again that the source lacks these paths, and drops the files that have reappeared. A listing may be

@@ -33,7 +33,7 @@ pub struct ListedPath {
     pub target: Option<FileInfo>,
 }
 
-/// What all tasks of a `sync` share.
+/// The stores, the direction and the cache of equal pairs, which all tasks of a `sync` share.
 pub struct SyncEnds {
     pub stores: Stores,
     pub direction: Direction,
@@ -76,7 +76,7 @@ impl SyncEnds {
         }
     }
 
-    /// The inner error concerns only this path. `None`: the file has vanished since the listing.
+    /// Copies one path. The inner error concerns only this path. `None` means that the file vanished after the listing.
     pub async fn copy(
         &self,
         listed: &ListedPath,
@@ -98,7 +98,7 @@ impl SyncEnds {
         }
     }
 
-    /// The other writer may be a second `sync`, or our own attempt whose answer was lost.
+    /// Whether a target that changed meanwhile now equals the source, as after another `sync` or our own lost answer.
     async fn is_same_by_now(&self, path: &str) -> bool {
         let file = match &self.direction {
             Direction::Up { from: directory, .. } | Direction::Down { to: directory, .. } => {

@@ -15,7 +15,7 @@ use holdfast_client::transfer::state_directory;
 
 use crate::commands::objects::sync::listing::FileInfo;
 
-/// File systems round times. A file that is younger than this could be written again without a new `ctime`.
+/// Only files older than this are cached. File systems round times, so a younger one may change with the same `ctime`.
 const SETTLED_AFTER_S: u64 = 2;
 
 /// The most cache files for one bucket prefix; the least recently used are deleted. A sync from `/snapshots/DATE` would
@@ -24,7 +24,7 @@ const FILES_PER_PREFIX_MAX: usize = 4;
 /// Unused cache files are deleted at this age, which is long enough for a monthly sync.
 const UNUSED_FILE_AGE_MAX: Duration = Duration::from_secs(40 * 86_400);
 
-/// A hash of a path, and of the states of its two sides.
+/// Identifies an equal pair of a `sync`: a hash of the path, and of the states of its source and target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PairId(u64);
 
@@ -34,7 +34,7 @@ impl PairId {
         has_etags.then(|| Self(crc_of(format!("{path}\0{source_etag}\0{target_etag}").as_bytes())))
     }
 
-    /// `now` must be taken before the file is read.
+    /// The pair id of a file and an ETag, or `None` if the file is too young. Take `now` before the file is read.
     pub fn of_file(path: &str, file: &FileInfo, etag: &str, now: SystemTime) -> Option<Self> {
         let (seconds, nanoseconds) = file.status_changed;
         let settled_s = u64::try_from(seconds).ok()? + SETTLED_AFTER_S;
@@ -49,12 +49,12 @@ impl PairId {
 pub struct EqualPairs {
     file: Option<PathBuf>,
     earlier: HashSet<u64>,
-    /// Only these are saved, so the pairs of replaced and deleted files drop out.
+    /// The pairs found equal in this run. Only they are saved, so those of replaced and deleted files drop out.
     current: Mutex<HashSet<u64>>,
 }
 
 impl EqualPairs {
-    /// `name` tells this sync from the user's others. `prefix` names its side in a bucket.
+    /// Loads a sync's cache of equal pairs. `name` identifies the sync, and `prefix` its side in a bucket.
     pub fn load(prefix: &str, name: &str) -> Self {
         let [prefix, name] = [prefix, name].map(|text| format!("{:016x}", crc_of(text.as_bytes())));
         let directory = state_directory().map(|state| state.join("sync"));
@@ -84,13 +84,13 @@ impl EqualPairs {
         current.extend(pair.map(|PairId(id)| id));
     }
 
-    /// Keeps the earlier pairs, too. A comparison that has failed has not reached all of them.
+    /// Keeps the last run's pairs in the cache, for a comparison that has failed before it reached all of them.
     pub fn keep_earlier(&self) {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         current.extend(&self.earlier);
     }
 
-    /// A failure is ignored, and a torn file is no valid JSON. Either only costs the next run its reads.
+    /// Writes the cache if it has changed. A failure or a torn file only makes the next run read the content again.
     pub fn save(&self) {
         let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(file) = self.file.as_ref().filter(|_| *current != self.earlier)
@@ -101,7 +101,7 @@ impl EqualPairs {
     }
 }
 
-/// Deletes the files of other syncs that are too old, or too many for this prefix.
+/// Deletes the cache files of other syncs that are too old, or too many for this prefix.
 fn prune(directory: &Path, prefix: &str, own: &Path) {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let with_age = |entry: std::fs::DirEntry| {

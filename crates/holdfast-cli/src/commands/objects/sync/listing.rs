@@ -31,9 +31,9 @@ pub struct FileInfo {
     pub size: u64,
     /// When the file was changed, or the object written.
     pub changed: Option<SystemTime>,
-    /// Empty for a file.
+    /// The object's ETag. Empty for a file.
     pub etag: String,
-    /// Zero for an object.
+    /// The file's inode number. Zero for an object.
     pub inode: u64,
     /// The `ctime` of a file, in seconds and nanoseconds. Each write changes it, and no program can set it back.
     pub status_changed: (i64, i64),
@@ -50,19 +50,19 @@ impl FileInfo {
         }
     }
 
-    /// `None` unless the path leads to a regular file.
+    /// Reads a local file's size, times and inode. `None` unless the path leads to a regular file.
     pub fn of_file(path: &Path) -> Option<Self> {
         let found = std::fs::metadata(path).ok().filter(Metadata::is_file)?;
         Some(Self::of_metadata(&found))
     }
 
-    /// Whether this is the same file, unwritten. The `ctime` is no help here: deleting another hard link changes it, too.
+    /// Whether both describe the same, unmodified file. Ignores `ctime`, which deleting another hard link changes, too.
     pub fn is_same_file(&self, other: &Self) -> bool {
         (self.inode, self.size, self.changed) == (other.inode, other.size, other.changed)
     }
 }
 
-/// By relative path, with slashes.
+/// The files or objects of one side of a `sync`, by their relative paths with slashes.
 pub type FileMap = BTreeMap<String, FileInfo>;
 
 #[derive(Debug, Default)]
@@ -106,9 +106,9 @@ pub fn of_directory(directory: &Path, patterns: &PathFilter) -> Result<Directory
     Ok(DirectoryListing { entries, left_out })
 }
 
-/// Whether a new listing of the directory would have this path, or hide it. It looks only at the path and its ancestors.
+/// Whether a new listing of the directory would have this path, or hide it. Checks only the path and its ancestors.
 pub fn has_or_hides(directory: &Path, path: &str) -> Result<bool, Failure> {
-    // If the directory itself is gone, the absence of its files proves nothing.
+    // Fails if the directory itself is gone, because the absence of its files then proves nothing.
     std::fs::metadata(directory).map_err(|error| read_failed(directory, &error))?;
     let (mut at, mut names) = (directory.to_owned(), path.split('/').peekable());
     while let Some(name) = names.next() {
@@ -156,7 +156,7 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
     }
 }
 
-/// Fails unless the source answers for each path that it does not exist. MinIO, for one, lists no `a/b` while `a`
+/// Fails unless the source confirms for each path that it does not exist. MinIO, for one, lists no `a/b` while `a`
 /// exists. Holdfast answers by a confirmed read, because an outdated home may have served the listing.
 pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &FileMap) -> Result<(), Failure> {
     let objects = paths.keys().map(|path| prefix.with_key(join_key(&prefix.key, path)));
@@ -196,8 +196,8 @@ pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &FileMap) -
     confirmed.map_err(|failure| failure.changes(Changes::None))
 }
 
-/// Whether all keys below a prefix can become files. Any other key would silently be missing from
-/// the next comparison with a directory.
+/// Fails unless all keys below a prefix can become files. Any other key would silently be missing from the next
+/// comparison with a directory.
 pub fn check_paths(entries: &FileMap, of: &HfUri) -> Result<(), Failure> {
     let base = as_folder(&of.key);
     entries
@@ -205,7 +205,7 @@ pub fn check_paths(entries: &FileMap, of: &HfUri) -> Result<(), Failure> {
         .try_for_each(|path| path_below(&base, &format!("{base}{path}")).map(drop))
 }
 
-/// Whether all paths can become keys below a prefix.
+/// Fails unless all paths can become keys below a prefix.
 pub fn check_keys(entries: &FileMap, to: &HfUri) -> Result<(), Failure> {
     for path in entries.keys() {
         let key = format!("{}{path}", as_folder(&to.key));

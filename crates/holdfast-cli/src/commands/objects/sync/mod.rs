@@ -93,7 +93,6 @@ struct Syncer {
     out: Printer,
 }
 
-/// Runs `sync`.
 pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
     let ends = Ends::find(sync.from, sync.to, &sync.s3, &sync.direct).await?;
     let direction = match (ends.from.clone(), ends.to.clone()) {
@@ -210,7 +209,7 @@ impl Syncer {
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => FileMap::new(),
                     _ => listing::of_directory(to, patterns)?.entries,
                 };
-                // A download follows links to directories, which the listing does not.
+                // Adds target files behind links to directories, which a download follows but the listing does not.
                 for path in source.keys() {
                     if !target.contains_key(path) {
                         target.extend(FileInfo::of_file(&to.join(path)).map(|file| (path.clone(), file)));
@@ -243,7 +242,7 @@ impl Syncer {
         note_no_match(&format!("no file matches {name}, so nothing was copied"), &cause);
     }
 
-    /// Prints what is left out, unless the patterns exclude it and all that it may hold.
+    /// Prints the source entries that `sync` skips, such as links, unless the patterns exclude them and their contents.
     fn print_left_out(&mut self, source: &DirectoryListing, target: &FileMap) -> Result<(), Failure> {
         let Direction::Up { from, .. } = &self.ends.direction else {
             return Ok(());
@@ -261,8 +260,7 @@ impl Syncer {
         Ok(())
     }
 
-    /// Decides what to copy and to delete. Files of equal length are compared one by one, several
-    /// at a time.
+    /// Decides what to copy and to delete. Files of equal length are compared by content, concurrently.
     async fn compare(&self, mut source: DirectoryListing, mut target: FileMap) -> Result<SyncPlan, Failure> {
         let (mut plan, mut alike) = (SyncPlan::default(), Vec::new());
         for (path, source) in std::mem::take(&mut source.entries) {
@@ -294,7 +292,7 @@ impl Syncer {
         Ok(plan)
     }
 
-    /// Files that have vanished leave the plan.
+    /// Copies the planned paths concurrently. Files that have vanished meanwhile are removed from the plan.
     async fn copy(&mut self, plan: &mut SyncPlan) -> Result<TransferStats, Failure> {
         let total = plan.copy.iter().map(|listed| listed.source.size).sum();
         let hidden = self.quiet || self.out.is_json();

@@ -11,8 +11,8 @@ pub struct PathFilter {
 }
 
 impl PathFilter {
-    /// An `--exclude` that ends in a slash or in a plain name also covers all that is in a folder of that name. `*.d` does
-    /// not, because it is meant for files. Nor does an `--include`, because rsync's `--include '*/'` selects no files.
+    /// Builds the filter. An `--exclude` that ends in a slash or a plain name also covers a folder's contents. `*.d`
+    /// does not, as it is meant for files. Nor does an `--include`, as rsync's `--include '*/'` selects no files.
     pub fn new(exclude: Vec<String>, include: Vec<String>) -> Self {
         // As in rsync, `./a` and `/a` mean `a` at the top, and `**/a` means it at any depth. Keys may begin with a slash.
         let also_at_top = |pattern: String| {
@@ -44,7 +44,7 @@ impl PathFilter {
     }
 }
 
-/// Backtracks to the last star only, so the time is at most the product of both lengths.
+/// Matches a pattern with `*` and `?`. Backtracks only to the last star, so the time is at most the lengths' product.
 pub fn matches(pattern: &str, path: &str) -> bool {
     let (pattern, path): (Vec<char>, Vec<char>) = (pattern.chars().collect(), path.chars().collect());
     let (mut at, mut of) = (0, 0);

@@ -42,7 +42,7 @@ use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
 use super::passes;
 use super::target::{at_site, other_site};
 
-/// Copying is repeated while clients write, until a round is so small that the next one will hardly delay them.
+/// The most rounds of copying while clients write. They end early once a round is so small that the next is brief.
 const LIVE_ROUNDS_MAX: usize = 5;
 const SMALL_ROUND_VERSIONS: u64 = 1_000;
 const SMALL_ROUND_BYTES: u64 = 64 << 20;
@@ -98,7 +98,7 @@ struct Failback {
     deletes_missing: bool,
     restores_removed: bool,
     report: FailbackReport,
-    /// What the rounds have carried out so far.
+    /// What the failback's rounds of copying have carried out so far.
     done: FailbackCounts,
 }
 
@@ -129,7 +129,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
         ))?;
     } else {
         if !ours.is_replica && !args.dry_run {
-            // An idle job would notice the promotion only at its next contact.
+            // Orders a replication pass, because an idle job would notice the promotion only at its next contact.
             failback
                 .origin
                 .rest
@@ -229,7 +229,7 @@ impl Failback {
         }
     }
 
-    /// Restoring a version may undo a client's removal, so the operator must agree to it.
+    /// Describes the versions that would come back, if any. That may undo a client's removal, so it needs consent.
     fn restored_text(&self) -> Option<String> {
         let kinds = [
             (WriteFate::Restored, "version", "removed or lost"),
@@ -242,7 +242,7 @@ impl Failback {
         (!texts.is_empty()).then(|| texts.join(" and ") + " would come back")
     }
 
-    /// Returns the warning that the operator must accept, and the number of deletions.
+    /// Compares both buckets without copying. Returns the warning for the operator, and the number of deletions.
     async fn preview(
         &mut self,
         ours: &ReplicationEnd,
@@ -291,7 +291,7 @@ impl Failback {
     async fn switch(&mut self, ours: &ReplicationEnd, theirs: &ReplicationEnd) -> Result<(), Failure> {
         self.origin.demote(&self.replica.name, &theirs.id).await?;
         if let Err(failure) = self.copy_all(ours, theirs).await {
-            // Clients need one site that takes writes, but never two.
+            // After a failure, reopens the replica if the origin is read-only: one site must accept writes, never two.
             let is_closed_here = self.origin.state().await.is_ok_and(|now| now.is_replica);
             let is_open_there = self.replica.state().await.is_ok_and(|now| now.is_promoted)
                 || is_closed_here && self.replica.promote().await.is_ok();
@@ -344,7 +344,7 @@ impl Failback {
         Ok(())
     }
 
-    /// Returns the name of the bucket with the saved objects, if there are any.
+    /// Promotes the origin, so that it accepts writes again. Returns the name of the bucket of saved objects, if any.
     async fn open_origin(&self) -> Result<Option<String>, Failure> {
         let saved = self.bucket_for_saved(self.origin.state().await?.demoted_ms);
         let state = match saved.state().await {
@@ -358,7 +358,7 @@ impl Failback {
         Ok(state.map(|_| saved.name))
     }
 
-    /// Without a flag, the operator has agreed only to the deletions and restorations that the preview listed.
+    /// Fails for a deletion or restoration that the preview did not list, unless a flag allows it.
     fn require_consent(&self, version: &PortableVersion, fate: WriteFate) -> Result<(), Failure> {
         let (verb, flags) = match fate {
             _ if self.report.has_printed(version, fate) => return Ok(()),
@@ -376,7 +376,7 @@ impl Failback {
         ))
     }
 
-    /// Compares both buckets, and prints the fates. With `copies`, it carries out the plans.
+    /// Compares both buckets, and prints the fate of each disputed write. With `copies`, it also applies the changes.
     async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
         let theirs = self.replica.state().await?;
         let mut past = self.origin.past(Some(&theirs)).await?;
@@ -432,8 +432,8 @@ impl Failback {
         Ok(counts)
     }
 
-    /// Each failback saves into a new bucket, so that no policy exposes the objects, and no expiry or later failback
-    /// deletes them.
+    /// The bucket for the origin's replaced objects. Each failback gets a new one, so that no policy exposes them, and
+    /// no expiry or later failback deletes them.
     fn bucket_for_saved(&self, demoted_ms: Option<u64>) -> SiteBucket {
         // A bucket's name has at most 63 characters.
         let stem = format!("{:.40}", self.origin.name);
@@ -472,7 +472,7 @@ impl Failback {
             .await
     }
 
-    /// The replication's own pass sends what never arrived, and checks the result independently.
+    /// Runs a regular replication pass, which sends what never arrived and checks the failback independently.
     async fn verify(&self, json: bool) -> Result<(), Failure> {
         let checked = async {
             self.await_status(false).await?;

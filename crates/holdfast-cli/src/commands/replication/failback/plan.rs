@@ -19,10 +19,10 @@ use holdfast_types::dot_text::parse_dot;
 use holdfast_types::lock::{LOCK_HEADER, Lock};
 use serde::Serialize;
 
-/// What the two sites know of their common past.
+/// What the origin and the replica know of the replication before the failback, with the operator's choices.
 pub struct SharedPast {
     pub rules: Arc<ReplicationRules>,
-    /// Without its waiting writes, which are in `waiting`.
+    /// The origin's replication ledger, without its queued writes, which are in `waiting`.
     pub ledger: ReplicationLedger,
     pub waiting: HashMap<String, Vec<WaitingWrite>>,
     /// When this failback demoted the origin.
@@ -30,9 +30,9 @@ pub struct SharedPast {
     /// An earlier failback has returned what clients wrote to the replica before this time.
     pub returned_ms: u64,
     pub now_ms: u64,
-    /// The operator says that the replica may have lost objects, so their absence proves no deletion.
+    /// Set by `--keep-missing`: the replica may have lost objects, so their absence there proves no deletion.
     pub keeps_missing: bool,
-    /// Another bucket has filled the replica, so a version that we lack is not one that we have removed.
+    /// Whether another origin has filled the replica, so that a version missing here was not removed here.
     pub is_new_origin: bool,
     /// Set by `--keep-removed`: the origin keeps its markers, and gets back no version from before the promotion.
     pub keeps_removed: bool,
@@ -42,43 +42,43 @@ pub struct SharedPast {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WriteFate {
-    /// Our version never arrived, and is still the current one.
+    /// The origin's version never reached the replica, and stays the current one.
     Current,
-    /// Our version never arrived, and stays below the current one, which may be older.
+    /// The origin's version never reached the replica, and stays below the current one, which may be older.
     Noncurrent,
-    /// Our object never arrived, and theirs replaces it. It moves to another bucket.
+    /// The origin's object never reached the replica, whose object replaces it. It is saved in another bucket.
     Saved,
-    /// Our deletion never arrived, and still holds.
+    /// The origin's deletion never reached the replica, and still holds.
     Deleted,
-    /// Our deletion never arrived, and they have written the key since.
+    /// The origin's deletion never reached the replica, where clients have written the key since.
     Overwritten,
-    /// Our marker of an expiry never arrived, and would hide what they serve. It is removed.
+    /// The origin's expiry marker never reached the replica, and would hide the object served there. It is removed.
     Unexpired,
-    /// They serve the object below our marker, which they have removed, lost or never got. It is removed.
+    /// The replica has removed, lost or never got the origin's delete marker, and serves the object. The marker goes.
     Undeleted,
-    /// The same, but by the operator's choice the marker stays, and will hide the object at both sites.
+    /// Like `Undeleted`, but the operator keeps the marker, which will hide the object at both sites.
     Hidden,
-    /// Our change of tags or ACL never arrived, and stays. It comes with their version, whose values it replaces.
+    /// The origin's change of tags or ACL never reached the replica, and stays. Reported with the replica's old values.
     Amended,
-    /// Our tags, ACL or lifted hold may never have arrived, and theirs replace them.
+    /// The origin's tags, ACL or lifted hold may never have reached the replica, whose values replace them.
     Reverted,
-    /// They have a weaker lock, or have removed the version, but our lock holds.
+    /// The replica has a weaker lock, or has removed the version, but the origin's lock holds.
     Locked,
-    /// They have had our version, and have it no longer. It is deleted here, too.
+    /// The replica once had the origin's version, and no longer has it. It is deleted at the origin, too.
     Removed,
-    /// We have removed or lost a version that they still have. It comes back.
+    /// The origin has removed or lost a version that the replica still has. It is copied back.
     Restored,
-    /// The same, but by the operator's choice it stays only at the replica.
+    /// Like `Restored`, but by the operator's choice the version stays only at the replica.
     Withheld,
 }
 
-/// One step in the stream to the origin.
+/// One operation on a version, in the stream that a failback sends to the origin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyStep {
     Delete(PortableVersion),
-    /// Our version, with new tags, ACL or lock.
+    /// Gives a version of the origin new tags, a new ACL or a new lock.
     Amend(PortableVersion),
-    /// A version that we have. The next one ranks above it.
+    /// Names a version that the origin already has, so that the next step's version ranks above it.
     Keep(PortableVersion),
     Copy(PortableVersion),
 }
@@ -92,17 +92,17 @@ impl KeyStep {
 
 #[derive(Default, Debug)]
 pub struct KeyPlan {
-    /// Our objects that must be saved before the steps.
+    /// The origin's objects that must be saved to another bucket before the steps replace them.
     pub saved: Vec<PortableVersion>,
     pub steps: Vec<KeyStep>,
     pub fates: Vec<(PortableVersion, WriteFate)>,
-    /// The steps would make an older object of ours current in place of their withheld one, so they must not run.
+    /// Whether the steps must not run, as they would make an older object current in place of a withheld one.
     pub uncovers_older: bool,
 }
 
 type VersionIdentity<'a> = (&'a str, Option<(&'a str, u64, u64)>);
 
-/// Equal for the copies of one write at both sites.
+/// Identifies a write across both sites: by its version id, and for a null version also by ETag, size and date.
 fn identity(version: &PortableVersion) -> VersionIdentity<'_> {
     (
         &version.id,
@@ -126,7 +126,7 @@ fn is_expiry(write: &WaitingWrite) -> bool {
     write.kind == "expiry"
 }
 
-/// The object that a get returns.
+/// The version that a get returns: the newest, unless that is a delete marker.
 fn served(versions: &[PortableVersion]) -> Option<&PortableVersion> {
     versions.last().filter(|current| !current.is_marker)
 }
@@ -136,7 +136,7 @@ impl SharedPast {
         self.waiting.get(key).into_iter().flatten()
     }
 
-    /// Whether this failback has copied our version from the replica.
+    /// Whether this failback has copied the origin's version from the replica.
     fn is_returned(&self, own: &PortableVersion) -> bool {
         let copied = parse_dot(&own.stamp).filter(|dot| dot.is_imported());
         copied
@@ -150,7 +150,7 @@ impl SharedPast {
         })
     }
 
-    /// Whether the queue and the progress prove that our version has reached the replica.
+    /// Whether the replication's queue and progress prove that the origin's version has reached the replica.
     fn was_sent(&self, own: &PortableVersion) -> bool {
         let may_be_it =
             |write: &WaitingWrite| !is_deletion(write) && write.kind != "amendment" && write.date_ms <= own.date_ms;
@@ -161,13 +161,13 @@ impl SharedPast {
             && !self.waiting(&own.key).chain(self.waiting("")).any(may_be_it)
     }
 
-    /// Whether the replica has certainly had our version, so that its absence there proves a deletion.
+    /// Whether the replica has certainly had the origin's version, so that its absence there proves a deletion.
     fn has_arrived(&self, own: &PortableVersion) -> bool {
         self.is_returned(own) || !self.keeps_missing && self.was_sent(own)
     }
 
-    /// The fate of our version, if it is a marker that they lack and that conflicts with the object that they serve. Such a
-    /// marker would let lifecycle rules destroy that object. `None`: the rules for all other versions apply.
+    /// The fate of an origin's delete marker that the replica lacks, and that would hide the object served there. Such
+    /// a marker would let lifecycle rules destroy that object. With `None`, the rules for all other versions apply.
     fn marker_fate(
         &self,
         own: &PortableVersion,
@@ -184,18 +184,18 @@ impl SharedPast {
         } else {
             writes.into_iter().all(is_expiry).then_some(WriteFate::Unexpired)?
         };
-        // Our null marker must not stay: it would replace their null object, of which no other copy is left.
+        // The origin's null marker must go, or it would replace the replica's null object, which has no other copy.
         let are_both_null = is_null(own) && is_null(object);
         match fate {
             _ if are_both_null && self.withholds(object) => Some(WriteFate::Withheld),
-            // A marker that had arrived was removed there, so `repeat_deletions` deletes it.
+            // A marker that had reached the replica was removed there, so `repeat_deletions` deletes it.
             WriteFate::Undeleted if self.has_arrived(own) && theirs.iter().all(|it| it.id != own.id) => None,
             WriteFate::Undeleted if self.keeps_removed && !are_both_null => Some(WriteFate::Hidden),
             _ => Some(fate),
         }
     }
 
-    /// Whether our marker is all that hides their object here, and no queued write of a client explains why they serve it.
+    /// Whether only the origin's marker hides the object served at the replica, and no queued write explains that.
     fn may_be_undeleted(&self, marker: &PortableVersion, object: &PortableVersion, ours: &[PortableVersion]) -> bool {
         let is_newer_object =
             |own: &PortableVersion| !own.is_marker && own.id != object.id && own.date_ms >= object.date_ms;
@@ -212,14 +212,14 @@ impl SharedPast {
         self.keeps_removed && !self.is_new_origin && !self.is_new(theirs)
     }
 
-    /// Whether a client has written their version since the promotion.
+    /// Whether a client has written this version at the replica since the promotion.
     fn is_new(&self, theirs: &PortableVersion) -> bool {
         parse_dot(&theirs.stamp).is_none_or(|dot| !dot.is_imported()) && theirs.date_ms >= self.returned_ms
     }
 
-    /// Whether to copy back a version from before the promotion that we lack. Noncurrent versions stay away, because a
-    /// replica keeps those that we have removed. Its current version returns unless our queue proves a removal, because we
-    /// may have lost it in the disaster.
+    /// Whether to copy back a version from before the promotion that the origin lacks. Noncurrent versions stay away,
+    /// because a replica keeps those that the origin has removed. The current one returns unless the origin's queue
+    /// proves a removal, because the origin may have lost it in the disaster.
     fn is_lost(&self, theirs: &PortableVersion, current: &PortableVersion, top: Option<&PortableVersion>) -> bool {
         let is_served = theirs.id == current.id
             && (top.is_some() || !theirs.is_marker)
@@ -242,7 +242,7 @@ impl SharedPast {
                 None | Some(WriteFate::Hidden) => others.push(own.clone()),
                 Some(_) => removed.push(own.clone()),
             }
-            // Their object is listed as withheld, so its marker needs no line.
+            // The replica's object is listed as withheld, so the origin's marker needs no line of its own.
             let listed = fate.filter(|fate| *fate != WriteFate::Withheld);
             plan.fates.extend(listed.map(|fate| (own.clone(), fate)));
         }
@@ -251,7 +251,7 @@ impl SharedPast {
         let stays = |own: &&PortableVersion| !plan.steps.contains(&KeyStep::Delete((*own).clone()));
         plan.uncovers_older =
             is_withheld && served(ours).is_none() && others.iter().rfind(stays).is_some_and(|own| !own.is_marker);
-        // A copy of their null version replaces our null marker by itself.
+        // The origin's null marker needs no deletion if a copy of the replica's null version replaces it.
         let copies_null = (plan.steps.iter()).any(|step| matches!(step, KeyStep::Copy(it) if is_null(it)));
         removed.retain(|marker| !copies_null || !is_null(marker));
         plan.steps.splice(..0, removed.into_iter().map(KeyStep::Delete));
@@ -265,7 +265,7 @@ impl SharedPast {
         let mut kept = self.repeat_deletions(ours, theirs, plan);
         let held: HashMap<_, _> = kept.iter().map(|own| (identity(own), *own)).collect();
 
-        // Our own versions keep their order. After them come the replica's versions that are above the last shared one.
+        // The origin's versions keep their order. After them come the replica's versions above the last shared one.
         let own_count = kept.iter().rposition(|own| !self.is_returned(own) || !is_there(own));
         let mut order = kept[..own_count.map_or(0, |last| last + 1)].to_vec();
         let common = order.iter().filter_map(|own| there.get(&identity(own))).max();
@@ -279,7 +279,7 @@ impl SharedPast {
         plan.fates
             .extend(withheld.into_iter().map(|it| (it.clone(), WriteFate::Withheld)));
         if let Some(at) = later.iter().position(|it| is_null(it)) {
-            // The values of a null version are written together, and replace all of ours.
+            // The siblings of the replica's null version are written together, and replace all of the origin's.
             later.retain(|it| !is_null(it));
             later.splice(at..at, theirs.iter().filter(|it| is_null(it)));
             order.retain(|own| !is_null(own));
@@ -347,7 +347,7 @@ impl SharedPast {
         theirs: &[PortableVersion],
         plan: &mut KeyPlan,
     ) -> Vec<&'a PortableVersion> {
-        // The values of a null version share their id, so one that has not arrived protects them all.
+        // The siblings of a null version share their id, so one that never reached the replica protects them all.
         let unsent = ours.iter().filter(|own| !self.has_arrived(own));
         let mut staying: HashSet<&String> = theirs.iter().chain(unsent).map(|it| &it.id).collect();
         for own in ours.iter().filter(|own| lock_of(own).is_active(self.now_ms)) {
@@ -364,8 +364,8 @@ impl SharedPast {
         kept
     }
 
-    /// Our version with their tags and ACL unless a change of ours is queued, and with the stronger lock.
-    /// `None`: it has those already.
+    /// The origin's version with the replica's tags and ACL, unless a change of its own is queued, and with the
+    /// stronger lock. `None` if that changes nothing.
     fn amended(&self, own: &PortableVersion, other: &PortableVersion, plan: &mut KeyPlan) -> Option<PortableVersion> {
         let is_queued = self
             .waiting(&own.key)

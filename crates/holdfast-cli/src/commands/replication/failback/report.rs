@@ -1,4 +1,4 @@
-//! What a failback tells its operator: the differences, and each write on which the sites disagree.
+//! What a failback reports to its operator: the differences, and each write on which the sites disagree.
 
 use std::collections::HashSet;
 
@@ -49,7 +49,7 @@ impl FailbackCounts {
 
 pub struct FailbackReport {
     pub out: Printer,
-    /// Each comparison finds most fates again, and they are printed once.
+    /// The disputed writes that were printed, because each comparison finds most of them again.
     printed: HashSet<(String, String, u64, WriteFate)>,
 }
 
@@ -74,7 +74,7 @@ impl FailbackReport {
         self.printed.iter().filter(|(.., printed)| *printed == fate).count() as u64
     }
 
-    /// Prints a line that only people read.
+    /// Prints a line for people, and nothing with `--json`.
     pub fn say(&mut self, text: &str) -> Result<(), Failure> {
         if !self.out.is_json() {
             self.out.line(text, || json!(null))?;

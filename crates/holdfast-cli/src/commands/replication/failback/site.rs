@@ -50,7 +50,7 @@ impl SiteBucket {
         Ok(self.rest.promote_replica(&self.name).await.map(drop)?)
     }
 
-    /// Reads the origin's whole queue. With a replica, the result says what that very bucket has got.
+    /// Reads the origin's ledger and whole replication queue. With `replica`, the progress refers to that very bucket.
     pub async fn past(&self, replica: Option<&ReplicationEnd>) -> Result<SharedPast, Failure> {
         let (mut waiting, mut after) = (HashMap::<String, Vec<_>>::new(), String::new());
         loop {
@@ -98,7 +98,7 @@ impl<'a> KeyWalk<'a> {
         }
     }
 
-    /// The next key, once all its versions are listed.
+    /// Returns the next key without consuming it, after listing all its versions.
     pub async fn peek(&mut self) -> Result<Option<String>, Failure> {
         while self.listed.front().map(|it| &it.key) == self.listed.back().map(|it| &it.key)
             && let Some(after) = &self.next
@@ -114,7 +114,7 @@ impl<'a> KeyWalk<'a> {
         Ok(self.listed.front().map(|first| first.key.clone()))
     }
 
-    /// The versions of a key that is not beyond the one of [`Self::peek`], oldest first.
+    /// Consumes the versions of `key`, oldest first. `key` must not sort after the result of [`Self::peek`].
     pub fn take(&mut self, key: &str) -> Vec<PortableVersion> {
         let count = self.listed.iter().take_while(|version| version.key == key).count();
         self.listed.drain(..count).rev().collect()

@@ -22,18 +22,18 @@ use tokio::time::{sleep, timeout};
 use super::plan::KeyStep;
 use super::site::SiteBucket;
 
-/// Leaves room in a request for the values of a null version, which must stay together.
+/// How many steps a request normally has. It leaves room for a null version's siblings, which must stay together.
 pub const STEPS_PER_REQUEST: usize = VERSIONS_PER_REQUEST_MAX / 2;
-/// A key needs three offers, or five if it has siblings. The others are retries.
+/// The most offers of one batch of steps. A key needs three, or five with siblings, and the rest are retries.
 const OFFERS_MAX: usize = 12;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// A node gives up a write after 30 s, and may have several to finish at the end of a stream.
+/// The timeout for a silent node. A node gives up a write after 30 s, and may have several to finish at a stream's end.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 const FRAMES_QUEUED_MAX: usize = 16;
 
 struct OfferedStep<'a> {
     step: &'a KeyStep,
-    /// The bucket has asked for the body, without this many parts.
+    /// Set if the receiving bucket has asked for the body: the number of parts that it already holds.
     parts_held: Option<u16>,
     /// A client has deleted or replaced the version since it was listed.
     is_gone: bool,
@@ -42,13 +42,13 @@ struct OfferedStep<'a> {
 pub struct VersionTransfer<'a> {
     from: &'a SiteBucket,
     to: &'a SiteBucket,
-    /// Its `read_ms` is the time at `began` by the receiving cluster's clocks.
+    /// Describes the sending bucket. Its `read_ms` is the time at `began` by the receiving cluster's clocks.
     origin: ReplicaOrigin,
     began: Instant,
     last_read_ms: Cell<u64>,
-    /// Selects the nodes, and moves on when a request fails.
+    /// Selects which node of each site is used. It rotates to the next after a failed request.
     turn: Cell<usize>,
-    /// Clients still write to `from`, so a version may vanish. The next comparison then finds what has replaced it.
+    /// Whether clients still write to `from`, so that a version may vanish. The next comparison finds its successor.
     is_live: bool,
     pub sent_bytes: Cell<u64>,
 }
@@ -94,7 +94,7 @@ impl<'a> VersionTransfer<'a> {
             }
             self.offer(&steps[start..end]).await?;
             let Some(next) = steps.get(end) else { return Ok(()) };
-            // The next version of the same key ranks above the last one only if it follows it in one request.
+            // Repeats the last step if its key continues: a version ranks above another only within one request.
             start = end - usize::from(next.version().key == steps[end - 1].version().key);
         }
     }
@@ -122,7 +122,7 @@ impl<'a> VersionTransfer<'a> {
         Err(failure.unwrap_or_else(|| broken(format!("{} keeps asking for the same versions", self.to.name))))
     }
 
-    /// Keeps the offers of the keys that are not complete.
+    /// Applies a node's receipts to the offers, and keeps only those of the keys that are not complete yet.
     fn settle(&self, offers: &mut Vec<OfferedStep<'_>>, receipts: Vec<VersionReceipt>) -> Result<(), Failure> {
         if receipts.len() != offers.len() {
             return Err(broken("the answer of a node lacks receipts"));
@@ -207,7 +207,7 @@ impl<'a> VersionTransfer<'a> {
         send(&frames, VersionFrame::End(StreamEnd::default())).await
     }
 
-    /// Reads one body of the stream. Returns false if it is not that of this version.
+    /// Forwards the next body of `bodies` to `frames`. Skips it and returns false if it is not that of `version`.
     async fn relay_body(
         &self,
         version: &PortableVersion,
