@@ -32,7 +32,7 @@ const DEV: &str = "\
 tables above, with its file key: `--set dead_wait_s=60`. `shutdown_delay_s` is 0 unless it is set.
 ";
 
-/// The columns beside the flag.
+/// Which columns a table of settings has in addition to the flag.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Columns {
     Flag,
@@ -123,7 +123,7 @@ fn row(arg: &Arg, columns: Columns) -> String {
     row
 }
 
-/// Marks flags as code, unless they are.
+/// Puts backticks around the flags in a help text that have none yet.
 fn with_code(text: &str) -> String {
     let mark = |word: &str| {
         let flag = word.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());

@@ -77,7 +77,7 @@ pub struct RemoteOptionArgs {
     no_tags: bool,
 }
 
-/// A remote, ready for requests.
+/// Another S3 store: its definition from the cluster, and a client for it.
 pub struct RemoteStore {
     pub s3: Arc<S3Client>,
     pub remote: RemoteDefinition,

@@ -64,7 +64,7 @@ pub fn release_all() {
     }
 }
 
-/// Returns the unused memory of this thread.
+/// Returns this thread's unused memory to the operating system.
 #[cfg_attr(
     feature = "mimalloc",
     expect(unsafe_code, reason = "the allocator's functions have no safe interface")
@@ -77,7 +77,7 @@ pub fn release() {
     }
 }
 
-/// Sets an option if it has its default value. Returns whether it did.
+/// Sets a mimalloc option if it has the expected default value. Returns whether it did.
 #[cfg(feature = "mimalloc")]
 #[expect(unsafe_code, reason = "the allocator's settings have no safe interface")]
 fn replace_default(setting: i32, default: i64, wanted: i64) -> bool {

@@ -33,7 +33,7 @@ const CLASS_BYTES_MAX: usize = 16 << 10;
 /// The free blocks of one class, newest first. The first word of each points to the next.
 struct FreeList {
     newest: Cell<*mut u8>,
-    /// How many more bytes the list may take.
+    /// How many more bytes this free list may hold.
     room_bytes: Cell<usize>,
 }
 

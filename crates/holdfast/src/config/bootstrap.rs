@@ -26,7 +26,7 @@ pub enum BootstrapMode {
         members: u32,
         /// Where to write a second copy of the join token.
         token_file: Option<PathBuf>,
-        /// The secret that all nodes share.
+        /// The file with the secret that all nodes share.
         secret_file: Option<PathBuf>,
         /// Addresses at which the cluster may exist already, in case the founder has only lost its disk.
         seeds: Option<Seeds>,

@@ -8,7 +8,7 @@ use tracing::level_filters::LevelFilter;
 
 use crate::config::NodeSettings;
 
-/// Corrects the settings. Returns the warnings.
+/// Corrects malformed addresses and log filters in place. Returns warnings about these and other doubtful settings.
 pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut correct = |name: &str, rule: &str, setting: &mut Option<String>, meant: &dyn Fn(&str) -> String| {

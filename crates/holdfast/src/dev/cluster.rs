@@ -26,7 +26,7 @@ use crate::config::NodeSettings;
 use crate::dev::node::DevNode;
 use crate::server::data_dir::belongs_to_volume;
 
-/// The ports of each node begin at a multiple of this above the port base.
+/// Each test node's first port lies a multiple of this number above `--port-base`.
 const PORT_STEP: usize = 10;
 /// The prefix of the root access key's id in every test cluster.
 pub const DEV_KEY_PREFIX: &str = "HFDEV";
@@ -69,7 +69,7 @@ pub struct DevCluster {
 }
 
 impl DevState {
-    /// A new cluster, with new keys.
+    /// Describes a new test cluster, with a random root key and admin token.
     pub fn new(nodes: usize, port_base: u16, tls: bool, unsafe_no_sync: bool) -> Result<Self, Failure> {
         check_size(nodes, 1, port_base)?;
         Ok(Self {
@@ -241,7 +241,7 @@ impl DevCluster {
         Ok(cluster)
     }
 
-    /// Makes room for one more node, and returns its number.
+    /// Adds one node to the test cluster's description, and returns its number.
     pub fn grow(&mut self) -> Result<usize, Failure> {
         check_size(self.state.nodes + 1, self.state.disks, self.state.port_base)?;
         self.state.nodes += 1;

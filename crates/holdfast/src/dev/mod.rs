@@ -111,7 +111,6 @@ pub struct StartArgs {
     pub set: Vec<String>,
 }
 
-/// Runs `dev …`.
 pub fn run(dev: DevArgs, json: bool) -> Result<(), Failure> {
     let runtime = holdfast_terminal::runtime::client_runtime()?;
     match dev.command {

@@ -25,7 +25,7 @@ use crate::server::data_dir;
 use crate::server::drive::{devices_of, drive_of};
 use crate::server::file_system::FileSystem;
 
-/// What a directory holds.
+/// What a data directory holds: nothing, an unfinished founding, a member, or something unusable.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum DiskContent {
     /// The directory does not exist. Its worker would create it.
@@ -53,7 +53,7 @@ pub struct DiskRefusal {
     /// What is wrong with the directory. The text leaves out the directory's path.
     pub error: String,
     pub advice: String,
-    /// The cluster has forked (rule T6). Only the launcher finds that, so no inspection carries it.
+    /// Whether the refusal is for a forked cluster (rule T6). Only the launcher detects that, so it is not sent.
     #[serde(skip)]
     is_fork: bool,
 }
@@ -103,7 +103,7 @@ pub struct Inspection {
     unwritable: Option<DiskRefusal>,
 }
 
-/// Reads a directory. On a dead disk it may never return.
+/// Inspects a data directory and its disk without writing. May hang on a dead disk.
 pub fn inspect(path: &Path) -> Inspection {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     try_inspect(&absolute).unwrap_or_else(|error| Inspection {

@@ -51,7 +51,7 @@ pub struct NodeReporter<'a> {
     roster: watch::Sender<Roster>,
     early_heartbeat: JoinHandle<()>,
     inviting: Option<JoinHandle<()>>,
-    /// Keeps the node from being dropped, which would block on a hung disk.
+    /// Holds the running node, so that it is not dropped, which would block on a hung disk.
     node: Option<RunningNode>,
     metrics: Option<OwnMetrics>,
     opened: Option<oneshot::Sender<()>>,

@@ -26,7 +26,7 @@ use crate::server::file_system::mounts;
 use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{supervisor as systemd, welcome};
 
-/// Ticks for which members wait for the inspection of a slow directory, which might hold their twin (rule K1).
+/// How many ticks members wait for a slow directory's inspection, which might show a copy of one (rule K1).
 const INSPECTION_TICKS: u64 = 2;
 /// How long workers may take to stop after the shutdown delay: 20 s for requests, 15 s to sync. systemd allows 40 s.
 const STOP_WITHIN: Duration = Duration::from_secs(37);

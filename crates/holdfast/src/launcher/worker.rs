@@ -67,7 +67,7 @@ fn start(link: &Arc<LauncherLink>, path: &Path) -> Result<Ending, Failure> {
     logging::start(&config)?;
     let (runtime, limits) = service::start_runtime(&config)?;
     let ending = runtime.block_on(serve(link, &config, limits, &order.entry, sockets, orders));
-    // Dropping the runtime would wait for its blocked threads.
+    // Shuts down in the background, because dropping the runtime would wait for its blocked threads.
     runtime.shutdown_background();
     ending
 }

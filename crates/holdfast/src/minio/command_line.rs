@@ -124,7 +124,7 @@ pub fn rewrite_arguments(words: Vec<OsString>) -> ControlFlow<ExitCode, Vec<OsSt
 /// clap, because Holdfast has a `gateway` too.
 fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     let program = words.first().and_then(|path| Path::new(path).file_name());
-    // Entry points of containers pass the program's name on as an argument.
+    // Also accepts `minio` as the first argument, because entry points of containers pass the program's name on.
     let has_name_in_front = words.get(1).is_some_and(|word| word == PROGRAM);
     let is_minio = has_name_in_front || program.is_some_and(|name| name == PROGRAM);
     let first = 1 + usize::from(has_name_in_front);

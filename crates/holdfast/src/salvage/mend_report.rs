@@ -17,7 +17,7 @@ use serde::Serialize;
 
 /// The most names of each kind that the text report shows. The JSON report has all.
 const NAMES_SHOWN_MAX: usize = 20;
-/// A record's time can be this far ahead of the clock after a start.
+/// How far a record's time can be ahead of the clock after a node's start.
 const TICKS_AHEAD_MS: u64 = 20_000;
 /// The report's file, in the directory of the damaged rows or else in the new store.
 const REPORT_FILE: &str = "salvage.json";

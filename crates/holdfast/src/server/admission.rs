@@ -77,7 +77,7 @@ pub fn log_how_to_join(config: &ServerConfig, data_dir: &DataDir, members: u32) 
         ),
         _ => {
             let token_file = data_dir.path().join(JOIN_TOKEN_FILE);
-            // A node that joins a founder on loopback runs on the same machine.
+            // Suggests no `--advertise` for a founder on loopback, because its other nodes run on the same machine.
             let reachable = if is_loopback(own) {
                 ""
             } else {

@@ -94,8 +94,7 @@ pub async fn bootstrap(
                 });
                 worker.report(NodeProgress::Founding(founder.token()));
             } else if config.zone != DEFAULT_ZONE {
-                // Asks for the nodes' format levels, as zones count only if all can read such a layout. Any answer
-                // passes.
+                // Zones count only if all nodes can read such a layout, so ask their levels. Any answer passes.
                 founder.require_level(VERSIONS_LEVEL);
             }
             if worker.is_none() || *members as usize > config.directories.len() {

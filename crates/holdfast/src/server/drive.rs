@@ -54,7 +54,7 @@ fn find_drive(root: &Path, number: &str, source: &str) -> Option<Drive> {
         printable(value.replace("\\x20", " ").replace("\\x2f", "/").as_bytes())
     };
     let model = property("ID_MODEL_ENC").or_else(|| attribute(drive, "device/model"));
-    // Of a SAS drive, `ID_SERIAL_SHORT` is not the number on its label.
+    // Prefers `ID_SCSI_SERIAL`, because a SAS drive's `ID_SERIAL_SHORT` is not the number on its label.
     let serial = (["ID_SCSI_SERIAL", "ID_SERIAL_SHORT"].into_iter().find_map(property))
         .or_else(|| attribute(drive, "device/serial"))
         .or_else(|| attribute(drive, "serial"))
@@ -73,7 +73,7 @@ fn drives_beneath(device: &Path) -> BTreeSet<PathBuf> {
     drives
 }
 
-/// The targets of the links in a directory.
+/// The resolved targets of the symbolic links in a sysfs directory.
 fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.path().canonicalize().ok())

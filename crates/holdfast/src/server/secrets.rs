@@ -124,7 +124,7 @@ fn write_files(
     write_if_changed(data_dir, "admin-token", &format!("{admin_token}\n"))
 }
 
-/// Writes only if the content differs, so that an ordinary start writes nothing.
+/// Writes a secret's file only if its content differs, so that an ordinary start writes nothing.
 fn write_if_changed(data_dir: &DataDir, name: &str, text: &str) -> Result<(), Failure> {
     if std::fs::read_to_string(data_dir.path().join(name)).is_ok_and(|held| held == text) {
         return Ok(());

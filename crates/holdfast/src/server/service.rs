@@ -22,7 +22,7 @@ use crate::server::{logging, machine, signals, supervisor, warnings};
 /// a process after 30 s, and the shutdown delay and the last sync need some of them.
 const DRAIN: Duration = Duration::from_secs(20);
 
-/// Runs a service until it ends.
+/// Starts logging and the runtime, and runs a server or gateway until it ends.
 pub fn run(
     config: ServerConfig,
     service: impl AsyncFnOnce(ServerConfig, ClientLimits) -> Result<(), Failure>,

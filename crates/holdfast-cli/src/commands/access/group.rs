@@ -181,7 +181,7 @@ async fn set_state(args: &GroupArgs, state: &str, out: &mut Printer) -> Result<(
     print(&answer, &format!("{state} {}", args.name), out)
 }
 
-/// Prints the text, or as JSON the one group of the answer.
+/// Prints the warnings and `text`, or with `--json` the single group of the server's answer.
 pub(super) fn print(answer: &RestAnswer<GroupList>, text: &str, out: &mut Printer) -> Result<(), Failure> {
     print_warnings(&answer.warnings);
     out.lines(text, || answer.json()["groups"][0].clone())

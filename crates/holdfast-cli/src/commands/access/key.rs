@@ -226,7 +226,7 @@ async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
     for key in &answer.keys {
         let of_key = |warning| format!("{}: {warning}", key.access_key_id);
         print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
-        // The root key is as old as the cluster, and the date of that is not kept.
+        // Only the root key has no creation date: it is as old as the cluster, whose founding date is not kept.
         let created = key
             .created
             .as_deref()
@@ -249,12 +249,12 @@ async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
     out.lines(rows, || Value::Null)
 }
 
-/// The users of these keys that may do everything in buckets of their own. A failure only makes a column less precise.
+/// The tenants among these keys' users that have full access to their own buckets. A failed lookup gives none.
 async fn unrestricted_tenants(rest: &RestClient, keys: &[Key]) -> BTreeSet<String> {
     let names: BTreeSet<&str> = keys.iter().filter_map(|key| key.user.as_deref()).collect();
     let answer = match names.first() {
         None => return BTreeSet::new(),
-        // A user sees only its own keys, and may ask only about itself.
+        // Fetches a single user by name, because a user who sees only its own keys may not list all users.
         Some(only) if names.len() == 1 => rest.user_in_detail(only).await,
         Some(_) => rest.users_in_detail().await,
     };

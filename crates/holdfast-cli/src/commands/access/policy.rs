@@ -201,7 +201,7 @@ async fn show(args: &PolicyNameArgs, out: &mut Printer) -> Result<(), Failure> {
     print(&answer, &policy_file::indented(&policy.policy), out)
 }
 
-/// Prints the text, or as JSON the one policy of the answer.
+/// Prints the warnings and `text`, or with `--json` the single policy of the server's answer.
 fn print(answer: &RestAnswer<PolicyList>, text: &str, out: &mut Printer) -> Result<(), Failure> {
     print_warnings(&answer.warnings);
     for policy in &answer.policies {

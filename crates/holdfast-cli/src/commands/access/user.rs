@@ -179,7 +179,7 @@ async fn show(args: &UserArgs, out: &mut Printer) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints the text, or as JSON the one user of the answer.
+/// Prints the warnings and `text`, or with `--json` the single user of the server's answer.
 pub(super) fn print(answer: &RestAnswer<UserDetailsList>, text: &str, out: &mut Printer) -> Result<(), Failure> {
     print_warnings(&answer.warnings);
     for user in &answer.users {

@@ -102,7 +102,7 @@ pub async fn set(args: &UserSetArgs) -> Result<RestAnswer<UserList>, Failure> {
 
 async fn set_boundary(rest: &RestClient, args: &UserSetArgs, text: Option<String>) -> Result<(), Failure> {
     if text.is_none() && !args.yes {
-        // A boundary may be all that keeps a user from being an operator (rule I6).
+        // Asks before removing a boundary, which may be all that keeps a user from being an operator (rule I6).
         let users = rest.user_in_detail(&args.name).await?.into_typed().users;
         if let Some(user) = users.first().filter(|user| user.boundary.is_some()) {
             confirm_operators(rest, &user.policies, &user.groups, &args.name).await?;

@@ -17,7 +17,7 @@ use crate::commands::access::release::or_too_old;
 
 /// The key id by which `holdfast why` names a request without a signature. No real key may have this id.
 const ANONYMOUS: &str = "anonymous";
-/// The only action that requests use without a bucket.
+/// The only S3 action that names no bucket.
 const LIST_BUCKETS: &str = "ListAllMyBuckets";
 /// The longest name of an S3 action. Longer input is cut, because comparing it with all names would only cost time.
 const ACTION_CHARS_MAX: usize = 64;

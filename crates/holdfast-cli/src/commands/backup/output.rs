@@ -39,7 +39,7 @@ pub async fn with_progress<T>(what: &str, progress: &WorkProgress, json: bool, w
     }
 }
 
-/// The share of the work that is done, and a line about it.
+/// The fraction of a backup, check or restore that is done, and the progress line for it.
 fn progress_line(counts: &WorkCounts, elapsed: Duration) -> (f64, String) {
     let done = counts.bytes + counts.versions * BYTES_PER_VERSION;
     let expected = counts.expected_bytes + counts.expected_versions * BYTES_PER_VERSION;

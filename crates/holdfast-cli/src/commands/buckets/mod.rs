@@ -147,7 +147,7 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
                 format!("destroy them with the bucket by `holdfast rb --all-versions hf://{name}`"),
             ));
         }
-        // A bucket that is being imported answers InvalidRequest, and would refuse again after it was emptied.
+        // `--force` skips a bucket that is being imported (InvalidRequest), which would refuse again once emptied.
         Err(failure) if rb.force && failure.kind != ErrorKind::Denied && !failure.has_code("InvalidRequest") => {
             objects = remove_all(&s3, &rb.uri, |_| Ok(())).await?;
             s3.abort_uploads(name).await?;

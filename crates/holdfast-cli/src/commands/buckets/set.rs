@@ -344,7 +344,7 @@ async fn store(rest: &RestClient, bucket: &str, changes: Vec<BucketChange>) -> R
 }
 
 impl BucketSetArgs {
-    /// Whether a flag changes this property.
+    /// Whether any flag of `bucket set` changes this property of the bucket.
     fn is_about(&self, property: BucketProperty) -> bool {
         use BucketProperty as P;
         match property {
@@ -462,7 +462,7 @@ impl BucketSetArgs {
     }
 }
 
-/// Replaces, adds or removes the entry of a list whose field has this value.
+/// Replaces, adds or removes the rule in a configuration's list `name` whose `field` equals `id`.
 fn replace_rule(configuration: &mut Value, name: &str, (field, id): (&str, &str), rule: Option<Value>) {
     let mut rules = list(configuration, name).to_vec();
     let at = rules.iter().position(|old| old[field] == id);

@@ -87,7 +87,7 @@ impl VersioningArgs {
     }
 }
 
-/// The request that changes only what differs, so that it needs no other rights.
+/// The versioning request with only the fields that differ, so that it needs no rights for the others.
 pub fn change(before: VersioningJson, after: VersioningJson) -> VersioningUpdate {
     let has_other_retention = after.default_retention != before.default_retention;
     VersioningUpdate {

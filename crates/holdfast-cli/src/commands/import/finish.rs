@@ -186,7 +186,7 @@ pub(super) async fn verify(
             .map_err(|error| not_finished(error.into()))?;
     }
     loop {
-        // Counts are judged only after the verification, because earlier ones may be outdated.
+        // Waits for the verification before judging the counts, because earlier ones may be outdated.
         let imports = wait::until(rest, buckets, json, |import| import.stage != ImportStage::Verifying).await?;
         let Some(held) = imports.iter().find(|import| import.deletions_held > 0) else {
             require_verified(&imports).map_err(not_finished)?;

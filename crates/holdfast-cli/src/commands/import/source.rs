@@ -133,7 +133,7 @@ impl StoreReader {
         parse(&self.body(request).await?, root)
     }
 
-    /// The named buckets, or else all. Named ones are not looked up, because a key may lack the right to list all.
+    /// The `named` buckets, or else all of the store. Named ones are not looked up, as a key may lack that right.
     pub async fn chosen_buckets(&self, named: &[String], may_be_none: bool) -> Result<Vec<String>, Failure> {
         let mut names = match named {
             [] => self.bucket_names().await?,

@@ -204,7 +204,7 @@ impl PlannedImport {
         let cluster = ClusterInventory::read(rest, s3.is_some()).await?;
         let keys = match keys {
             Some(keys) => {
-                // A key may lack the right to list all buckets. Then only the chosen ones count as the source's.
+                // If the remote's key may not list all buckets, only the chosen ones count as the source's.
                 let mut at_source = store.bucket_names().await.unwrap_or_default();
                 at_source.extend_from_slice(&buckets);
                 let mut closed = cluster.buckets_not_from(&store.name, &at_source);

@@ -66,7 +66,7 @@ pub async fn run(args: StatusArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-/// Prints the imports of these buckets, or all.
+/// Prints the status of the imports of `buckets`, or of all imports if none is named.
 pub fn print(out: &mut Printer, list: &RestAnswer<ImportList>, buckets: &[String]) -> Result<(), Failure> {
     for import in field!(list.imports).items() {
         if !buckets.is_empty() && !buckets.contains(&import.bucket) {

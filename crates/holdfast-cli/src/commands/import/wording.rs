@@ -94,7 +94,7 @@ fn listed(import: &ImportStatus, named: Vec<String>, count: u64) -> Vec<String> 
         .collect()
 }
 
-/// The flags of `finish` that leave out the problems that the status names.
+/// The `--leave-out` flags with which `import finish` skips the keys that cannot be copied.
 pub fn leave_out_flags(import: &ImportStatus) -> String {
     let flag = |key: &str| format!("--leave-out {}", quote(&format!("{}/{key}", import.bucket)));
     Vec::from_iter(import.problems.iter().map(|problem| flag(&problem.key))).join(" ")

@@ -93,7 +93,7 @@ fn has_failed(error: &Error) -> bool {
     error.has_code("PreconditionFailed") || error.has_code("ConditionalRequestConflict")
 }
 
-/// Whether the same write may succeed without its condition. Each maker of a store has its own code for that.
+/// Whether a failed conditional write may succeed without its condition. Stores use different codes for that.
 fn may_be_refused(s3: &S3Client, error: &Error) -> bool {
     match error.code.as_deref() {
         None | Some(AMBIGUOUS_KEY | CHANGED_MEANWHILE) => false,

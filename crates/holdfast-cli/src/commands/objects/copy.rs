@@ -190,7 +190,7 @@ impl Copier {
         }
     }
 
-    /// The object that `-r` copies if no key lies below `from`.
+    /// The single object that `cp -r` copies if `from` is a key and no folder.
     async fn lone_object(&self, from: &HfUri) -> Option<HfUri> {
         match &self.viewpoint {
             Viewpoint::Now => object_at(self.stores.source(), from).await.ok()?.map(|_| from.clone()),

@@ -40,7 +40,7 @@ impl EncryptionArgs {
     }
 }
 
-/// Prints one note for each named key that copies keep, and one for each that they leave.
+/// Notes that copies keep or lose their source's named encryption key, once for each key and outcome.
 pub fn note_named_key(copy: &HfUri, outcome: &NamedKeyOutcome) {
     static NOTED: Mutex<BTreeSet<NamedKeyOutcome>> = Mutex::new(BTreeSet::new());
     if !NOTED

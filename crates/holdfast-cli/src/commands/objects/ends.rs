@@ -29,7 +29,7 @@ enum Lookup {
     Absent(Failure),
 }
 
-/// The ends of a copy, with the client of each that is a remote.
+/// The source and the target of a copy, with a client for each that is a remote.
 pub struct Ends {
     pub from: PathOrUri,
     pub to: PathOrUri,
@@ -189,7 +189,7 @@ async fn resolve(
     }
 }
 
-/// The remote and the place that an argument may name. `None` if it is certainly local.
+/// Parses an argument as `REMOTE:BUCKET/KEY`. `None` if it is certainly a local path.
 fn as_remote(path: &Path) -> Option<(&str, HfUri)> {
     let text = path.to_str()?;
     let (name, rest) = text.split_once(':').filter(|(name, _)| is_remote_name(name))?;

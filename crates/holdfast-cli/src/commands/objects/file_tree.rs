@@ -69,7 +69,7 @@ pub const NO_FILE: &str = "it is not a regular file, or a link to a directory, o
 /// The content of a directory and its subdirectories, in order.
 #[derive(Debug, Default)]
 pub struct FileTree {
-    /// Files, and symbolic links to files.
+    /// The regular files in the tree, and the symbolic links to files.
     pub files: Vec<PathBuf>,
     /// Entries that are not copied: links to directories, which may loop, broken links, pipes, sockets and devices.
     pub left_out: Vec<PathBuf>,

@@ -109,7 +109,7 @@ async fn remove_one(s3: &S3Client, uri: &HfUri, has_condition: bool) -> Result<b
             format!("delete its objects with `holdfast rm -r {uri}`, or the bucket with `holdfast rb {uri}`"),
         ));
     }
-    // A conditional deletion would leave a register for ever (rule C7), so a confirmed read decides instead.
+    // Checks by a confirmed read, because a conditional deletion would leave a register for ever (rule C7).
     let head = S3Request::version(Method::Head, uri)?.header(CHECK_HEADER, CHECK_ABSENCE);
     let is_absent = !has_condition
         && s3

@@ -66,7 +66,7 @@ pub async fn prune(rest: &RestClient, name: &str, dry_run: bool, yes: bool, json
     finish(&bucket, &pass, text, true, json)
 }
 
-/// Prints the outcome, and fails if the pass has left something behind.
+/// Prints the outcome of a replication pass, and fails if keys are unsent or differ, or the pass had gaps.
 fn finish(
     bucket: &ReplicatedBucket,
     pass: &ReplicationPass,

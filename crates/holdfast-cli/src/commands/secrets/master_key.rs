@@ -5,7 +5,7 @@ use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 
 pub const MASTER_KEY: &str = "master-key";
-/// Limits how many buckets the warning names. It only counts the others.
+/// The most buckets that the warning about a lost master key names. The rest are only counted.
 const BUCKETS_NAMED_MAX: usize = 20;
 
 /// Explains what giving up the master key loses, and asks for confirmation.

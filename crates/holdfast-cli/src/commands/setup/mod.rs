@@ -88,7 +88,7 @@ pub struct SetupArgs {
 
 struct MachineSetup {
     root: PathBuf,
-    /// The first identity, with the endpoints and the authority that the flags name.
+    /// The first identity file, with its endpoints and authority overridden by the flags.
     cluster: IdentityFile,
 }
 

@@ -21,7 +21,7 @@ impl Viewpoint {
         })
     }
 
-    /// A page of the keys that begin with `uri`. In the past, each entry names its version.
+    /// Lists a page of the keys that begin with `uri`. With `--at`, each entry names its version at that time.
     pub async fn list(
         &self,
         s3: &S3Client,

@@ -248,7 +248,7 @@ impl Rewind<'_> {
                     }
                     Err(error) => {
                         failed += 1;
-                        // A line break in a key must not begin a line of its own.
+                        // Escapes the warning, so that a line break in a key cannot forge a line of output.
                         note(escape_control(&format!("warning: {}: {}", change.key, error.message)));
                     }
                 }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::source::SourceDisk;
 use crate::salvage::progress::Progress;
 
-/// Text names this many objects of each finding, so that the result stays in sight. JSON names all.
+/// The most objects of each finding that a salvage names as text, so that the result stays in sight. JSON has all.
 const LISTED_MAX: u64 = 50;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

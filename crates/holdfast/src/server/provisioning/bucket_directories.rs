@@ -50,7 +50,7 @@ impl DirectoryBuckets {
         let (record, mode) = match std::fs::read_to_string(&record_file) {
             Ok(record) => (record, mode),
             Err(error) if error.kind() == io::ErrorKind::NotFound => (String::new(), mode),
-            // Without the record, any directory may be left over from a deleted bucket.
+            // If the list is unreadable, keeps all directories, as any may be left over from a deleted bucket.
             Err(_) => (String::new(), BucketDirectories::Kept),
         };
         let adopted: BTreeSet<String> = record.lines().map(str::to_owned).collect();

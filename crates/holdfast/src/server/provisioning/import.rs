@@ -261,7 +261,7 @@ impl StartupImport {
             .arg(&self.wanted.directory)
             .args(["--yes", "--keep-serving"]);
         command.args(ended_buckets.iter().map(|name| format!("--except={name}")));
-        // An import that clients depend on goes on for as long as there is room.
+        // Skips the check of free space once clients depend on the import, which then runs while there is room.
         if self.wanted.ignores_room || self.wanted.served_buckets.is_some() {
             command.arg("--ignore-room");
         }

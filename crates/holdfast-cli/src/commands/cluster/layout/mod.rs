@@ -22,7 +22,7 @@ use holdfast_terminal::input::byte_size::ByteSize;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::Printer;
 
-/// Limits the retries of a preview. Each step of a running change makes the last preview outdated.
+/// The most previews of one layout change. Each step of a running change makes the last preview outdated.
 const PREVIEWS_MAX: u32 = 4;
 
 #[derive(Subcommand, Debug)]

@@ -243,7 +243,7 @@ async fn await_refills(rest: &RestClient, json: bool) -> Result<(), Failure> {
             return Ok(());
         }
         if reported_at.elapsed() >= REPORT_INTERVAL {
-            // A lost datagram or a member's restart can drop the request to give up. The step is then proposed again.
+            // Fails if `end_refill` is proposed again, because a lost datagram or a restart can drop that request.
             if rest
                 .recovery()
                 .await?

@@ -27,7 +27,7 @@ pub enum SkipReason {
     Elsewhere,
     /// The node restarted, and no longer knows of the repair.
     Restarted,
-    /// The node stopped answering.
+    /// The node stopped answering during the repair.
     Lost,
 }
 
@@ -155,7 +155,7 @@ pub struct RepairContext {
     pub members_are_disks: bool,
     /// The full disks, which cannot take what the repair finds missing.
     pub full: Vec<String>,
-    /// What the cluster can lose now, in sentences.
+    /// Which further failures the cluster can tolerate now, in sentences.
     pub tolerance: String,
 }
 

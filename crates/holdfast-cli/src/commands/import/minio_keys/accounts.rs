@@ -43,7 +43,7 @@ pub(super) struct IdentityPlan {
     pub users: Vec<(String, NewUser)>,
     pub keys: Vec<PlannedKey>,
     pub notes: BTreeSet<String>,
-    /// The ids that become no key, apart from those that have expired. The notes have the reasons.
+    /// The ids of MinIO accounts that get no access key, except expired ones. `notes` has the reasons.
     pub left_out: Vec<String>,
 }
 
@@ -66,7 +66,7 @@ pub(super) enum Obstacle {
     Deleted,
     /// The cluster has a key or user that an earlier run may have created.
     Alike,
-    /// The id belongs to somebody else.
+    /// The access key id belongs to another key or user of the cluster.
     Foreign,
 }
 
@@ -88,7 +88,7 @@ struct Inheritance {
     minio_policy: Option<String>,
     /// Whether the key's user, or one of that user's groups, is disabled.
     is_user_off: bool,
-    /// Why the key is disabled here, although it is not in MinIO.
+    /// Why the imported key is disabled in this cluster, although it is enabled in MinIO.
     flaw: Option<String>,
     /// Whether the key itself needs the boundary that denies `closed_buckets`, because no user of it has that.
     needs_boundary: bool,
@@ -207,7 +207,7 @@ impl<'a> Planner<'a> {
         names.find(|name| !self.catalog.groups[*name].is_enabled)
     }
 
-    /// Why an account with a valid key cannot be a user here.
+    /// Why a MinIO user with a valid key cannot become a user of this cluster, if there is a reason.
     fn why_no_user(&self, name: &str, attached: &Attachments<'a>) -> Option<&'static str> {
         let cluster = self.given.cluster;
         let of_groups = attached.groups.iter().map(|it| &self.catalog.groups[*it].policies);

@@ -46,7 +46,7 @@ pub struct KeyImport {
 #[derive(Default, Debug)]
 pub struct KeysCreated {
     pub created: usize,
-    /// The ids that were left alone, because the cluster has or had them or their users.
+    /// The access key ids that were skipped, because the cluster has or had them or their users.
     pub taken: Vec<String>,
     pub users: usize,
     pub groups: usize,

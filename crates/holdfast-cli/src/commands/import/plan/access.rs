@@ -79,7 +79,7 @@ impl BucketImport {
         if self.bucket == self.source_bucket {
             return Some(policy.to_owned());
         }
-        // Printing the JSON anew removes the escapes that could hide a name.
+        // Reserialises the policy, which removes JSON escapes that could hide a bucket's name.
         let policy = serde_json::from_str::<serde_json::Value>(policy).ok()?.to_string();
         let mut pieces = policy.split(ARN);
         let mut renamed = pieces.next()?.to_owned();

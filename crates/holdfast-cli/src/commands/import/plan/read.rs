@@ -62,7 +62,7 @@ impl Planner<'_> {
     async fn read_property(&self, plan: &mut BucketImport, property: BucketProperty) -> Result<(), Failure> {
         use BucketProperty as P;
         match property {
-            // The S3 API has no request that reads these settings, so the bucket gets this cluster's defaults.
+            // S3 cannot read copies, codes, mode or owner at the source, so the bucket gets this cluster's defaults.
             P::Copies | P::Erasure | P::Consistency | P::Replica | P::Owner | P::UnsignedWrites => {}
             P::Versioning => self.read_versioning(plan).await?,
             P::Encryption => {

@@ -14,7 +14,7 @@ const UNCHECKED_CONFIG: &str = "MinIO's stored settings cannot be checked";
 const CHECK_CONFIG: &str = "If they turn off the root user, or turn on LDAP, a policy plugin or an audit log, that does \
                             not hold here; `mc admin config export` shows them";
 
-/// What a directory says about who may use it.
+/// The users and access settings that were read from a MinIO directory.
 #[derive(Default)]
 pub(super) struct VolumeAccess {
     pub keys: Option<IamExport>,

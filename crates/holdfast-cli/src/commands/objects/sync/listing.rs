@@ -74,7 +74,7 @@ pub struct DirectoryListing {
 }
 
 impl DirectoryListing {
-    /// Whether this path is left out, or lies below one that is.
+    /// Whether `path` is one of the skipped entries in `left_out`, or lies below one.
     pub fn hides(&self, path: &str) -> bool {
         self.left_out.iter().any(|left| is_within(path, left))
     }

@@ -187,7 +187,7 @@ fn load_pairs(direction: &Direction, patterns: &PathFilter, stores: &Stores) -> 
 }
 
 impl Syncer {
-    /// Lists the source and the target.
+    /// Lists both sides of the sync, and checks that their paths and keys can be mapped to each other.
     async fn list(&self) -> Result<(DirectoryListing, FileMap), Failure> {
         let (stores, patterns) = (&self.ends.stores, &self.patterns);
         let whole = |entries| DirectoryListing {

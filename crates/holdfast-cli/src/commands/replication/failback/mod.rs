@@ -435,7 +435,7 @@ impl Failback {
     /// The bucket for the origin's replaced objects. Each failback gets a new one, so that no policy exposes them, and
     /// no expiry or later failback deletes them.
     fn bucket_for_saved(&self, demoted_ms: Option<u64>) -> SiteBucket {
-        // A bucket's name has at most 63 characters.
+        // Truncates the origin's name, because the new bucket's name has at most 63 characters.
         let stem = format!("{:.40}", self.origin.name);
         SiteBucket {
             name: format!(
