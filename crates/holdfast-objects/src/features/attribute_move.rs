@@ -38,18 +38,18 @@ use crate::storage::listing::{
     VersionPosition, VersionQuery, confirmed_page_of_keys, confirmed_page_of_versions, visible_in,
 };
 
-/// The poll interval of the job: how often it checks whether a bucket's next pass is due.
+/// How often the attribute move checks whether a bucket's next pass is due.
 const POLL_MS: u64 = 30_000;
 
 /// The walk starts this many message lifetimes after the move began, so that no earlier write to a side record can
 /// still arrive (rule G1).
 const MESSAGE_LIVES: u64 = 5;
 
-/// Side records are kept for an hour after the move, for readers that have cached the bucket's old row. A failed pass
-/// is also retried after an hour.
+/// Defines an hour, for which side records outlast the move, since readers may have cached the bucket's old row. A
+/// failed pass is also retried after an hour.
 const HOURS_PER_DAY: u64 = 24;
 
-/// The move has ended, and the bucket has no lines.
+/// The final state of the attribute move, in which the bucket has no side records left.
 const DONE: AttributeStore = AttributeStore::Moved { since_ms: 0 };
 
 pub(crate) struct AttributeMove {
@@ -63,9 +63,9 @@ pub(crate) struct Pass {
     from: AttributeStore,
     at_ms: u64,
     stage: Stage,
-    /// The 64-bit hash prefixes of the keys that have lines. A side record identifies its object only by that hash.
+    /// The 64-bit hash prefixes of the keys that have side records. A side record names its object only by that hash.
     hashes: HashSet<u64>,
-    /// Keys of the last page that are still to be moved, or lines that are still to be deleted.
+    /// The keys of the last listed page that are still to be moved, or the side records still to be deleted.
     keys: Vec<String>,
     due_ms: u64,
     failure: Option<OperationError>,
@@ -73,9 +73,9 @@ pub(crate) struct Pass {
 
 enum Stage {
     Begin,
-    /// Lists the side records after this one, to collect their hashes.
+    /// Lists the side records after the given key, to collect their hashes.
     Collect(String),
-    /// Lists the bucket's versions. `None`: the last page was listed.
+    /// Lists the bucket's versions from the given position, which is `None` after the last page.
     Walk(Option<VersionPosition>),
     Delete,
 }
@@ -211,7 +211,7 @@ impl AttributeMove {
 }
 
 impl Pass {
-    /// Finds the keys of the next page that may have lines. Only null versions have lines, and they may be noncurrent.
+    /// Finds the next page's keys that may have side records. Only null versions have any, and may be noncurrent.
     async fn list_keys(&mut self, backend: &Backend, bucket: &Bucket, after: VersionPosition) -> BackendResult<()> {
         let query = VersionQuery {
             prefix: "",
@@ -219,7 +219,7 @@ impl Pass {
             after,
             count_max: PAGE_ENTRIES_MAX,
         };
-        // A whole listing tolerates fewer than W silent homes, and the walk must hear them all.
+        // A listing tolerates fewer than W silent homes, so W = 1 makes it wait for every home.
         let mut bucket = bucket.clone();
         bucket.settings.w = 1;
         let page = confirmed_page_of_versions(&backend.client, &bucket, query).await?;
@@ -262,7 +262,7 @@ impl Pass {
     }
 }
 
-/// Copies the lines of one key into the headers of its siblings.
+/// Copies the tags and ACLs in a key's side records into the headers of its siblings.
 async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
     let tags = object.side_record(Tags::FIELD).await?;
     let acls = object.side_record(Acl::FIELD).await?;
@@ -305,7 +305,7 @@ async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
     Ok(())
 }
 
-/// The buckets that have lines, or may.
+/// The buckets that have, or may have, side records.
 fn unfinished(registry: &Registry) -> impl Iterator<Item = &Arc<Bucket>> {
     registry.buckets().filter(|bucket| match bucket.versions.attributes {
         AttributeStore::Beside => {

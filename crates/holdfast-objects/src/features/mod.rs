@@ -69,14 +69,14 @@ pub struct FeatureState {
 }
 
 impl FeatureState {
-    /// The backend lies below the features, so it holds their state as its hooks, without knowing the type.
+    /// Downcasts the backend's hooks to the features' state. The backend is a lower layer, and cannot name the type.
     pub fn of(backend: &Backend) -> &Self {
         let hooks: &dyn Any = &*backend.hooks;
         hooks.downcast_ref().expect("`new_backend` makes every backend")
     }
 }
 
-/// The backend of a server, with all features.
+/// Creates the backend of a server, with all features.
 #[must_use]
 pub fn new_backend(server: impl Server, config: &BackendConfig) -> Backend {
     Backend::new(server, config, |client, keyring| {
@@ -101,7 +101,7 @@ pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
         jobs.spawn_task(watch_policies(Arc::clone(backend), node.registry_changes()));
     }
     if let Some(message_life_ms) = node.message_life_ms() {
-        // Every node has a pass for each bucket, which takes only that node's shards.
+        // The lifecycle job runs on every node, and each node expires only its own shards of a bucket.
         jobs.spawn_on_every_node(Lifecycle::new(backend));
         let attribute_move = AttributeMove {
             backend: Arc::clone(backend),

@@ -19,16 +19,16 @@ use crate::features::{audit, expiry};
 use crate::jobs::{await_registry, is_mine};
 use crate::server::conditions::CLOCK_JUMPED;
 
-/// A poll reads only memory while the stored time is fresh.
+/// How often the timekeeper checks the stored time. A poll reads only memory while that time is fresh.
 const POLL_EVERY: Duration = Duration::from_secs(10);
-/// Nothing expires while the stored time is missing or far off, so the next poll follows sooner.
+/// The shorter poll interval while the stored time is missing or far off, because nothing expires meanwhile.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Gossip compares a clock with those of the other hosts within this time.
 const COMPARED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Notices a jump of the wall clock by the monotonic one. Right after a jump, the other hosts still seem to agree.
+/// Detects a jump of the wall clock by the monotonic clock. Right after a jump, other hosts still seem to agree.
 struct JumpDetector {
-    /// The last reading of both clocks.
+    /// The last reading of the wall clock, in Unix milliseconds, and of the monotonic clock.
     last: (u64, Instant),
     jumped_at: Option<Instant>,
 }
@@ -52,7 +52,7 @@ impl JumpDetector {
 
 pub(crate) async fn keep_time(backend: Arc<Backend>) {
     let mut jumps = JumpDetector::new(unix_ms(), Instant::now());
-    // The sweep needs the time even after the last bucket has been deleted.
+    // Also runs if only a stored time exists: the sweep needs the time even after the last bucket has been deleted.
     await_registry(&backend, |registry| {
         registry.buckets().next().is_some() || registry.setting(TIME_SETTING).is_some()
     })
@@ -62,7 +62,7 @@ pub(crate) async fn keep_time(backend: Arc<Backend>) {
         let stored = stored_ms(backend.client.registry().setting(TIME_SETTING));
         let verdict = TimeVerdict::of(stored, unix_ms());
         let is_due = verdict != TimeVerdict::Fresh;
-        // A clock that the other hosts contradict has a finding of its own. A member from before settings stores none.
+        // Skips a clock that other hosts contradict, which has its own finding, and members too old to store settings.
         if !is_due || !backend.is_clock_agreed() || backend.server.view().has_outdated_member() {
             report(&backend, None);
         } else if (was_due || is_mine(&backend, TIME_SETTING))
@@ -75,7 +75,7 @@ pub(crate) async fn keep_time(backend: Arc<Backend>) {
     }
 }
 
-/// Stores the present time unless the clock has jumped. If it has, returns the time that stays.
+/// Stores the present time as the trusted time. If the clock has jumped, returns the stored time instead.
 async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<Option<u64>> {
     let client = &backend.client;
     let before = client.setting(TIME_SETTING).await?;
@@ -94,7 +94,7 @@ async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<O
     }
     let next = match time {
         Some(time) => time.advanced_to(now_ms),
-        // The next poll judges the clock by this time.
+        // With no stored time, uses the previous run's last write, so that the next poll can judge the clock by it.
         None => TrustedTime::at(backend.time_before_start().unwrap_or(now_ms)),
     };
     let next_unless_changed = |found: Option<&Arc<str>>| match found {
@@ -105,7 +105,7 @@ async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<O
     Ok(None)
 }
 
-/// Whether anything ends with time. Otherwise a cluster that was switched off for a week needs no operator.
+/// Whether locks, lifecycle rules or audit expiry use the time. If not, a week's downtime needs no operator.
 fn depends_on_time(registry: &Registry) -> bool {
     audit::jobs::setting_in(registry).keep_days > 0
         || registry.buckets().any(|bucket| {
@@ -114,7 +114,7 @@ fn depends_on_time(registry: &Registry) -> bool {
         })
 }
 
-/// Like [`depends_on_time`], because this node may have missed the first rule or lock.
+/// Like [`depends_on_time`], but asks a majority, because this node may have missed the first rule or lock.
 async fn is_time_needed_by_majority(backend: &Backend) -> BackendResult<bool> {
     let client = &backend.client;
     for bucket in client.buckets().await? {

@@ -17,10 +17,10 @@ use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, Row, StoredGroup, Sto
 use crate::access::sts::roles::{self, StoredRole};
 use crate::backend::Backend;
 
-/// The count is that of the holders of such policies, and the detail names them.
+/// The condition raised for unenforceable policies. Its count is the number of holders, and its detail names them.
 pub const POLICY_UNENFORCED: &str = "policy_unenforced";
 
-/// A search visits every key and user, so a burst of changes shares one search in this time.
+/// The least time between two searches for unenforceable policies, because a search visits every key and user.
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
 
 /// Takes the name and the text of a stored row, and says whether a policy in it cannot be enforced.
@@ -35,7 +35,7 @@ struct StoredText<'a> {
 }
 
 pub(super) async fn watch_policies(backend: Arc<Backend>, mut changes: watch::Receiver<()>) {
-    // By the address of each text, which the `Arc` keeps from being reused.
+    // Caches the verdicts by the memory address of each text, which the `Arc` keeps from being reused.
     let mut verdicts: HashMap<usize, (Arc<str>, bool)> = HashMap::new();
     loop {
         let (registry, known) = (backend.client.registry(), std::mem::take(&mut verdicts));
@@ -45,7 +45,7 @@ pub(super) async fn watch_policies(backend: Arc<Backend>, mut changes: watch::Re
             let has_flaws = if let Some((_, has_flaws)) = known.get(&address) {
                 *has_flaws
             } else {
-                // Thousands of policies take seconds to parse, and requests share this thread.
+                // Yields, because thousands of policies take seconds to parse, and requests share this thread.
                 tokio::task::yield_now().await;
                 (stored.has_flaws)(stored.name, stored.text)
             };
@@ -116,7 +116,7 @@ fn live<T: DeserializeOwned>(text: &str) -> Option<T> {
     Row::decode(Some(text)).ok()?.live()
 }
 
-/// A policy that cannot be read at all refuses every request, so it leaves nothing unprotected.
+/// Whether a policy has unenforceable parts. An unparsable policy does not count, since it refuses every request.
 fn is_flawed(policy: &str) -> bool {
     AccessPolicy::stored(policy, PolicyHolder::AccessKey).is_ok_and(|policy| policy.has_flaws())
 }

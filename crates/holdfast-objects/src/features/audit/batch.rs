@@ -34,9 +34,9 @@ pub(super) const SPAN_US_MAX: u64 = 5_000_000;
 /// The header with the batch's [`NameFilter`]. It begins with [`HAS_DROPS`] if the batch reports dropped records.
 pub(super) const NAMES_HEADER: &str = "holdfast-audit-names";
 pub(super) const HAS_DROPS: char = '!';
-/// A batch ends with the record that passes this size. Many receivers of webhooks refuse bodies above 1 MB.
+/// The size at which an audit batch is closed, because many webhook receivers refuse bodies above 1 MB.
 const BYTES_MAX: usize = 512 << 10;
-/// `END` is this number minus the time of the newest record. It has 16 digits until the year 2255.
+/// `END` in a batch's key is this number minus the time of its newest record. It has 16 digits until the year 2255.
 const COUNTDOWN_US: u64 = 9_999_999_999_999_999;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct BatchName {
     id: u64,
 }
 
-/// The batches that wait for the target.
+/// The queue of the audit batches that are not yet delivered to the log's target.
 pub(super) fn batch_queue(backend: &Backend) -> DurableQueue<'_, BatchName> {
     DurableQueue::new(&backend.client, "queue")
 }
@@ -65,7 +65,7 @@ impl BatchName {
         format!("{LOG_PREFIX}{:016}", COUNTDOWN_US.saturating_sub(at_us))
     }
 
-    /// Reads the key of a batch or of its entry in the queue.
+    /// Parses the key of an audit batch, or of its entry in the delivery queue.
     pub(crate) fn parse(key: &str) -> Option<Self> {
         let mut parts = key.rsplit(['-', '/']);
         let id = u64::from_str_radix(parts.next()?, 16).ok()?;
@@ -84,7 +84,7 @@ impl BatchName {
         self.newest_us / 1_000
     }
 
-    /// What follows the time in the key of its entry in the queue.
+    /// The part of the batch's key in the delivery queue that follows the timestamp.
     fn queue_id(self) -> String {
         self.key().split_off(LOG_PREFIX.len())
     }
@@ -94,13 +94,13 @@ impl BatchName {
         format!("{position}-{span_us}-{:016x}", self.id)
     }
 
-    /// The key in a target bucket, such as `2026/01/02/030405.678901-ID.jsonl`. Such keys sort by time.
+    /// The batch's key in a target bucket, such as `2026/01/02/030405.678901-ID.jsonl`. Such keys sort by time.
     pub(super) fn delivered_key(self) -> String {
         let time = iso_date_us(self.oldest_us).replace(['-', 'T'], "/");
         format!("{}-{:016x}.jsonl", time.replace([':', 'Z'], ""), self.id)
     }
 
-    /// The batch's lines.
+    /// Reads the stored batch, and returns its decompressed JSON lines.
     pub(crate) async fn read(self, backend: &Backend, store: &Bucket) -> BackendResult<String> {
         let key = self.key();
         let object = ObjectRef::unchecked(backend, store, &key);
@@ -153,7 +153,7 @@ impl SealedBatch {
             terms.extend([SearchTerm::Bucket(&record.bucket), SearchTerm::Key(&record.key)]);
             terms.insert(SearchTerm::Operation(&record.operation));
             terms.extend(record.is_refusal().then_some(SearchTerm::Refusal));
-            // Most records have the client of the one before, and comparing is cheaper than hashing.
+            // Skips a client that equals the previous record's, as most do, because comparing is cheaper than hashing.
             if previous.is_none_or(|previous| previous.client_names().ne(record.client_names())) {
                 terms.extend(record.client_names().map(SearchTerm::Client));
             }
@@ -179,7 +179,7 @@ impl SealedBatch {
         }
     }
 
-    /// It may be repeated after an error.
+    /// Stores the batch, and queues it for delivery if `is_queued`. Safe to retry after an error.
     pub(super) async fn store(&self, backend: &Backend, is_queued: bool) -> BackendResult<()> {
         let store = HiddenBucket::Audit.open(&backend.client).await?;
         let header = (NAMES_HEADER, self.names.as_str());

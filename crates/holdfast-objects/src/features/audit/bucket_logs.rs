@@ -36,11 +36,11 @@ use crate::features::quotas::WriteQuotas;
 
 const DAY_MS: u64 = 86_400_000;
 const DELIVERIES_AT_ONCE: usize = 8;
-/// A write that the cluster could not take is repeated after each of these pauses.
+/// The pauses before each retry of an access log object that the cluster has failed to store.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 
-/// Must succeed before a bucket's logging configuration is stored. Requests look for a bucket's access log only once the
-/// cluster's setting says that there are any.
+/// Records in the cluster's setting that access logs are in use, because requests check for a bucket's log only then.
+/// Must succeed before a bucket's logging configuration is stored.
 pub(crate) async fn prepare_logging(backend: &Backend) -> BackendResult<()> {
     AuditSetting::change(backend, |setting| setting.bucket_logs = true)
         .await
@@ -57,13 +57,13 @@ pub async fn change_logging(
     let logging = document.map(|document| backend.parsed::<BucketLogging>(document.into()));
     let logging = logging.transpose()?;
     let Some(target) = logging.as_ref().and_then(|logging| logging.0.as_ref()) else {
-        // Tools turn logging off whenever they manage a bucket, and that must not cost a change of the registry.
+        // Skips the registry change if logging is already off, because tools turn it off whenever they manage a bucket.
         if backend.configuration_document(bucket, LOGGING).await?.is_none() {
             return Ok(());
         }
         return backend.set_configuration(bucket, LOGGING, None).await;
     };
-    // An older member would leave its requests out of the log.
+    // Requires upgraded members, because an older one would leave its requests out of the access log.
     backend.require_versions_level()?;
     require_writable(&*target_bucket(backend, bucket, target).await?)?;
     let key = target.object_key((&bucket.name, &backend.region), unix_ms(), unix_ms(), 0);
@@ -71,7 +71,7 @@ pub async fn change_logging(
     backend.set_configuration(bucket, LOGGING, document).await
 }
 
-/// The bucket of another owner gets the same error as a missing one.
+/// Finds an access log's target bucket. A bucket of another owner gets the same error as a missing one.
 async fn target_bucket(backend: &Backend, source: &Bucket, target: &LogTarget) -> BackendResult<Arc<Bucket>> {
     let found = match check_bucket_name(&target.bucket) {
         Ok(()) => backend.client.bucket(&target.bucket).await?,
@@ -85,7 +85,7 @@ async fn target_bucket(backend: &Backend, source: &Bucket, target: &LogTarget) -
     })
 }
 
-/// The lines of one write, by bucket and day. Keys that are partitioned by event time hold one day each.
+/// The access log lines of one flush, by bucket and day, as keys partitioned by event time hold one day each.
 #[derive(Default)]
 pub(super) struct BucketLogLines(BTreeMap<(BucketId, u64), LogObject>);
 
@@ -93,11 +93,11 @@ struct LogObject {
     source: Arc<Bucket>,
     event_ms: u64,
     text: String,
-    /// The lines of the requests that anybody can send. They follow the others.
+    /// The log lines of requests that anybody can send. They are appended to `text` if the quota has room.
     of_strangers: String,
 }
 
-/// Whether the bucket's owner had no say in this request: it failed, or needed no right that the owner gave to its client.
+/// Whether the bucket's owner had no say in a request: it failed, or needed no right that the owner gave its client.
 fn is_of_stranger(backend: &Backend, source: &Bucket, record: &AuditRecord) -> bool {
     let owner = source.access.ownership.user.as_deref().unwrap_or_default();
     let is_own = record.user == owner || record.front_end == JOB;
@@ -147,7 +147,7 @@ impl BucketLogLines {
         });
     }
 
-    /// Returns how many lines were dropped, for each cause that an operator must act on.
+    /// Writes the access log objects. Returns how many lines were dropped, for each cause that needs an operator.
     pub(super) async fn deliver(self, backend: &Backend) -> Vec<(u64, String)> {
         let deliveries: Vec<_> = self.0.into_values().map(|object| object.deliver(backend)).collect();
         let outcomes = stream::iter(deliveries).buffer_unordered(DELIVERIES_AT_ONCE);

@@ -16,28 +16,28 @@ use tokio::sync::Notify;
 
 use crate::access::audit_record::AuditRecord;
 
-/// About 30,000 records of one tenant, which is a second of the highest load.
+/// The audit buffer's memory: about 30,000 records of one tenant, which is a second of the highest load.
 const BYTES_MAX: usize = 32 << 20;
 const SHARE_FACTOR: usize = 3;
-/// What an entry takes apart from the texts that a client chooses.
+/// The memory of a buffered audit entry, without the texts that a client chooses.
 const ENTRY_BYTES: usize = size_of::<AuditEntry>() + 160;
-/// With this many entries the writer stores them at once, so that a busy server does not fill the buffer.
+/// At this many buffered entries the writer flushes at once, so that a busy server does not fill the buffer.
 const CROWDED_FROM: usize = 2_000;
-/// Anybody can be refused, so only this many such records are kept between two writes. That also bounds their disk space.
+/// The most records of refused anonymous requests per flush. Anybody can cause them, so their disk use is bounded.
 const STRANGERS_MAX: usize = 1_000;
-/// The limit for one address, so that a flood from it does not hide the refusals of other addresses.
+/// The most records of refused anonymous requests per address and flush, so that a flood hides no other address.
 const OF_STRANGER_MAX: usize = 100;
-/// Drops are counted separately for this many clients.
+/// For how many clients dropped audit records are counted separately.
 const DROPPED_NAMES_MAX: usize = 32;
 
-/// A record and where it goes.
+/// A buffered audit record, and the logs that it is meant for.
 pub(crate) struct AuditEntry {
     pub(crate) record: AuditRecord,
-    /// Set by the buffer. No two entries of a server have the same.
+    /// The entry's Unix microsecond, which the buffer sets. It is unique among the entries of a server.
     pub(crate) at_us: u64,
     pub(crate) certainty: AuditCertainty,
     pub(crate) is_read: bool,
-    /// Set if the bucket has a server access log, or may have one.
+    /// The bucket and the details for its server access log, if it has or may have such a log.
     pub(crate) access: Option<Box<(Arc<Bucket>, AccessDetails)>>,
 }
 
@@ -53,16 +53,16 @@ impl AuditEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AuditCertainty {
     Unwanted,
-    /// A gateway did not have the current setting. The writer reads it, and decides.
+    /// Undecided, because a gateway lacked the current audit setting. The writer reads the setting, and decides.
     Unknown,
     Wanted,
 }
 
-/// What a server access log has beyond the audit record.
+/// The fields that a line of a server access log has in addition to those of the audit record.
 #[derive(Clone, Default)]
 pub struct AccessDetails {
     pub operation: String,
-    /// Method, target and version of HTTP.
+    /// The HTTP request line: method, target and version.
     pub request: String,
     pub referer: String,
     pub user_agent: String,
@@ -72,15 +72,15 @@ pub struct AccessDetails {
     pub tls_version: Option<&'static str>,
 }
 
-/// What has gathered since the last write.
+/// The audit entries and drop counts that have gathered since the buffer was last flushed.
 #[derive(Default)]
 pub(crate) struct AuditIntake {
     pub(crate) entries: Vec<AuditEntry>,
-    /// The memory of the entries. It must be kept until they are stored.
+    /// The memory reserved for the entries, which must be held until they are stored.
     pub(crate) shares: Vec<PoolShare>,
     /// How many records of each client were dropped.
     pub(crate) dropped: BTreeMap<String, u64>,
-    /// Dropped records that only the access log of a user's bucket wanted.
+    /// How many dropped records were meant only for the access log of a user's bucket.
     pub(crate) skipped: u64,
     strangers: usize,
     by_address: HashMap<String, usize>,
@@ -88,10 +88,10 @@ pub(crate) struct AuditIntake {
 
 pub(crate) struct AuditBuffer {
     pool: FairPool,
-    /// The intake, and the time of the last entry.
+    /// The entries since the last flush, and the Unix microsecond of the latest entry.
     state: Mutex<(AuditIntake, u64)>,
     changed: Notify,
-    /// Why a part of the log fails, by the name of that part.
+    /// Why each failing part of the audit log fails, by the name of that part.
     pub(crate) failures: Mutex<BTreeMap<&'static str, String>>,
 }
 
@@ -127,7 +127,7 @@ impl AuditBuffer {
         let was_empty = intake.is_empty();
         match share.filter(|_| !is_stranger || intake.admits_stranger(&record.address)) {
             Some(share) => {
-                // A clock that was set back is followed. Only ties are broken.
+                // Only breaks ties between timestamps. If the clock was set back further, the timestamps follow it.
                 let is_tie = last_us.checked_sub(now_us).is_some_and(|ahead_us| ahead_us < 1_000);
                 *last_us = if is_tie { *last_us + 1 } else { now_us };
                 entry.at_us = *last_us;
@@ -142,14 +142,14 @@ impl AuditBuffer {
         }
     }
 
-    /// Resolves when there is something to store.
+    /// Resolves when the audit buffer has something to store.
     pub(crate) async fn filled(&self) {
         while self.state.lock().0.is_empty() {
             self.changed.notified().await;
         }
     }
 
-    /// Resolves when the entries must be stored without further delay.
+    /// Resolves when the audit buffer has so many entries that they must be stored without further delay.
     pub(crate) async fn crowded(&self) {
         while self.state.lock().0.entries.len() < CROWDED_FROM {
             self.changed.notified().await;

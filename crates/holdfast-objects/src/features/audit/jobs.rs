@@ -26,15 +26,15 @@ use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 use crate::storage::queue::StoredEntry;
 
-/// Webhooks cannot have this name, so the unit shares no assignment with one.
+/// The name of the audit jobs' unit of work. No webhook can have it, so the unit shares no assignment with one.
 const UNIT: &str = "(audit)";
-/// Writers do not notify this node, so it polls.
+/// How often the delivering node polls for new audit batches, because writers do not notify it.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// Polls overlap by this much, for batches that took a while to be stored.
+/// Consecutive polls of the audit queue overlap by this much, to find batches that took a while to be stored.
 const OVERLAP_MS: u64 = 10_000;
-/// A scan of the whole queue finds batches that came later still. It also reads tombstones, so it is rare.
+/// How often the whole audit queue is scanned for batches that the polls missed. Rare, as scans read tombstones.
 const SCAN_EVERY: Duration = Duration::from_secs(60);
-/// The pause after a failure doubles up to this.
+/// The longest pause between retries of a failed audit delivery. The pause doubles up to this limit.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(8);
 const BATCHES_AT_ONCE: usize = 4;
 const HOURS_OF_DAY: u64 = 24;
@@ -44,7 +44,7 @@ pub(crate) fn setting_in(registry: &Registry) -> AuditSetting {
     AuditSetting::parse(registry.setting(AUDIT_SETTING)).unwrap_or_default()
 }
 
-/// Adds a record about the log itself.
+/// Adds an audit record about the audit log itself.
 fn record(backend: &Backend, operation: &str, detail: String) {
     audit_job(backend, None, None, || AuditRecord {
         detail,
@@ -52,7 +52,7 @@ fn record(backend: &Backend, operation: &str, detail: String) {
     });
 }
 
-/// A pass lasts while the log is on and the unit is assigned to this node.
+/// The job that delivers audit batches. A pass lasts while the log is on and the job is assigned to this node.
 pub(crate) struct AuditDelivery(pub(crate) Arc<Backend>);
 
 #[derive(Default)]
@@ -125,14 +125,14 @@ impl Job for AuditDelivery {
         if setting_in(&self.0.client.registry()).enabled {
             return 0;
         }
-        // While the log is off, only a server that was cut off can still add a batch.
+        // Checks rarely while the audit log is off, because only a server that was cut off can still add a batch.
         unix_ms() + 10 * SCAN_EVERY.as_millis() as u64
     }
 }
 
-/// Sends all batches that wait. The error is a cause for the status.
+/// Sends all queued audit batches to the target. The error is a text for the status.
 async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut DeliveryProgress) -> Result<(), String> {
-    // Once the log is off and delivered, its former target may be deleted or given away.
+    // Leaves the target alone once the log is off and delivered, because it may then be deleted or given away.
     if !setting_in(&backend.client.registry()).enabled && waiting_since_ms(backend).await.map_err(cause_of)?.is_none() {
         return Ok(());
     }
@@ -153,7 +153,7 @@ async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut Deliver
             return Ok(());
         };
         match name.read(backend, store).await {
-            // The homes that have it may be down. A later scan tries again.
+            // The batch stays queued for a later scan, because the homes that have it may be down.
             Err(OperationError::NoSuchKey(_)) => return Ok(()),
             lines => receiver.send(backend, name, lines.map_err(cause_of)?).await?,
         }
@@ -172,13 +172,13 @@ async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut Deliver
     Ok(())
 }
 
-/// A pass deletes the batches that are older than the log's retention.
+/// The job that deletes the audit batches that are older than the log's retention.
 pub(crate) struct AuditExpiry(pub(crate) Arc<Backend>);
 
 pub(crate) struct ExpiryProgress {
     keep_days: u32,
     before_ms: u64,
-    /// The queue comes first, so that no entry outlives its batch.
+    /// Whether the pass is still in the delivery queue, which it expires first so that no entry outlives its batch.
     is_in_queue: bool,
     after: String,
     undelivered: u64,
@@ -191,7 +191,7 @@ impl AuditExpiry {
 
     async fn expire_page(&self, progress: &mut ExpiryProgress) -> BackendResult<ControlFlow<()>> {
         let backend = &*self.0;
-        // This node's copy of the registry may lack a longer retention that an operator has set since.
+        // Confirms the retention with a majority, as this node's registry may lack a longer one that was set since.
         let confirmed = backend.client.confirmed_setting(AUDIT_SETTING).await?;
         if AuditSetting::parse(confirmed.as_ref()).unwrap_or_default().keep_days != progress.keep_days {
             return Ok(ControlFlow::Break(()));
@@ -264,7 +264,7 @@ impl Job for AuditExpiry {
         }
     }
 
-    /// After an error, the next pass does the rest.
+    /// Expires one page of audit batches. An error ends the pass, and the next pass does the rest.
     async fn step(&self, progress: &mut ExpiryProgress) -> ControlFlow<()> {
         self.expire_page(progress).await.unwrap_or(ControlFlow::Break(()))
     }

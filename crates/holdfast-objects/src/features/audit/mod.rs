@@ -39,18 +39,18 @@ use crate::features::FeatureState;
 use crate::operations::ObjectRef;
 use crate::operations::ingest::IncomingBody;
 
-/// Audit records cannot be stored, or their target fails. The condition counts the causes.
+/// The condition raised while audit records cannot be stored, or their target fails. It counts the causes.
 pub const AUDIT_FAILING: &str = "audit_failing";
-/// The condition counts the records that are missing in the audit log or in the access log of a bucket.
+/// The condition raised when records are missing in the audit log or in a bucket's access log. It counts them.
 pub const AUDIT_DROPPED: &str = "audit_dropped";
 
-/// Records that were lost. An alert watches it.
+/// The counter of lost audit and access log records, which an alert watches.
 pub(crate) const DROPPED_METRIC: &str = "holdfast_audit_dropped_total";
-/// Lines that access logs lack through the doing of users or strangers. No alert watches it, or they could raise one.
+/// The counter of access log lines lost through users or strangers. It has no alert, which they could trigger.
 const SKIPPED_METRIC: &str = "holdfast_access_log_skipped_total";
 pub(crate) const FAILURES_METRIC: &str = "holdfast_audit_failures_total";
 
-/// Puts an object as a client would, so that the bucket's quota, encryption, lock and events apply.
+/// Puts a log object as a client would, so that the bucket's quota, encryption, lock and events apply.
 async fn put_log_object(
     backend: &Backend,
     bucket: &Bucket,
@@ -62,7 +62,7 @@ async fn put_log_object(
     let (object, length) = (ObjectRef::unchecked(backend, bucket, key), body.len() as u64);
     let source = stream::iter([Ok::<_, OperationError>(body)]);
     let body = IncomingBody::new(source, Some(length), DeclaredDigests::default());
-    // A repeated delivery is the same write, so it adds no second version.
+    // Derives the write's id from the key, so that a repeated delivery adds no second version.
     let options = object.write_options("", "audit", Some(key.as_bytes()));
     let headers = vec![(header.0.to_owned(), header.1.to_owned())];
     Box::pin(object.put(body, headers, options)).await.map(drop)
@@ -81,7 +81,7 @@ pub(crate) fn cause_of(error: OperationError) -> String {
     S3Error::from(error).message.trim_end_matches('.').to_owned()
 }
 
-/// Shows in the status why this part of the log fails, or that it works again. Returns whether that is a change.
+/// Shows in the status why a part of the audit log fails, or that it works again. Returns whether that is a change.
 pub(crate) fn set_audit_failure(backend: &Backend, part: &'static str, failure: Option<String>) -> bool {
     let mut failures = FeatureState::of(backend).audit_buffer.failures.lock();
     let is_failing = failure.is_some();

@@ -8,13 +8,13 @@ use std::collections::HashSet;
 
 use base64_simd::STANDARD_NO_PAD;
 
-/// With [`PROBES`] this gives about 1 % of false positives.
+/// The Bloom filter's bits per term. With [`PROBES`] probes they give about 1 % of false positives.
 const BITS_PER_TERM: usize = 10;
 const PROBES: usize = 4;
-/// Keeps a page of a listing below 3 MB. A fuller filter only has more false positives.
+/// The largest Bloom filter, which keeps a listing's page below 3 MB. A fuller one only has more false positives.
 const BYTES_MAX: usize = 2_048;
 
-/// Something that a search can ask for.
+/// A name or fact that a search of the audit log can ask for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum SearchTerm<'a> {
     Bucket(&'a str),
@@ -45,7 +45,7 @@ impl SearchTerm<'_> {
 }
 
 impl TermHash {
-    /// The index of each byte, and the mask of its bit.
+    /// The term's bits in a Bloom filter of `bytes` bytes, each as the index of a byte and a mask.
     fn places(self, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
         let bits = self.0.into_iter().map(move |word| word as usize % (8 * bytes));
         bits.map(|bit| (bit / 8, 1 << (bit % 8)))
@@ -69,7 +69,7 @@ impl NameFilter {
         STANDARD_NO_PAD.encode_to_string(&self.0)
     }
 
-    /// A filter that cannot be read rules nothing out.
+    /// Decodes a Bloom filter. An unreadable one becomes an empty filter, which rules nothing out.
     pub(crate) fn decode(text: &str) -> Self {
         Self(STANDARD_NO_PAD.decode_to_vec(text).unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! Takes the records of the audit log and of server access logs from requests and jobs (decision 50).
+//! Accepts records for the audit log and for server access logs from requests and jobs (decision 50).
 //!
 //! **Invariant**: recording never waits, and never fails a request.
 
@@ -16,13 +16,12 @@ use crate::access::audited::AuditedKey;
 use crate::backend::Backend;
 use crate::features::FeatureState;
 
-/// The form of a bucket's id in a record.
+/// Formats a bucket's id as audit records store it.
 pub(crate) fn bucket_id_text(bucket: &Bucket) -> String {
     format!("{:016x}", bucket.settings.id.0)
 }
 
-/// Records what a job has done to a key. `logged_as` is its operation in the bucket's server access log, if it
-/// appears there.
+/// Audits an action of a job. `logged_as` is its operation in the bucket's server access log, if it appears there.
 pub(crate) fn audit_job(
     backend: &Backend,
     bucket: Option<&Bucket>,

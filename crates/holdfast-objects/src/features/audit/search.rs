@@ -29,26 +29,26 @@ use crate::error::{BackendResult, OperationError, RequestResult};
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 
-/// What one call may spend. A listed batch costs 1, and a batch that is read [`READ_COST`] and 1 for each KiB of its lines.
+/// The budget of one search call. A listed batch costs 1; reading it costs [`READ_COST`] plus 1 per KiB of lines.
 const COST_MAX: usize = 30_000;
 const READ_COST: usize = 20;
 const READS_AT_ONCE: usize = 8;
 
-/// All conditions must hold.
+/// A search of the audit log. A record must match all conditions.
 #[derive(Default, Debug)]
 pub struct AuditQuery {
     pub bucket: Option<String>,
     pub key: Option<String>,
     pub prefix: Option<String>,
-    /// An access key, user, role, session or address.
+    /// The client to search for: an access key, user, role, session or address.
     pub who: Option<String>,
-    /// In any case.
+    /// The operation to search for, compared case-insensitively.
     pub operation: Option<String>,
     pub is_refused: bool,
     pub since_us: u64,
-    /// Records of exactly this time are left out.
+    /// The exclusive end of the searched period, in Unix microseconds.
     pub until_us: Option<u64>,
-    /// A page has a few more if several servers wrote a record in the same microsecond.
+    /// The records per page. A page has a few more if several servers wrote a record in the same microsecond.
     pub count_max: usize,
 }
 
@@ -56,7 +56,7 @@ pub struct AuditQuery {
 pub struct AuditPage {
     pub is_enabled: bool,
     pub records: Vec<AuditRecord>,
-    /// The `until` of the next page. `None`: the search is complete.
+    /// The `until` parameter for the next page, or `None` if the search is complete.
     pub next: Option<String>,
     /// Whether a server has dropped records in the searched period, which may or may not have matched.
     pub has_gaps: bool,
@@ -78,18 +78,18 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
         page = AuditScan::new(query, bucket_id).run(backend, &store).await?;
     }
     if caller.is_limited() {
-        // Such a client may learn nothing about the cluster.
+        // Hides the node names, because a limited caller may learn nothing about the cluster.
         page.records.iter_mut().for_each(|record| record.node.clear());
     }
     page.is_enabled = setting.enabled;
     Ok(page)
 }
 
-/// Whoever may turn on the server access log of a bucket could learn the same from that.
+/// Opens a bucket for its owner's search. It takes the right to turn on the access log, which reveals the same.
 async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendResult<Arc<Bucket>> {
     let wanted = WantedAction::on_bucket(LOGGING.put_action);
     let bucket = access::open_bucket(backend, caller, name, wanted).await?.into_row();
-    // In a user's bucket, a key without a user is a guest unless it needs no help from the bucket's policy.
+    // In a user's bucket, a key without a user is a guest, unless it has the right without the bucket's policy.
     let is_guest = match (&caller.user, &bucket.access.ownership.user) {
         (None, Some(_)) if !caller.role_policies.is_empty() => true,
         (None, Some(_)) => access::rule(backend, caller, name, None, wanted)? != Ruling::Allowed,
@@ -114,7 +114,7 @@ struct AuditScan<'a> {
     query: &'a AuditQuery,
     bucket_id: Option<String>,
     until_us: u64,
-    /// `since` and `until` as records have them.
+    /// The searched period, in the time format of audit records.
     period: Range<String>,
     terms: Vec<TermHash>,
     /// A text that every matching line contains. Searching for it is far cheaper than parsing the line.
@@ -168,7 +168,7 @@ impl<'a> AuditScan<'a> {
                     return Ok(self.into_page(Some(batch.name.newest_us + 1)));
                 }
                 match lines {
-                    // It has expired since the listing.
+                    // The batch has expired since the listing.
                     Err(OperationError::NoSuchKey(_)) => {}
                     lines => self.take(batch, &lines?),
                 }
@@ -195,7 +195,7 @@ impl<'a> AuditScan<'a> {
     }
 
     fn take(&mut self, batch: ListedBatch, lines: &str) {
-        // Batches that the previous page has begun are free, so that every page ends earlier than the one before.
+        // Batches that the previous page has begun cost no budget, so that every page ends earlier than the one before.
         if batch.name.newest_us + 1 < self.until_us {
             self.cost += 1 + usize::from(batch.may_match) * READ_COST + lines.len() / 1024;
         }
@@ -203,7 +203,7 @@ impl<'a> AuditScan<'a> {
         let candidates = lines.lines().rev().filter(|line| line.contains(&self.needle));
         let mut count = 0;
         for record in candidates.filter_map(|line| serde_json::from_str(line).ok()) {
-            // One record more than fits shows that there is a next page.
+            // Collects one record more than the page holds, to learn whether there is a next page.
             if count > self.query.count_max {
                 break;
             }
@@ -247,7 +247,7 @@ impl<'a> AuditScan<'a> {
         last.is_some_and(|last| last.time > iso_date_us(at_us))
     }
 
-    /// `unread_before_us`: batches that were not read may have records before this time.
+    /// Builds the result page. Batches that were not read may have records before `unread_before_us`.
     fn into_page(mut self, unread_before_us: Option<u64>) -> AuditPage {
         let mut next = unread_before_us.map(iso_date_us);
         self.found.retain(|record| Some(&record.time) >= next.as_ref());

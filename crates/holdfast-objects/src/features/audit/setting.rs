@@ -1,4 +1,4 @@
-//! The cluster's setting of the audit log, and what each request learns of it without waiting.
+//! The cluster's setting of the audit log, and how a request learns what to record without waiting for a read.
 
 use std::sync::Arc;
 
@@ -11,26 +11,26 @@ use crate::error::BackendResult;
 
 pub(crate) const AUDIT_SETTING: &str = "audit";
 
-/// It stays when the log is turned off, because stored records still expire and reach their target.
+/// The audit log's setting. It stays when the log is off, as stored records still expire and reach their target.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AuditSetting {
     pub enabled: bool,
     /// Whether reads that were not refused are recorded.
     pub reads: bool,
-    /// Zero if the log was never on.
+    /// For how many days audit records are kept. Zero if the log was never on.
     pub keep_days: u32,
     pub target: Option<AuditTarget>,
     /// When the log was last turned on or off, in Unix milliseconds.
     pub since_ms: u64,
-    /// Whether any bucket has ever had a server access log. Until then, requests do not look for one.
+    /// Whether any bucket has ever had a server access log. If not, requests do not check for one.
     pub bucket_logs: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditTarget {
-    /// The id keeps the log from whoever creates a bucket of this name later.
+    /// A target bucket. Its id keeps the audit log from whoever later creates a bucket of the same name.
     Bucket {
         name: String,
         id: u64,
@@ -60,13 +60,13 @@ impl AuditSetting {
         Self::parse(backend.client.change_setting(AUDIT_SETTING, edited).await?.as_ref())
     }
 
-    /// Whether a record that was taken without knowing this setting belongs in the log.
+    /// Whether a record that was buffered while the audit setting was unknown belongs in the log.
     pub(crate) const fn wants(&self, at_us: u64, is_read: bool) -> bool {
         self.enabled == (at_us / 1_000 >= self.since_ms) && self.keep_days > 0 && (self.reads || !is_read)
     }
 }
 
-/// What a server records at one moment.
+/// Which requests a server records at one moment, in the audit log and in access logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AuditScope {
     writes: AuditCertainty,
@@ -86,8 +86,8 @@ impl AuditScope {
         has_bucket_logs: true,
     };
 
-    /// Searches the text, because parsing it would cost every request a microsecond. A string in JSON cannot contain
-    /// these patterns, because its quotes are escaped.
+    /// Derives the scope by searching the setting's JSON, because parsing it would cost every request a microsecond. A
+    /// JSON string cannot contain these patterns, because its quotes are escaped.
     fn of(stored: &str) -> Self {
         let wanted_if = |is_wanted| match is_wanted {
             true => AuditCertainty::Wanted,
@@ -109,8 +109,8 @@ impl AuditScope {
         self == Self::UNKNOWN
     }
 
-    /// The scope for a request that began in this one and ends in `later`. So the requests that turn the log on and off
-    /// are both recorded.
+    /// The scope for a request that began under `self` and ends under `later`. The requests that turn the log on and
+    /// off are thus both recorded.
     pub(super) fn until(self, later: impl FnOnce() -> Self) -> Self {
         if self.writes == AuditCertainty::Wanted {
             self
@@ -132,7 +132,7 @@ pub fn audit_scope(backend: &Backend) -> AuditScope {
     }
 }
 
-/// A setting without a request. `None` on a gateway that has no lease for it. A node is told of every change.
+/// Reads a setting from memory only. `None` on a gateway that has no lease for it; a node learns of every change.
 pub(super) fn known_setting(backend: &Backend, name: &str) -> Option<Option<Arc<str>>> {
     match backend.server.node() {
         Some(_) => Some(backend.client.registry().setting(name).cloned()),

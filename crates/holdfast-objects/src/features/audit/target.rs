@@ -18,7 +18,7 @@ use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 const JSON_LINES: &str = "application/x-ndjson";
-/// Leaves room in a key for the name of a batch.
+/// The longest key prefix in a target bucket, which leaves room in the key for a batch's name.
 const PREFIX_BYTES_MAX: usize = 800;
 
 impl AuditTarget {
@@ -59,7 +59,7 @@ impl AuditTarget {
         Ok(Self::Webhook { name })
     }
 
-    /// Such as `the bucket logs`.
+    /// Names the audit target for messages, such as `the bucket logs`.
     pub fn describe(&self) -> String {
         match self {
             Self::Bucket { name, .. } => format!("the bucket {name}"),
@@ -68,7 +68,7 @@ impl AuditTarget {
     }
 }
 
-/// Turns the log on, or replaces all its options. Batches that wait go to the new target.
+/// Turns the audit log on, or replaces all its options. Undelivered batches go to the new target.
 pub async fn enable(
     backend: &Backend,
     _: Operator,
@@ -83,7 +83,7 @@ pub async fn enable(
             "send them to a bucket to keep them longer",
         ));
     }
-    // An older member would record nothing, and would show the hidden bucket to its clients.
+    // Requires upgraded members: an older one would record nothing, and would show the hidden bucket to its clients.
     backend.require_versions_level()?;
     let created = HiddenBucket::Audit.create(&backend.client);
     created.await.map_err(OperationError::Write)?;
@@ -94,7 +94,7 @@ pub async fn enable(
     Ok(AuditSetting::change(backend, edit).await?)
 }
 
-/// Stops recording. Stored records stay until they expire.
+/// Turns the audit log off. Stored records stay until they expire.
 pub async fn disable(backend: &Backend, _: Operator) -> BackendResult<AuditSetting> {
     let setting = AuditSetting::read(backend).await?;
     if !setting.enabled {
@@ -103,7 +103,7 @@ pub async fn disable(backend: &Backend, _: Operator) -> BackendResult<AuditSetti
     AuditSetting::change(backend, |setting| switch(setting, false)).await
 }
 
-/// Refuses the deletion of a webhook to which the log goes.
+/// Refuses the deletion of a webhook that is the target of the audit log.
 pub async fn require_not_target(backend: &Backend, webhook: &str) -> RequestResult<()> {
     let setting = AuditSetting::read(backend).await?;
     if setting.enabled && matches!(&setting.target, Some(AuditTarget::Webhook { name }) if name == webhook) {
@@ -125,7 +125,7 @@ fn switch(setting: &mut AuditSetting, enabled: bool) {
 /// When the oldest record that waits for the target was taken, in Unix milliseconds. `None` if no batch waits.
 pub async fn waiting_since_ms(backend: &Backend) -> BackendResult<Option<u64>> {
     let (queue, mut next) = (batch_queue(backend), Some(String::new()));
-    // A page may have only the tombstones of delivered batches.
+    // Pages through the queue, because a page may hold only the tombstones of delivered batches.
     while let Some(after) = next {
         let (entries, last) = queue.page(&after).await?;
         if let Some(name) = entries.into_iter().find_map(|entry| entry.item) {
@@ -136,7 +136,7 @@ pub async fn waiting_since_ms(backend: &Backend) -> BackendResult<Option<u64>> {
     Ok(None)
 }
 
-/// A target that is ready to take batches. Its errors are texts for the status.
+/// An audit target that is ready to accept batches. Its errors are texts for the status.
 pub(crate) enum AuditReceiver {
     Bucket { name: String, id: u64, prefix: String },
     Webhook(Arc<WebhookSender>),
@@ -177,7 +177,7 @@ impl AuditReceiver {
                 id,
                 prefix,
             } => {
-                // A backlog takes long, and the bucket may change hands meanwhile.
+                // Checks the bucket for each batch, because it may change owners during a long backlog.
                 let bucket = &private_bucket(backend, bucket, *id).await?;
                 let key = [prefix.as_str(), &name.delivered_key()].concat();
                 let put = put_log_object(backend, bucket, &key, ("content-type", JSON_LINES), lines.into());
@@ -191,7 +191,7 @@ impl AuditReceiver {
     }
 }
 
-/// The target, if it still may hold the log of the whole cluster. The error is a text for the status.
+/// The target bucket, if it is still fit to hold the whole cluster's audit log. The error is a text for the status.
 async fn private_bucket(backend: &Backend, name: &str, id: u64) -> Result<Arc<Bucket>, String> {
     let bucket = backend.client.bucket(name).await;
     let bucket = bucket

@@ -14,7 +14,7 @@ use crate::access::AuditTrail;
 use crate::access::audit_record::{AuditRecord, COPY_SOURCE};
 use crate::backend::Backend;
 
-/// A request has a trail only while something may be recorded.
+/// The audit record of a running request. A request has a trail only if something may be recorded.
 #[derive(Debug)]
 pub struct RequestTrail {
     scope: AuditScope,
@@ -30,7 +30,7 @@ struct TrailState {
     has_written: bool,
 }
 
-/// The trail of a request that has ended.
+/// The audit record of a request that has ended.
 pub struct FinishedTrail {
     pub record: AuditRecord,
     scope: AuditScope,
@@ -74,7 +74,7 @@ impl AuditTrail for RequestTrail {
         self.state.lock().signature = signature;
     }
 
-    /// The first write to the request's own key completes the request's record, and all else gets a record of its own.
+    /// Audits a key's access. The first write to the request's own key completes its record; all else gets a new one.
     fn touch(&self, backend: &Backend, bucket: &Bucket, outcome: AuditRecord) {
         let mut state = self.state.lock();
         let is_read = matches!(&*outcome.operation, COPY_SOURCE | "GetObject");
@@ -120,7 +120,7 @@ impl FinishedTrail {
     /// Hands the record to the logs that want it. `details` is called only if its bucket has a server access log.
     pub fn submit(self, backend: &Backend, is_read: bool, details: impl FnOnce(&AuditRecord) -> AccessDetails) {
         let (scope, registry) = (self.scope.until(|| audit_scope(backend)), backend.client.registry());
-        // The owner of a bucket that was created meanwhile must not see a request to its predecessor.
+        // Ignores a bucket that was created again meanwhile, whose owner must not see a request to its predecessor.
         let bucket = registry.bucket(&self.record.bucket).filter(|bucket| {
             bucket.deletions == 0 || bucket.created_ms <= self.began_ms || self.record.operation == "CreateBucket"
         });

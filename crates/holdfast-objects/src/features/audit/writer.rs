@@ -1,9 +1,9 @@
-//! Stores the records in this server's buffer. Each node and each gateway runs one writer.
+//! Stores the buffered audit records. Each node and each gateway runs one writer.
 //!
-//! **Invariant**: a batch that cannot be stored is retried until the server stops. It keeps its memory meanwhile, so new
-//! records are dropped and counted once the buffer is full.
+//! **Invariant**: a batch that cannot be stored is retried until the server stops. It keeps its memory meanwhile, so
+//! new records are dropped and counted once the buffer is full.
 //!
-//! **Weak**: a crash loses what is in the buffer, which is at most [`WRITE_EVERY`] of records while the cluster takes writes.
+//! **Weak**: a crash loses the buffer, which is at most [`WRITE_EVERY`] of records while the cluster accepts writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,20 +26,20 @@ use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::features::FeatureState;
 
-/// A busy server writes this often. More batches would make searches slower.
+/// How often a busy server flushes its audit buffer. More batches would make searches slower.
 const WRITE_EVERY: Duration = Duration::from_secs(2);
-/// After a quiet time, the first record waits only for the rest of its burst, so a search finds it soon.
+/// After a quiet time, the first record waits only this long for the rest of its burst, so a search finds it soon.
 const GATHER_FOR: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long a shutdown waits for the last batches.
+/// How long a shutdown waits for the last audit batches to be stored.
 const LAST_WRITE_MAX: Duration = Duration::from_secs(5);
-/// The status shows dropped records for this long after the last one.
+/// How long after the last dropped audit record the status still shows the drops.
 const DROPS_SHOW_FOR: Duration = Duration::from_secs(15 * 60);
 const WRITES_AT_ONCE: usize = 4;
 
 const RECORDS_METRIC: &str = "holdfast_audit_records_total";
 
-/// The writer runs until it is finished or dropped.
+/// The task that stores this server's audit records. It runs until it is finished or dropped.
 pub struct AuditWriter {
     task: JoinSet<()>,
     stop: oneshot::Sender<()>,
@@ -60,7 +60,7 @@ impl AuditWriter {
             SKIPPED_METRIC,
             "Lines that access logs lack because of a user's own target, or of requests of strangers."
         );
-        // An alert on the growth of a counter needs its first value.
+        // Starts the counters at zero, because an alert on their growth needs a first value.
         for name in [RECORDS_METRIC, DROPPED_METRIC, FAILURES_METRIC, SKIPPED_METRIC] {
             counter!(name).absolute(0);
         }
@@ -70,7 +70,7 @@ impl AuditWriter {
         Self { task, stop }
     }
 
-    /// Stores what is left. Call it after the last request has ended.
+    /// Stores the remaining audit records, and stops the writer. Call it after the last request has ended.
     pub async fn finish(mut self) {
         let _ = self.stop.send(());
         if timeout(LAST_WRITE_MAX, self.task.join_next()).await.is_err() {
@@ -81,7 +81,7 @@ impl AuditWriter {
 
 async fn run(backend: Arc<Backend>, mut stopped: oneshot::Receiver<()>) {
     let (buffer, mut next_write) = (&FeatureState::of(&backend).audit_buffer, Instant::now());
-    // The records that were dropped lately, and when the status stops showing them.
+    // How many records were dropped lately, and when the status stops showing them.
     let mut shown: Option<(u64, Instant)> = None;
     let mut is_stopping = false;
     while !is_stopping {
@@ -112,7 +112,7 @@ async fn run(backend: Arc<Backend>, mut stopped: oneshot::Receiver<()>) {
     }
 }
 
-/// Returns how many records were dropped, for each cause.
+/// Stores buffered entries in the audit log and the access logs. Returns how many were dropped, for each cause.
 async fn write(backend: &Backend, intake: AuditIntake) -> Vec<(u64, String)> {
     if intake.is_empty() {
         return Vec::new();
@@ -137,7 +137,7 @@ async fn write(backend: &Backend, intake: AuditIntake) -> Vec<(u64, String)> {
         records.extend(is_wanted.then_some((entry.at_us, entry.record)));
     }
     let mut drops = Vec::new();
-    // A gateway that had to read the setting may have dropped records that nobody wanted.
+    // Ignores drops if all logs are off: a gateway that did not know the setting buffers records that nobody wants.
     for (who, count) in dropped.into_iter().filter(|_| setting.enabled || setting.bucket_logs) {
         let record = AuditRecord {
             detail: format!("{count} records of {who} came faster than they could be stored"),
@@ -158,7 +158,7 @@ async fn store(backend: &Backend, records: Vec<(u64, AuditRecord)>, setting: &Au
     let view = backend.server.view();
     let own = view.members.into_iter().find(|member| member.id == view.node);
     let node = own.map(|own| own.name).unwrap_or_default();
-    // The task fails only if the runtime is shutting down.
+    // Compresses on a blocking thread, whose task fails only if the runtime is shutting down.
     let batches = spawn_blocking(move || SealedBatch::all_of(records, &node)).await;
     let store_one = |batch: SealedBatch| async move {
         retried(backend, || batch.store(backend, setting.target.is_some())).await;
@@ -177,7 +177,7 @@ async fn retried<T, F: Future<Output = BackendResult<T>>>(backend: &Backend, att
                 set_audit_failure(backend, PART, None);
                 return done;
             }
-            // A gateway that is cut off from its cluster has no reason to believe that the log is on.
+            // Reports no failure on a gateway that is cut off, because it has no reason to believe that the log is on.
             Err(_) if audit_scope(backend).is_unknown() => {}
             Err(error) => {
                 counter!(FAILURES_METRIC).increment(1);

@@ -35,8 +35,8 @@ use crate::features::events::webhooks::{self, WEBHOOKS_SETTING, Webhook};
 use crate::features::quotas::users::{self, UserQuota};
 use crate::features::remotes::RemoteOptions;
 
-/// In the maps, `None` stands for what was deleted. A restore marks it as deleted, too, so that an older backup cannot
-/// bring it back (rule M9).
+/// A backup's access document. In its maps, `None` stands for a deleted item, which a restore marks as deleted too, so
+/// that an older backup cannot bring it back (rule M9).
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SavedAccess {
@@ -52,10 +52,10 @@ pub(super) struct SavedAccess {
     pub(super) default_key_serves_unsigned: bool,
     /// S3's name of the object ownership of new buckets.
     pub(super) default_object_ownership: Option<String>,
-    /// Absent if all are off, so that release 0.3.0 can restore such a backup.
+    /// The cluster's bucket defaults. Absent if all are off, so that release 0.3.0 can restore such a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket_defaults: Option<SavedDefaults>,
-    /// Release 0.3.0 refuses a document with this field, and so cannot restore a user's key as a tenant's.
+    /// Users, groups and policies. Release 0.3.0 refuses this field, so it cannot restore a user's key as a tenant's.
     #[serde(default, skip_serializing_if = "SavedIdentities::is_empty")]
     pub(super) identities: SavedIdentities,
 }
@@ -86,11 +86,11 @@ pub(super) struct SavedQuota {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SavedRole {
-    /// Empty if it has only named ones.
+    /// The role's inline policy. Empty if the role has only named policies.
     pub(super) policy: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) policies: References,
-    /// Without their stamps, because a cluster accepts only the temporary keys that it has issued.
+    /// Whom the role trusts, without stamps, because a cluster accepts only the temporary keys that it has issued.
     pub(super) trusts: BTreeSet<String>,
     duration_s_max: u64,
     until_s: Option<u64>,
@@ -111,7 +111,7 @@ pub(super) struct SavedProvider {
     ca: Option<String>,
     trusted_clients: Vec<String>,
     keys: Option<String>,
-    /// False for a provider that release 0.2.0 has set, which accepts other tokens.
+    /// False for an identity provider that release 0.2.0 has set, which accepts other tokens than a strict one.
     pub(super) is_strict: bool,
 }
 
@@ -148,7 +148,7 @@ pub(super) struct SavedEncryptionKey {
     pub(super) serves_unsigned: bool,
 }
 
-/// The settings with this prefix that have a value, by the rest of their names.
+/// The settings under `prefix` that have a value, with the prefix stripped from their names.
 fn under<'a>(values: &'a SettingValues, prefix: &'a str) -> impl Iterator<Item = (String, &'a Arc<str>)> {
     values
         .iter()
@@ -203,7 +203,7 @@ impl SavedAccess {
                 .roles
                 .insert(name, role.map(|role| SavedRole::of(role, &rows, &key_stamps)));
         }
-        // A provider that was set again after its deletion replaces the mark.
+        // A provider that was set again after its deletion replaces the mark of that deletion.
         for (name, provider) in providers::parse(value(providers::SETTING))? {
             saved.providers.insert(name, Some(SavedProvider::of(provider)));
         }
@@ -221,7 +221,7 @@ impl SavedAccess {
 
     fn check_names(&self) -> Result<(), String> {
         let keys = self.keys.iter();
-        // Without the row of its user, such a key would be restored as an unrestricted tenant's.
+        // Rejects a key whose user is not in the backup, because it would be restored as an unrestricted tenant's key.
         let lacks_user = |key: &SavedKey| {
             let user = key.user.as_ref().and_then(|user| self.identities.users.get(user));
             key.user_rights.is_some() && user.is_none()
@@ -245,7 +245,7 @@ impl SavedAccess {
         wrong.map_or(Ok(()), |name| Err(format!("no cluster can have stored {name:?} so")))
     }
 
-    /// Whether it has anything that members below format level 7 would refuse or ignore (rule I7).
+    /// Whether the document has anything that members below format level 7 would refuse or ignore (rule I7).
     pub(super) fn needs_identity_level(&self) -> bool {
         !self.identities.is_empty()
             || self
@@ -332,7 +332,7 @@ impl SavedQuota {
 }
 
 impl SavedRole {
-    /// Leaves out the trusts that have ended, because a restored user or key of that name would get them (rule I4).
+    /// Saves a role without its ended trusts, which a restored user or key of the same name would get (rule I4).
     fn of(role: StoredRole, rows: &IdentityRows, key_stamps: &Stamps) -> Self {
         let StoredRole {
             policy,
@@ -359,7 +359,7 @@ impl SavedRole {
         }
     }
 
-    /// `users` has the stamps here of the backup's users that have a row.
+    /// The role to store. `users` maps those of the backup's users that have a row to their stamps in this cluster.
     pub(super) fn restored(&self, policies: Stamps, users: &Stamps) -> StoredRole {
         let later_life = |who: &String| {
             let stamp = *users.get(who.strip_prefix("user:")?)?;

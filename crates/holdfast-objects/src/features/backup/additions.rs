@@ -7,7 +7,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::error::{OperationError, RequestError, RequestResult};
 
-/// Each addition waits for all members, so several run at once.
+/// How many additions a restore writes concurrently, because each waits for all members.
 pub(super) const WRITES_AT_ONCE: usize = 8;
 
 /// What a restore has done, or would do. Each entry is a kind and a name, such as `role reader`.
@@ -18,7 +18,7 @@ pub struct AccessOutcome {
     pub warnings: Vec<String>,
 }
 
-/// A write that has not begun, and its entry in the outcome. The mark of a deletion has no entry.
+/// A planned write, and its entry in the restore's outcome. A write that marks a deletion has no entry.
 type Addition<'a> = (Option<String>, BoxFuture<'a, RequestResult<()>>);
 
 pub(super) struct Additions<'a> {
@@ -58,7 +58,7 @@ impl<'a> Additions<'a> {
         self.warn(format!("the {entry} is not restored: {why}"));
     }
 
-    /// Carries out what is planned, and returns the entries that it has added. An addition that the cluster refuses
+    /// Carries out the planned writes, and returns the entries that were added. An addition that the cluster refuses
     /// becomes a warning, so that it blocks no other.
     pub(super) async fn write(&mut self, at_once: usize) -> RequestResult<BTreeSet<String>> {
         let (entries, writes): (Vec<_>, Vec<_>) = std::mem::take(&mut self.planned).into_iter().unzip();

@@ -19,9 +19,9 @@ use crate::features::events::webhooks::WEBHOOKS_SETTING;
 use crate::features::portable::copied_limits::COPIED_LIMITS_SETTING;
 use crate::features::quotas::users;
 
-// In these lists, a name that ends with a slash stands for all that begin with it.
+// In the lists of settings, a name that ends with a slash stands for all names with that prefix.
 
-/// The settings of the cluster that `access.rs` reads.
+/// The cluster's settings that a backup keeps, in its access document.
 const KEPT: &[&str] = &[
     DEFAULTS_SETTING,
     DEFAULT_KEY_SIGNED_ONLY,
@@ -40,7 +40,7 @@ const KEPT: &[&str] = &[
 ];
 
 const LEFT_OUT: &[&str] = &[
-    // Each cluster has its own secrets, and its sessions and tickets depend on them.
+    // A backup leaves out the cluster's own secrets, on which its sessions and tickets depend.
     "encryption/cluster-keys",
     "replaced/",
     "secret/admin-token",
@@ -49,10 +49,10 @@ const LEFT_OUT: &[&str] = &[
     "secret/root-key",
     "signed-out/",
     "token-key",
-    // These repeat a part of a kept setting for gateways, and a restore writes them again.
+    // A backup leaves out the copies of kept settings that gateways read, because a restore writes them again.
     REMOTE_ADDRESSES,
     "webhook/",
-    // These describe the state of one cluster.
+    // A backup leaves out the settings that describe the state of one cluster.
     AUDIT_SETTING,
     REPLICATION_ORDERS,
     "backup/last",
@@ -60,7 +60,7 @@ const LEFT_OUT: &[&str] = &[
     "older-gateway-seen",
 ];
 
-/// These describe how one bucket is being filled or copied, which a restored bucket does not continue.
+/// The bucket settings that a backup leaves out. They describe imports and copies, which a restore does not continue.
 const LEFT_OUT_OF_BUCKETS: &[&str] = &[
     COPIED_LIMITS_SETTING,
     "import-orders",
@@ -72,14 +72,14 @@ const LEFT_OUT_OF_BUCKETS: &[&str] = &[
 
 /// Where a backup keeps a property of a bucket.
 enum Saved {
-    /// In fields of the definition.
+    /// In fields of the bucket's definition.
     Fields,
-    /// Among the definition's configurations.
+    /// Among the XML configurations in the bucket's definition.
     Document {
         is_self_acting: bool,
         is_local: bool,
     },
-    /// In the receipt, which the client writes from the layout.
+    /// In the backup's receipt, which the client writes from the layout.
     Receipt,
     Nowhere,
 }
@@ -90,7 +90,7 @@ const fn saved(property: BucketProperty) -> Saved {
         P::Copies | P::Consistency | P::Versioning | P::Owner | P::UnsignedWrites => Saved::Fields,
         P::Acl | P::ObjectOwnership | P::PublicAccessBlock | P::Policy => Saved::Fields,
         P::Erasure => Saved::Receipt,
-        // A restored bucket takes writes, and no other cluster fills it.
+        // Being a replica is not saved: a restored bucket accepts writes, and no other cluster fills it.
         P::Replica => Saved::Nowhere,
         P::Encryption | P::Cors | P::Website | P::Tags | P::Quota | P::Compatibility => Saved::Document {
             is_self_acting: false,

@@ -25,15 +25,15 @@ use crate::backend::configurations::BucketFeature;
 use crate::error::RequestResult;
 use crate::features::events::rules::AWS_FORM_SETTING;
 
-/// Leaves room for the 100 grants that S3 allows, and fits into a bucket's row together with a policy.
+/// The longest ACL of a restored bucket. It holds S3's 100 grants, and fits a bucket's row together with a policy.
 const ACL_BYTES_MAX: usize = 10 * 1024;
-/// An owner is the id of a key, or a provider's name with a subject.
+/// The longest owner of a restored bucket, which is the id of an access key, or a provider's name with a subject.
 const OWNER_BYTES_MAX: usize = 1024;
 
-/// The values of the registry's settings by name. `None`: the setting was removed.
+/// The values of the registry's settings by name. `None` marks a setting that was removed.
 pub(super) type SettingValues = BTreeMap<String, Option<Arc<str>>>;
 
-/// A bucket without its objects.
+/// A bucket's settings and configurations as a backup stores them, without its objects.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BucketDefinition {
@@ -42,7 +42,7 @@ pub struct BucketDefinition {
     pub(super) name: String,
     pub(super) created_ms: u64,
     owner: String,
-    /// A restore ignores this, because the size of its own cluster decides the number.
+    /// The bucket's number of index shards. A restore ignores it, because the new cluster's size decides the number.
     shards: u16,
     pub(super) n: u8,
     r: u8,
@@ -61,7 +61,7 @@ pub struct BucketDefinition {
     pub(super) uses_encryption: bool,
     /// The XML of each configuration, by the name of its kind.
     configurations: BTreeMap<String, String>,
-    /// The webhooks that get AWS's form of message although their rules have MinIO's ARN. `None`: all do.
+    /// The webhooks that get AWS's message format although their rules have a MinIO ARN. `None` means all of them.
     pub(super) notification_aws_form: Option<Vec<String>>,
 }
 
@@ -148,7 +148,7 @@ impl BucketDefinition {
             policy,
             public_access_block,
             ownership: BucketOwnership { user, of_objects, acl },
-            // Two of these bits are kept below. Storing a configuration sets the others again.
+            // Only the bits for unsigned writes and encryption are saved. Storing configurations sets the other bits.
             features: _,
         } = access;
         let setting = |name| values.get(&bucket_setting_name(id, name))?.as_deref();
@@ -188,7 +188,7 @@ impl BucketDefinition {
         }
     }
 
-    /// Reads and checks a definition. The caller checks the quorums of [`Self::new_bucket`] like those of any new bucket.
+    /// Parses and validates a bucket's definition. The caller checks [`Self::new_bucket`]'s quorums as for any bucket.
     pub fn parse(document: Value) -> RequestResult<Self> {
         let definition: Self = parse_document(document)?;
         definition.check().map_err(invalid_document)?;
@@ -220,7 +220,7 @@ impl BucketDefinition {
         Ok(())
     }
 
-    /// What the bucket is created with. Its policy, ACL and configurations follow while it refuses clients.
+    /// The request that creates the restored bucket. Policy, ACL and configurations follow while it refuses clients.
     #[must_use]
     pub fn new_bucket(&self) -> CreateBucket {
         CreateBucket {

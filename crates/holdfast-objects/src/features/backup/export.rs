@@ -22,24 +22,24 @@ use crate::error::{BackendResult, RequestResult};
 use crate::server::Operator;
 use crate::storage::hidden_buckets::is_hidden;
 
-/// Each count asks a home of every shard, so only a few run at once.
+/// How many buckets a backup counts concurrently. It is few, because each count asks a home of every shard.
 const COUNTS_AT_ONCE: usize = 8;
 
 const NO_MAJORITY: &str = "no majority of the nodes answers, so buckets, keys and settings may be outdated";
 
 pub struct ExportedSettings {
-    /// Sorted by name.
+    /// The buckets to back up, sorted by name.
     pub buckets: Vec<ExportedBucket>,
     pub access: Value,
-    /// By the name of the key.
+    /// The fingerprint of each named encryption key, by the key's name.
     pub encryption_key_fingerprints: BTreeMap<String, String>,
-    /// What `access` lacks, in words (rule M11).
+    /// Descriptions of what the access document lacks (rule M11).
     pub gaps: Vec<String>,
 }
 
 pub struct ExportedBucket {
     pub name: String,
-    /// It only serves to show progress, so it is zero if the bucket cannot be counted.
+    /// The bucket's objects and bytes. They only serve to show progress, and are zero if they cannot be counted.
     pub count: ObjectCount,
     pub gap: Option<String>,
     pub definition: Value,
@@ -58,7 +58,7 @@ impl RegistryContents {
         Ok(Self::of(backend.client.registry_entries().await?))
     }
 
-    /// Falls back to this node's copy if no majority answers, and then also returns the gap that the backup must report.
+    /// Reads the registry from a majority, or else this node's copy, and then also returns the gap for the backup.
     async fn read_or_salvage(backend: &Backend) -> BackendResult<(Self, Option<String>)> {
         match backend.client.registry_entries().await {
             Err(ReadFault::Unavailable { .. }) => Ok((
@@ -114,7 +114,7 @@ pub async fn read_settings(backend: &Backend, _: Operator) -> RequestResult<Expo
     })
 }
 
-/// The salt of a named key is random and never changes, so its hash identifies the key without revealing it.
+/// Hashes each named key's salt, which is random and constant, and so identifies the key without revealing it.
 fn key_fingerprints(values: &SettingValues) -> BTreeMap<String, String> {
     let fingerprint = |salt: &str| hex(&blake3::derive_key("holdfast named key fingerprint", salt.as_bytes())[..8]);
     let keys = values.iter();

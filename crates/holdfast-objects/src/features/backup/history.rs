@@ -11,11 +11,11 @@ use crate::error::RequestResult;
 use crate::server::Operator;
 
 const SETTING: &str = "backup/last";
-/// Status shows the archive's name in one line.
+/// The length to which a reported archive's name is cut, because the status shows it on one line.
 const ARCHIVE_BYTES_MAX: usize = 200;
-/// Enough for a directory for each day of the month.
+/// How many archives the backup history remembers: enough for a directory for each day of the month.
 const ARCHIVES_COUNT_MAX: usize = 32;
-/// With this limit, a daily backup may fail once without a warning.
+/// The default age at which a backup is overdue. It lets a daily backup fail once without a warning.
 const AGE_S_DEFAULT: u64 = 2 * 86_400;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -33,9 +33,9 @@ pub struct ReportedBackup {
 pub struct BackupHistory {
     pub last: Option<ReportedBackup>,
     pub last_whole: Option<ReportedBackup>,
-    /// When the first backup began. The age counts from here while none was whole.
+    /// When the first backup began. Until a backup is complete, the age that the status judges counts from this time.
     pub first_ms: Option<u64>,
-    /// `None`: no report has named a limit.
+    /// The age in seconds at which a backup is overdue, or `None` if no report has set a limit.
     pub age_s_max: Option<u64>,
     /// The hashes of the last archives' names, newest first. A report through release 0.3.0 drops them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -43,25 +43,25 @@ pub struct BackupHistory {
 }
 
 impl BackupHistory {
-    /// The history in this node's copy of the registry.
+    /// The backup history in this node's copy of the registry.
     pub fn cached(backend: &Backend) -> Self {
         Self::parse(backend.client.registry().setting(SETTING))
     }
 
-    /// The history as a majority has it.
+    /// Reads the backup history from a majority.
     pub async fn read(backend: &Backend) -> RequestResult<Self> {
         backend.require_node("backups")?;
         Ok(Self::parse(backend.client.confirmed_setting(SETTING).await?.as_ref()))
     }
 
-    /// Falls back to this node's copy of the history, because backups must also work without a majority.
+    /// Reads the backup history from a majority, or else from this node, since backups must work without a majority.
     pub async fn best_known(backend: &Backend) -> RequestResult<Self> {
         backend.require_node("backups")?;
         let confirmed = Self::read(backend).await;
         Ok(confirmed.unwrap_or_else(|_| Self::cached(backend)))
     }
 
-    /// Adds a backup that has ended, and returns the history afterwards.
+    /// Adds a backup that has ended to the history, and returns the new history.
     pub async fn report(
         backend: &Backend,
         _: Operator,
@@ -72,7 +72,7 @@ impl BackupHistory {
         let full_name = backup.archive.clone();
         let kept_bytes = backup.archive.floor_char_boundary(ARCHIVE_BYTES_MAX);
         backup.archive.truncate(kept_bytes);
-        // A date in the future would silence the warning, and no later backup could replace it.
+        // Caps the date at now: one in the future would silence the warning, and no later backup could replace it.
         backup.began_ms = backup.began_ms.min(unix_ms());
         let edit = |history: &mut Self| {
             history.add_archive(&full_name);
@@ -108,7 +108,7 @@ impl BackupHistory {
         ))
     }
 
-    /// The age in seconds from which status warns. 0: it never does.
+    /// The age of the last backup, in seconds, from which the status warns. 0 turns the warning off.
     pub fn age_s_max(&self) -> u64 {
         self.age_s_max.unwrap_or(AGE_S_DEFAULT)
     }
@@ -120,7 +120,7 @@ impl BackupHistory {
         self.age_s_max() > 0 && age_s.is_some_and(|age_s| age_s > self.age_s_max())
     }
 
-    /// Whether the last whole backup is within the limit, or within the default one if the warning is off.
+    /// Whether the last complete backup is within the age limit, or within the default one if the warning is off.
     pub fn has_recent(&self, now_ms: u64) -> bool {
         let age_s_max = self.age_s_max.filter(|age_s| *age_s > 0).unwrap_or(AGE_S_DEFAULT);
         (self.last_whole.as_ref()).is_some_and(|whole| now_ms.saturating_sub(whole.began_ms) / 1_000 <= age_s_max)
@@ -135,14 +135,14 @@ impl BackupHistory {
         self.age_s_max = age_s_max.or(self.age_s_max);
     }
 
-    /// An unreadable setting counts as none, so that it breaks neither status nor the next report.
+    /// Parses the history. An unreadable one counts as empty, so that it breaks neither the status nor the next report.
     fn parse(stored: Option<&Arc<str>>) -> Self {
         let parsed = stored.and_then(|text| serde_json::from_str(text).ok());
         parsed.unwrap_or_default()
     }
 }
 
-/// Ignores repeated and trailing slashes, as directories and the prefixes of archives do.
+/// Hashes an archive's name, ignoring repeated and trailing slashes, as directories and archive prefixes do.
 fn archive_hash(name: &str) -> String {
     let folders = Vec::from_iter(name.split('/').filter(|folder| !folder.is_empty()));
     blake3::hash(folders.join("/").as_bytes()).to_hex()[..16].to_owned()

@@ -22,12 +22,12 @@ use crate::access::identity::{
 use crate::access::keys::belongs_to;
 use crate::error::RequestResult;
 
-/// Names of policies or groups. `false`: the one that was attached has been deleted.
+/// The names of attached policies or groups, each with `false` if the attached one has been deleted since.
 pub(super) type References = BTreeMap<String, bool>;
-/// Names with their stamps in one cluster.
+/// Names of users, groups, policies or keys, each with the stamp that tells it from earlier namesakes in a cluster.
 pub(super) type Stamps = BTreeMap<String, u64>;
 
-/// `None` stands for what was deleted.
+/// The policies, groups and users in a backup. `None` stands for one that was deleted.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SavedIdentities {
@@ -65,7 +65,7 @@ pub(super) struct SavedUser {
     pub(super) labels: SavedLabels,
 }
 
-/// All of a row that does not affect rights.
+/// The fields of a saved user, group or policy that do not affect rights.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SavedLabels {
@@ -76,7 +76,7 @@ pub(super) struct SavedLabels {
     updated_ms: u64,
 }
 
-/// The rows of one cluster.
+/// The registry rows of one cluster's policies, groups and users.
 pub(super) struct IdentityRows {
     pub(super) policies: BTreeMap<String, Row<StoredPolicy>>,
     pub(super) groups: BTreeMap<String, Row<StoredGroup>>,
@@ -119,7 +119,7 @@ impl IdentityRows {
         }
     }
 
-    /// A user without a row has the stamp 0. `None`: the user was deleted.
+    /// The stamp of a user, which is 0 for a user without a row. `None` if the user was deleted.
     pub(super) fn user_stamp(&self, name: &str) -> Option<u64> {
         match self.users.get(name) {
             Some(Row::Live(user)) => Some(user.stamp),
@@ -128,7 +128,7 @@ impl IdentityRows {
         }
     }
 
-    /// Whether the user for which this key was made has been deleted (rule I4).
+    /// Whether the user for which the access key was made has been deleted (rule I4).
     pub(super) fn is_orphan(&self, key: &AccessKey) -> bool {
         let row = key.user.as_deref().and_then(|user| self.users.get(user));
         !belongs_to(key, row.unwrap_or(&Row::Unwritten))
@@ -162,7 +162,7 @@ impl SavedIdentities {
         self.policies.is_empty() && self.groups.is_empty() && self.users.is_empty()
     }
 
-    /// A name that no cluster can have stored.
+    /// Finds an invalid name of a policy, group or user, which no cluster can have stored.
     pub(super) fn wrong_name(&self) -> Option<&String> {
         let is_wrong_policy = |name: &str, is_deleted: bool| {
             check_policy_name(name).is_err()
@@ -340,7 +340,7 @@ impl SavedUser {
         }
     }
 
-    /// Whether it has exactly the rights of a tenant without a row.
+    /// Whether the user has exactly the rights of a tenant without a row.
     fn is_unrestricted_tenant(&self) -> bool {
         !self.is_shared
             && self.is_enabled
@@ -351,13 +351,13 @@ impl SavedUser {
     }
 }
 
-/// Hashes of all that decides rights, by name. Rows with equal fingerprints give equal rights, in whichever cluster.
+/// A hash of the rights of each policy, group and user. Equal fingerprints mean equal rights, in whichever cluster.
 #[derive(Default)]
 pub(super) struct Fingerprints {
-    /// With the built-in ones.
+    /// The fingerprints of the policies, including the built-in ones.
     pub(super) policies: BTreeMap<String, String>,
     pub(super) groups: BTreeMap<String, String>,
-    /// Without the tenants whose row restricts nothing.
+    /// The fingerprints of the users, except the tenants whose row restricts nothing.
     pub(super) users: BTreeMap<String, String>,
 }
 

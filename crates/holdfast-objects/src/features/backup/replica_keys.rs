@@ -68,7 +68,7 @@ fn refusal(id: &str, why: &str) -> RequestError {
     RequestError::conflict("not_copied", format!("the key {id} {why}"), "leave this key out")
 }
 
-/// This hash is stored in a copied key's boundary, so that the next run detects a policy edited at the replica.
+/// The policy hash that a copied key's boundary stores, so that the next copy detects an edit at the replica.
 fn policy_hash(policy: Option<&str>) -> String {
     blake3::hash(policy.unwrap_or_default().as_bytes()).to_string()
 }
@@ -77,7 +77,7 @@ fn statement_id(translation: &Translation<'_>) -> String {
     format!("CopiedFrom{}", translation.from.canonical_id)
 }
 
-/// The resources to which a key is confined. `None`: it is no copy from the origin's cluster.
+/// The resources to which a copied access key is confined. `None` if the key is no copy from the origin's cluster.
 pub(super) fn scope_of_copy(key: &AccessKey, translation: &Translation<'_>) -> Option<BTreeSet<String>> {
     let boundary: Value = serde_json::from_str(key.boundary.as_deref()?).ok()?;
     let (last, id) = (boundary["Statement"].as_array()?.last()?, statement_id(translation));
@@ -90,7 +90,7 @@ pub(super) fn scope_of_copy(key: &AccessKey, translation: &Translation<'_>) -> O
     .ok()
 }
 
-/// Only a `Deny` can narrow an existing boundary. Other keys get an `Allow`, with which they can still list their buckets.
+/// Confines a key's boundary to `scope`: by a `Deny` if it has one, else by an `Allow`, which lets it list buckets.
 fn confined(boundary: Option<&str>, id: &str, scope: &BTreeSet<String>) -> Option<String> {
     let Some(boundary) = boundary else {
         let allow = json!({"Sid": id, "Effect": "Allow", "Action": "s3:*", "Resource": scope});
@@ -123,7 +123,7 @@ fn copy_of(
         return Err(invalid_document(format!("the key {id:?} is malformed")));
     }
     saved.boundary = boundary;
-    // Only the origin changes a copy. The text in MinIO's dialect was not translated, and a row has little room.
+    // Only the origin may change a copied key. Its MinIO policy is dropped: it is untranslated, and a row is small.
     (saved.is_self_managed, saved.minio_policy) = (false, None);
     let parse = |text: &str| {
         AccessPolicy::stored(text, PolicyHolder::AccessKey)
@@ -150,7 +150,7 @@ fn other_user(id: &str, user: &str) -> RequestError {
     )
 }
 
-/// If the origin has used the id again, a new stamp ends the sessions and trusts of the earlier copy (rule I4).
+/// Keeps a copied key's stamp, unless the origin has reused the id: a new one ends old sessions and trusts (rule I4).
 fn keep_life(old: &AccessKey, new: &mut AccessKey) {
     if old.created_ms != new.created_ms {
         new.identity.get_or_insert_default().stamp = random_u64().max(1);
@@ -159,7 +159,7 @@ fn keep_life(old: &AccessKey, new: &mut AccessKey) {
     }
 }
 
-/// Returns the keys that must change. In `offered`, `None` is a key that the origin has deleted.
+/// Plans the access keys that must change at the replica. In `offered`, `None` is a key that the origin has deleted.
 pub(super) fn plan_keys(
     bucket: &str,
     offered: BTreeMap<String, Option<SavedKey>>,
@@ -173,7 +173,7 @@ pub(super) fn plan_keys(
     for key in here.keys.iter().filter(|key| is_live(key)) {
         match (scope_of_copy(key, translation), offered.get(&key.id)) {
             (Some(_), Some(None)) => copies.push(AccessKeyCopy::with_state(key, KeyState::Deleted)),
-            // Skipping it would leave rights in force that the origin may have revoked.
+            // Refuses to skip a key that was copied earlier, which would keep rights that the origin may have revoked.
             (Some(scope), None) if scope.contains(&arn) && key.state == KeyState::Enabled => {
                 let message = format!("the key {} was copied earlier, and would not be updated", key.id);
                 return Err(RequestError::conflict(
@@ -208,7 +208,7 @@ pub(super) fn plan_keys(
         let mut scope =
             scope.ok_or_else(|| refusal(&id, "collides with a key or user that the replica's cluster has or had"))?;
         if saved.user_rights.as_ref() != rights.users.get(&user) {
-            // A refusal would leave an earlier copy with rights that the origin has revoked.
+            // Disables an earlier copy of the key, because a refusal would leave it rights that the origin has revoked.
             let old = old.ok_or_else(|| other_user(&id, &user))?;
             warnings.push(format!(
                 "the key {id} is disabled at the replica, because {user} has other rights there"

@@ -39,15 +39,15 @@ const UNSIGNED_WRITES: u8 = BucketFeature::UnsignedWrites as u8;
 pub struct SettingsCopy {
     pub origin_id: String,
     pub definition: BucketDefinition,
-    /// Some of the `keys` of a backup's access document.
+    /// The access keys to copy, as a subset of the `keys` in a backup's access document.
     pub keys: Value,
     pub dry_run: bool,
 }
 
 pub struct SettingsOutcome {
-    /// Such as `add quota` or `remove key HF…`.
+    /// The changes at the replica, such as `add quota` or `remove key HF…`.
     pub changes: Vec<String>,
-    /// What the copy takes from the replica's own protection, or gives to its own users.
+    /// How the copy would weaken the replica's own protection, or give rights to its cluster's own users.
     pub conflicts: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -94,7 +94,7 @@ pub async fn copy(
             backend.configuration_document(bucket, kind).await?,
             definition.configuration(kind),
         );
-        // Without its exemption from this cluster's default, the replica could not serve keys that begin with a slash.
+        // Keeps the replica's exemption from dropping leading slashes, or it could not serve keys that begin with one.
         if kind.name == COMPATIBILITY.name && new.is_none() && backend.drops_leading_slashes(None).await? {
             continue;
         }
@@ -149,7 +149,7 @@ fn require_replica_of(site: &ReplicationSite, origin_id: &str) -> RequestResult<
             "check the address, and run `holdfast replication sync` first",
         )
     } else if !site.can_demote {
-        // Older servers would apply the copied limits to the origin's writes.
+        // Requires upgraded servers, because older ones would apply the copied limits to the origin's writes.
         (
             "is in a cluster with servers of an older release",
             "upgrade all nodes and gateways first",
@@ -199,7 +199,7 @@ async fn store(
     let (access, retention) = (definition.access(), definition.new_bucket().default_retention);
     mark_as_copied(backend, bucket, limits_of(definition)).await?;
     if retention != bucket.versions.default_retention {
-        // One of the two buckets has a default retention, so the origin has object lock.
+        // Turns object lock on: the origin or the replica has a default retention, so the origin has object lock.
         let change = VersioningChange {
             enabled: Some(true),
             locks: true,

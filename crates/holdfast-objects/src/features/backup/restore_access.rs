@@ -152,8 +152,8 @@ fn translate(saved: &mut SavedAccess, to: &ClusterIdentity, warnings: &mut Vec<S
     warnings.extend(changed.into_iter().map(warning));
 }
 
-/// A role trusts people by the name of their provider. If another provider has that name here, its people must not get
-/// the role.
+/// Removes the restored roles' trust in each identity provider whose name belongs to another provider in this cluster,
+/// because that provider's people must not get the roles.
 async fn distrust_other_providers(
     backend: &Backend,
     saved: &mut SavedAccess,
@@ -163,7 +163,7 @@ async fn distrust_other_providers(
         let theirs = saved.providers.get(&name).and_then(Option::as_ref);
         let difference = match theirs.filter(|it| it.takes_tokens_of(&here.config)) {
             None => "has another issuer or client id",
-            // The policies that its groups name may deny what a role allows.
+            // The provider counts as different, because the policies that its groups name may deny what a role allows.
             Some(it) if it.groups_name_policies && !here.config.groups_name_policies => "lets no group name a policy",
             Some(_) => continue,
         };
@@ -181,7 +181,7 @@ async fn distrust_other_providers(
     Ok(())
 }
 
-/// A provider whose groups name policies here, but did not in the backup.
+/// Finds an identity provider whose groups name policies in this cluster, but did not in the backup.
 async fn other_naming_provider(backend: &Backend, saved: &SavedAccess) -> RequestResult<Option<String>> {
     for (name, here) in providers::all(&backend.client).await? {
         let theirs = saved.providers.get(&name).and_then(Option::as_ref);
@@ -205,7 +205,7 @@ fn other_tenants(saved: &SavedAccess, here: &RegistryContents, found: &Counterpa
     for key in &here.keys {
         let is_saved = |old: &Option<SavedKey>| match old {
             Some(old) => old.is_same_as(key) && old.user.as_deref() == key.user.as_deref(),
-            // The backup has only the id of a key that was deleted before it, so a live key of that id is another one.
+            // A backup has only the id of a deleted key, so a live key with that id is a different key.
             None => key.state == KeyState::Deleted,
         };
         if let Some(user) = key
@@ -225,7 +225,7 @@ fn stranger(user: &str) -> String {
 }
 
 impl<'a> AccessRestore<'a> {
-    /// Whether the cluster has or had this setting.
+    /// Whether the cluster has or had the setting.
     fn knows(&self, prefix: &str, name: &str) -> bool {
         self.here.values.contains_key(&[prefix, name].concat())
     }
@@ -299,8 +299,8 @@ impl<'a> AccessRestore<'a> {
         }
     }
 
-    /// A role is added even if one of its policies is not. Without the role, a person who has several would lose its
-    /// `Deny` statements.
+    /// Builds a restored role, even if one of its policies is not restored. Without the role, a person who has several
+    /// would lose its `Deny` statements.
     fn restored_role(&mut self, name: &str, saved: &SavedRole, found: &Counterparts) -> StoredRole {
         let mut policies = BTreeMap::new();
         for (policy, is_intact) in &saved.policies {
@@ -326,7 +326,7 @@ impl<'a> AccessRestore<'a> {
         role
     }
 
-    /// Whether a key of this cluster has this id, and is not the backup's.
+    /// Whether a live access key of this cluster has the id, and is not the backup's key.
     fn has_other_key(&self, id: &str) -> bool {
         let saved = self.saved.keys.get(id).and_then(Option::as_ref);
         let mut live = self.here.keys.iter().filter(|key| key.state != KeyState::Deleted);
@@ -434,7 +434,7 @@ pub(super) fn names_in_use<'a>(
     (users, ids)
 }
 
-/// The name by which a restored key would get the rights of a user here, or those of another key. A user that has
+/// Finds a name by which a restored key would get the rights of a user or another key of this cluster. A user that has
 /// a row here may have a key of its own name.
 pub(super) fn ambiguous_name<'a>(
     id: &'a str,

@@ -42,7 +42,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 const SOURCE_BYTES_MAX: usize = 1024;
 
 pub struct BucketRestore {
-    /// Names the backup and its bucket.
+    /// Identifies the backup and the bucket in it that is restored.
     pub source: String,
     pub definition: BucketDefinition,
     pub activate: Vec<String>,
@@ -62,7 +62,7 @@ pub struct RestoreOutcome {
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct RestoreClaim {
     source: String,
-    /// The kinds of the backup's configurations that act by themselves.
+    /// The kinds of the backup's configurations that act by themselves, and that a restore therefore leaves inactive.
     withheld: Vec<String>,
     is_abandoned: bool,
 }
@@ -77,7 +77,7 @@ impl RestoreClaim {
         Ok(stored.as_deref().map(parse_setting).transpose()?)
     }
 
-    /// The withheld kinds of which the bucket has no configuration yet.
+    /// The kinds of configuration that the restore has left inactive, and that the bucket still lacks.
     async fn inactive(&self, backend: &Backend, bucket: &Bucket) -> BackendResult<Vec<String>> {
         let mut inactive = Vec::new();
         for kind in KINDS {
@@ -141,7 +141,7 @@ pub async fn start(
     })
 }
 
-/// Lets clients use the bucket, and makes every home refuse the restore's late writes (rule M4).
+/// Ends a restore: lets clients use the bucket, and makes every home refuse the restore's late writes (rule M4).
 pub async fn finish(backend: &Backend, _: Operator, name: &str, abandons: bool) -> RequestResult<RestoreOutcome> {
     backend.require_node("backups")?;
     let bucket = backend.client.read_bucket(name).await?;
@@ -149,7 +149,7 @@ pub async fn finish(backend: &Backend, _: Operator, name: &str, abandons: bool) 
     let is_restoring = bucket.settings.import == ImportState::Restoring;
     let claim = match RestoreClaim::read(backend, &bucket).await? {
         claim if is_restoring && abandons => {
-            // The mark precedes the fence, so that no failure leaves an incomplete bucket that counts as restored.
+            // Marks the restore as abandoned before the fence, so that a partial bucket never counts as restored.
             let claim = RestoreClaim {
                 is_abandoned: true,
                 ..claim.unwrap_or_default()
@@ -214,7 +214,7 @@ fn require_own(
 ) -> RequestResult<()> {
     let (name, settings) = (&bucket.name, bucket.settings);
     let is_restoring = settings.import == ImportState::Restoring;
-    // A restore that failed between creating and claiming the bucket has left it empty.
+    // Accepts an unclaimed bucket with the same settings: a restore that failed before its claim has left it empty.
     let fits = (Some(settings.n), Some(settings.r), Some(settings.w)) == (new.n, new.r, new.w)
         && (Some(settings.sloppy), settings.strict, bucket.conflict) == (new.sloppy, new.strict, new.conflict)
         && (settings.versioning, bucket.versions.default_retention) == (new.versioning, new.default_retention);
@@ -242,12 +242,12 @@ fn require_own(
     }
 }
 
-/// Creates and claims the bucket. A user's limit of buckets does not apply, because the user had this one.
+/// Creates and claims a restored bucket. Its user's limit of buckets does not apply, as the user had it before.
 async fn create(backend: &Backend, name: &str, new: &CreateBucket, claim: &RestoreClaim) -> RequestResult<Arc<Bucket>> {
     let client = &backend.client;
     HiddenBucket::Imports.create(client).await?;
     let bucket = client.create_bucket(name, new.clone()).await?.bucket;
-    // Another client may have taken the name since it was read.
+    // Checks the claim again, because another client may have taken the bucket's name since it was read.
     require_own(&bucket, RestoreClaim::read(backend, &bucket).await?, claim, new)?;
     let value = json!(claim).to_string().into();
     (client.create_setting_once(RestoreClaim::setting_of(&bucket), value)).await?;
@@ -278,7 +278,7 @@ async fn configure(backend: &Backend, bucket: &Bucket, definition: &BucketDefini
     Ok(())
 }
 
-/// Applies the configurations that were asked for, unless the finished bucket has got one of that kind meanwhile.
+/// Activates the requested configurations of a restored bucket, except kinds that it has been given meanwhile.
 async fn activate(
     backend: &Backend,
     caller: &Caller,
@@ -354,8 +354,8 @@ async fn missing_webhooks(backend: &Backend, kind: &ConfigurationKind, document:
     Ok(warnings)
 }
 
-/// Adapts policy and ACL to this cluster and to the bucket's name here. Returns warnings. Refuses an owner that is a
-/// shared user here.
+/// Adapts a definition's policy and ACL to this cluster and the bucket's new name, and returns warnings. Refuses an
+/// owner that is a shared user here.
 pub(super) async fn translate(
     backend: &Backend,
     name: &str,
@@ -398,7 +398,7 @@ pub(super) async fn translate(
     Ok(warnings)
 }
 
-/// What an operator should know before the bucket is restored.
+/// The warnings that an operator should read before the bucket is restored.
 async fn review(backend: &Backend, name: &str, definition: &BucketDefinition) -> BackendResult<Vec<String>> {
     let mut warnings = Vec::new();
     if definition.new_bucket().versioning == Versioning::Locked {
@@ -441,7 +441,7 @@ async fn review(backend: &Backend, name: &str, definition: &BucketDefinition) ->
     Ok(warnings)
 }
 
-/// Warns of public access, and returns the users and keys that the bucket names.
+/// Warns of public access, and returns the users and keys that the bucket's policy, ACL and owner name.
 pub(super) fn review_access(name: &str, definition: &BucketDefinition, warnings: &mut Vec<String>) -> Vec<String> {
     let parse = |text: &String| AccessPolicy::stored(text, PolicyHolder::Bucket(name)).ok();
     let (policy, acl) = (

@@ -24,14 +24,14 @@ use crate::error::{RequestError, RequestResult};
 use crate::features::imports::state::RESTORE_SETTING;
 use crate::features::quotas::users::SETTING_PREFIX as QUOTA_PREFIX;
 
-/// What stands in this cluster for the backup's policies, groups and users, with its stamps here.
+/// The policies, groups and users of this cluster that match those of the backup, with their stamps here.
 #[derive(Default)]
 pub(super) struct Counterparts {
     pub(super) policies: Stamps,
     groups: Stamps,
     pub(super) users: Stamps,
-    /// The names under which the backup's user has no matching user in this cluster, such as a namesake's. The restore
-    /// skips their keys, quotas and role trusts.
+    /// The names of the backup's users that have no match in this cluster, for example because a namesake exists. The
+    /// restore skips their keys, quotas and role trusts.
     pub(super) strangers: BTreeSet<String>,
     /// Whether this cluster has exactly the backup's policies now.
     pub(super) has_same_policies: bool,
@@ -42,23 +42,23 @@ pub(super) struct IdentityRestore<'a> {
     pub(super) saved: &'a SavedIdentities,
     pub(super) here: &'a RegistryContents,
     pub(super) root_key_id: &'a str,
-    /// A provider that the backup lacks, and whose groups would get every added policy of their name.
+    /// An identity provider that the backup lacks, and whose groups would get any restored policy of the same name.
     pub(super) naming_provider: Option<String>,
 }
 
-/// The rows of this cluster, and the fingerprints of both sides.
+/// This cluster's identity rows, and the fingerprints of its identities and of the backup's.
 struct Comparison {
     rows: IdentityRows,
     ours: Fingerprints,
     theirs: Fingerprints,
 }
 
-/// A stamp that no row has, so the holder of the reference is locked out (rule I3).
+/// A stamp that no row has, so that whoever holds a reference with it is locked out (rule I3).
 pub(super) fn dangling_stamp() -> u64 {
     random_u64().max(1)
 }
 
-/// The stamps of a holder's references here, or why the holder must be left out.
+/// Resolves references to policies or groups to their stamps here, or says why their holder must be left out.
 fn resolve(kind: &str, references: &References, counterparts: &Stamps) -> Result<Stamps, String> {
     let mut stamps = Stamps::new();
     for (name, is_intact) in references {
@@ -91,7 +91,7 @@ async fn create_row(client: &ClusterClient, setting: String, text: String) -> Re
     Ok(())
 }
 
-/// An added row is the first of its name in this cluster, so it has the stamp 0.
+/// Adds the restored names to `stamps`. Each row is the first of its name in this cluster, so it has the stamp 0.
 fn with_added(stamps: &mut Stamps, kind: &str, added: &BTreeSet<String>) {
     let names = added
         .iter()
@@ -128,7 +128,7 @@ impl<'a> IdentityRestore<'a> {
         Ok(found)
     }
 
-    /// The policies that users, groups and roles of this cluster have.
+    /// The policies that are attached to users, groups and roles of this cluster.
     async fn held_policies(&self, rows: &IdentityRows) -> RequestResult<BTreeSet<String>> {
         let mut held = BTreeSet::new();
         for (_, role) in roles::list(self.client, "").await? {
@@ -151,7 +151,7 @@ impl<'a> IdentityRestore<'a> {
         self.here.values.contains_key(&[prefix, name].concat())
     }
 
-    /// `Value::Null` marks the name as deleted.
+    /// Plans the creation of a policy's, group's or user's row. `Value::Null` marks the name as deleted.
     fn plan_row(&self, prefix: &str, name: &str, row: &Value, additions: &mut Additions<'a>) {
         let entry = (!row.is_null()).then(|| format!("{} {name}", prefix.trim_end_matches('/')));
         let create = create_row(self.client, [prefix, name].concat(), row.to_string());
@@ -236,7 +236,7 @@ impl<'a> IdentityRestore<'a> {
             let entry = format!("user {name}");
             if self.knows(USER_PREFIX, name) {
                 if let Some(Row::Live(here)) = both.rows.users.get(name) {
-                    // Only the time of its creation tells a user from a namesake.
+                    // Only the time of its creation distinguishes a user from a namesake.
                     let is_same_user = here.created_ms == user.labels.created_ms;
                     if is_same_user && both.ours.users.get(name) == both.theirs.users.get(name) {
                         found.users.insert(name.clone(), here.stamp);
@@ -261,8 +261,8 @@ impl<'a> IdentityRestore<'a> {
         }
     }
 
-    /// The names that keys, quotas and buckets use here. `true`: the name only owns buckets that were restored before
-    /// their tenant.
+    /// The names that keys, quotas and buckets use here, each with `true` if it only owns buckets that were restored
+    /// before their tenant.
     fn taken_names(&self) -> BTreeMap<&'a str, bool> {
         let here = self.here;
         let mut taken = BTreeMap::from([(self.root_key_id, false)]);

@@ -32,7 +32,7 @@ pub(super) struct SavedKey {
     expires_s: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) makers: Option<String>,
-    /// The fingerprint of its user's rights, unless that is an unrestricted tenant.
+    /// The fingerprint of the rights of the key's user, unless that user is an unrestricted tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) user_rights: Option<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -44,19 +44,19 @@ pub(super) struct SavedKey {
 }
 
 impl SavedKey {
-    /// Whether a key of the same id is this one. Its secret may have been replaced, or it was made again with that secret.
+    /// Whether a key of the same id is the saved key: its secret may be new, or it was recreated with the same secret.
     pub(super) fn is_same_as(&self, key: &AccessKey) -> bool {
         self.created_ms == key.created_ms || self.secret == key.secret
     }
 
-    /// `None` for a deleted key.
+    /// Converts an access key for a backup. Returns `None` for a deleted key.
     pub(super) fn of(key: AccessKey, values: &SettingValues, rights: &Fingerprints) -> Option<Self> {
         let KeyDetails {
             description,
             minio_policy,
             is_self_managed,
         } = KeyDetails::of(&key);
-        // The makers of a reused id are those of the earlier key.
+        // Ignores the stored makers of a reused key id, because they are those of the earlier key.
         let makers = values.get(&[key_makers::SETTING_PREFIX, &key.id].concat());
         let makers = makers.and_then(Option::as_deref).filter(|_| key.stamp() == 0);
         let AccessKey {
@@ -93,7 +93,7 @@ impl SavedKey {
         })
     }
 
-    /// This accepts more than the creation of a key does, because earlier releases have accepted more.
+    /// Whether the saved key is invalid. More is accepted than for a new key, because earlier releases accepted more.
     pub(super) fn is_wrong(&self) -> bool {
         let details = self.restored("", None).identity.and_then(|identity| identity.details);
         details.is_some_and(|text| text.len() > KEY_TEXTS_BYTES_MAX)
@@ -105,7 +105,7 @@ impl SavedKey {
             || (self.user.is_none() && self.user_rights.is_some())
     }
 
-    /// `user_stamp` is that of its user's row in this cluster, if there is one.
+    /// The access key to store. `user_stamp` is the stamp of its user's row in this cluster, if there is one.
     pub(super) fn restored(&self, id: &str, user_stamp: Option<u64>) -> AccessKey {
         let mut key = AccessKey {
             id: id.to_owned(),

@@ -11,18 +11,18 @@ use serde_json::Value;
 
 use super::format::ClusterIdentity;
 
-/// The hex digits of a cluster's canonical id. No other text contains one by chance.
+/// The length of a cluster's canonical id in hex digits, which is so long that no other text contains one by chance.
 const CANONICAL_ID_BYTES: usize = 64;
 
 pub(super) struct Translation<'a> {
     pub(super) from: &'a ClusterIdentity,
     pub(super) to: &'a ClusterIdentity,
-    /// The old and the new name, for the policy of a bucket that gets another one.
+    /// The bucket's old and new name, if it is restored under another name.
     pub(super) renaming: Option<(&'a str, &'a str)>,
 }
 
 impl Translation<'_> {
-    /// Returns whether the policy has changed. Otherwise it keeps its bytes, which tools such as Terraform compare.
+    /// Translates a policy, and returns whether it changed. If not, it keeps its bytes, which tools compare.
     pub(super) fn apply_to_policy(&self, text: &mut String) -> bool {
         let Ok(old) = serde_json::from_str::<Value>(text) else {
             return false;
@@ -56,7 +56,7 @@ impl Translation<'_> {
         }
     }
 
-    /// An operator may have chosen a common word as the id, so only the elements that name clients are searched.
+    /// Replaces the root key's id only in elements that name clients, because the id may be a common word.
     fn replace_root_key(&self, element: &str, text: &mut String) {
         let Some(before) = text.strip_suffix(&self.from.root_key_id) else {
             return;

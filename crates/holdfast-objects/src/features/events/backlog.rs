@@ -19,10 +19,10 @@ use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::queue_entry;
 
-/// With these two bounds the result fits the 16 KiB of an object's headers.
+/// Bounds a stored backlog's buckets and its failure text, so that it fits the 16 KiB of an object's headers.
 const BUCKETS_STORED_MAX: usize = 80;
 const FAILURE_CHARS_MAX: usize = 300;
-/// The names of the full buckets must fit a setting.
+/// The most buckets that one webhook marks as full, because their names must fit into one setting.
 const FULL_BUCKETS_MAX: usize = 400;
 /// A full bucket accepts writes again at this percentage of its limit. The hysteresis keeps it from flapping.
 const REOPENS_AT_PERCENT: u64 = 90;
@@ -33,7 +33,7 @@ const REOPENS_AT_PERCENT: u64 = 90;
 pub struct WebhookBacklog {
     pub waiting: u64,
     pub buckets: BTreeMap<String, BucketBacklog>,
-    /// Why the last delivery failed.
+    /// Why the last delivery to the webhook failed.
     pub failure: Option<String>,
 }
 
@@ -42,7 +42,7 @@ pub struct WebhookBacklog {
 pub struct BucketBacklog {
     pub waiting: u64,
     pub oldest_ms: u64,
-    /// The bucket refuses writes that would add an event.
+    /// Whether the backlog is at its limit, so that the bucket refuses writes that would add an event.
     pub is_full: bool,
 }
 
@@ -60,7 +60,7 @@ impl Attribute for WebhookBacklog {
 }
 
 impl WebhookBacklog {
-    /// Events must come in the order of the queue.
+    /// Counts an event for its bucket. Events must come in queue order, because the first is taken as the oldest.
     pub fn count(&mut self, event: &QueuedEvent) {
         let first = BucketBacklog {
             oldest_ms: event.queued_ms,
@@ -73,7 +73,7 @@ impl WebhookBacklog {
         let reopens_at = events_max.saturating_mul(REOPENS_AT_PERCENT) / 100;
         let full = self.buckets.iter_mut().filter(|(name, bucket)| {
             let is_full = bucket.waiting >= events_max || (were_full.contains(*name) && bucket.waiting > reopens_at);
-            // Entries that cannot be parsed count under the empty name, and make no bucket refuse writes.
+            // Unparsable queue entries are counted under the empty bucket name, and never make a bucket refuse writes.
             is_full && !name.is_empty()
         });
         for (_, bucket) in full.take(FULL_BUCKETS_MAX) {
@@ -96,7 +96,7 @@ impl WebhookBacklog {
     }
 }
 
-/// No webhook has an empty name, so this key is in no webhook's queue.
+/// The key of a webhook's stored backlog. It lies in no webhook's queue, because no webhook has an empty name.
 fn backlog_key(webhook: &str) -> String {
     format!("/backlog/{webhook}")
 }

@@ -30,21 +30,21 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::jobs::{Job, await_registry, is_mine};
 
-/// Writers do not notify this node, so it polls.
+/// How often the delivering node polls for new events, because writers do not notify it.
 const POLL_EVERY: Duration = Duration::from_millis(500);
-/// Polls overlap by this much, for events that took a while to be written.
+/// Consecutive polls of an event queue overlap by this much, to find events that took a while to be written.
 const OVERLAP_MS: u64 = 3_000;
-/// A scan of the whole queue finds events that came late or that another node left behind.
+/// How often the whole event queue is scanned, to find events that came late or that another node left behind.
 const SCAN_EVERY: Duration = Duration::from_secs(15);
 /// While events are late, scans are more frequent, so that the status stays current.
 const SCAN_LATE_EVERY: Duration = Duration::from_secs(2);
-/// A scan also reads the tombstones of delivered events, so the next one waits this multiple of its duration.
+/// The pause after a queue scan, as a multiple of its duration. A scan also reads delivered events' tombstones.
 const SCAN_PAUSE_FACTOR: u32 = 10;
-/// Events of this age are late even if the receiver confirms all that it gets.
+/// Queued events of this age are reported as late, even if no delivery has failed.
 const LATE_AFTER_MS: u64 = 30_000;
-/// After a failure, events of this age are late. A quick retry that succeeds raises no finding.
+/// After a failed delivery, events of this age are reported as late. A quick, successful retry raises no finding.
 const LATE_AFTER_FAILURE_MS: u64 = 1_000;
-/// A failure counts for longer than the longest pause between two retries.
+/// How long a failed delivery counts as recent. Longer than the longest pause between two retries.
 const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(30);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -62,7 +62,7 @@ impl EventDelivery {
     pub(crate) fn new(backend: &Arc<Backend>) -> Self {
         describe_counter!(DELIVERED, "Events that webhooks have confirmed to this node.");
         describe_counter!(FAILURES, "Deliveries of events that failed and will be repeated.");
-        // An alert on the growth of a counter needs its first value.
+        // Starts the counter at zero, because an alert on its growth needs a first value.
         counter!(FAILURES).absolute(0);
         Self {
             backend: Arc::clone(backend),
@@ -76,7 +76,7 @@ impl Job for EventDelivery {
     const PAUSE_FACTOR: u32 = 0;
 
     type Plan = ();
-    /// The name of the webhook. The stored queue itself says what is left.
+    /// The checkpoint is only the webhook's name, because the stored queue itself records what is left to send.
     type Checkpoint = String;
 
     fn units(&self) -> Vec<(String, ())> {
@@ -157,7 +157,7 @@ struct Delivery<'a> {
 #[derive(Default)]
 struct DeliveryState {
     lanes: EventLanes,
-    /// The sender, and the setting from which it was made.
+    /// The cached webhook sender, and the text of the setting from which it was built.
     sender: Option<(Arc<str>, Arc<WebhookSender>)>,
     /// The time and cause of the last failure.
     failure: Option<(Instant, String)>,
@@ -165,7 +165,7 @@ struct DeliveryState {
 }
 
 impl Delivery<'_> {
-    /// Hands each page of events after this key to `take`, until that returns false.
+    /// Hands each page of the events after the key `after` to `take`, until `take` returns false.
     async fn list_from(&self, after: String, mut take: impl FnMut(Vec<QueuedEvent>) -> bool) -> BackendResult<()> {
         let mut reader = queue_of(self.backend, self.name).read(after, unix_ms() + 1);
         while let Some(entries) = reader.next_page().await? {
@@ -178,7 +178,7 @@ impl Delivery<'_> {
         Ok(())
     }
 
-    /// Returns when the webhook is gone, or is assigned to another node.
+    /// Polls for newly queued events, until the webhook is gone or is assigned to another node.
     async fn poll_recent(&self) {
         let mut from_ms = unix_ms();
         let exists = || {
@@ -202,7 +202,7 @@ impl Delivery<'_> {
     }
 
     async fn scan_forever(&self) {
-        // `None` until this node has published a backlog: another node's may still be stored.
+        // The backlog that this node last published. It starts as `None`, because another node's may still be stored.
         let mut published: Option<WebhookBacklog> = None;
         let mut last_whole: Option<(Instant, Duration)> = None;
         loop {
@@ -223,7 +223,7 @@ impl Delivery<'_> {
                     Err(error) => Err(error),
                 }
             } else if let Some(first) = scan.first_wanted() {
-                // A listing begins after its key, and a key without its id sorts just before it.
+                // Strips the id, so that the listing, which begins after its key, includes the first wanted event.
                 let after = first.rsplit_once('-').map_or("", |(position, _)| position).to_owned();
                 let offer = |events| {
                     self.offer_scanned(&mut scan, events);
@@ -296,7 +296,7 @@ impl Delivery<'_> {
             while let Some(attempt) = self.next_attempt() {
                 sending.push(self.attempt(attempt));
             }
-            // Every poll wakes this loop, so retries need no timer of their own.
+            // Every poll wakes the send loop, so retries need no timer of their own.
             tokio::select! {
                 Some(()) = sending.next() => self.lane_drained.notify_one(),
                 () = self.events_offered.notified() => {}
@@ -329,7 +329,7 @@ impl Delivery<'_> {
         Ok(forgotten?)
     }
 
-    /// `None` if the webhook seems to be deleted.
+    /// The cached sender for the webhook, or `None` if the webhook seems to be deleted.
     async fn sender(&self) -> Result<Option<Arc<WebhookSender>>, DeliveryError> {
         let setting = self.backend.client.setting(WEBHOOKS_SETTING).await;
         let Some(setting) = setting.map_err(DeliveryError::Unread)? else {
@@ -344,7 +344,7 @@ impl Delivery<'_> {
         Ok(cached.as_ref().map(|(_, sender)| Arc::clone(sender)))
     }
 
-    /// A node that is cut off may not know that the webhook was set again, so a majority is asked.
+    /// Asks a majority whether the webhook is deleted, because a cut-off node may not know that it was set again.
     async fn is_deleted(&self) -> BackendResult<bool> {
         let confirmed = self.backend.client.confirmed_setting(WEBHOOKS_SETTING).await?;
         Ok(webhooks::parse(confirmed.as_ref())?.get(self.name) == Some(&None))

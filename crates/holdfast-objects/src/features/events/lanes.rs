@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use super::QueuedEvent;
 
-/// Concurrent requests to one receiver, beyond the one that each track may always have.
+/// The most concurrent requests to one webhook receiver, beyond the one that each track may always have.
 const SHARED_REQUESTS: usize = 32;
-/// Bounds the sockets of a receiver that hangs for very many buckets.
+/// The most concurrent requests to one webhook. It bounds the sockets if the receiver hangs for very many buckets.
 const REQUESTS_MAX: usize = 256;
-/// Events in memory for each kind of track. The lanes share them equally, within the next two bounds.
+/// The most events in memory for each kind of track. Lanes share them equally, within the `TRACK_EVENTS_*` bounds.
 const HELD_EVENTS: usize = 8_192;
 const TRACK_EVENTS_MIN: usize = 16;
 const TRACK_EVENTS_MAX: usize = 512;
@@ -23,7 +23,7 @@ const FIRST_RETRY_AFTER: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15);
 /// After this many failures in a row, a bucket's backlog is tried only one batch in `RETRY_AFTER_MAX`.
 const FAILURES_BEFORE_BACKOFF: u32 = 32;
-/// A listing that began before an event was confirmed may still return it for this long.
+/// How long a confirmed event's key is remembered, because a listing that began earlier may still return it.
 const RELEASED_KEPT_FOR: Duration = Duration::from_secs(10);
 
 const FIRST_ATTEMPTS: usize = 0;
@@ -34,7 +34,7 @@ pub(super) struct EventLanes {
     lanes: BTreeMap<String, Lane>,
     /// The keys of the events that are in a lane or being sent.
     held: HashSet<String>,
-    /// The keys of the events that recently left memory.
+    /// The keys of the events that recently left their lanes, so that a slow listing does not add them again.
     released: HashMap<String, Instant>,
     sending: usize,
 }
@@ -42,7 +42,7 @@ pub(super) struct EventLanes {
 #[derive(Default)]
 struct Lane {
     tracks: [Track; 2],
-    /// The key of the first event that did not fit.
+    /// The queue key of the first event that did not fit into the lane, at which a later scan resumes.
     resume_at: Option<String>,
     failures_in_row: u32,
 }
@@ -59,16 +59,16 @@ pub(super) struct Attempt {
     failures: u32,
 }
 
-/// One pass through the stored queue, in the order of its keys.
+/// One scan of a webhook's stored queue, in the order of its keys.
 pub(super) struct QueueScan {
-    /// Whether it also serves the buckets that `from` does not name.
+    /// Whether the scan covers all buckets, and not only those in `from`.
     is_whole: bool,
-    /// The first key that each bucket takes. `None`: its lane is full.
+    /// For each bucket, the queue key at which the scan resumes, or `None` if the bucket's lane is full.
     from: HashMap<String, Option<String>>,
 }
 
 impl QueueScan {
-    /// The least key that a lane still wants. `None` if all lanes that were behind are full.
+    /// The lowest queue key at which a lane wants to resume. `None` if all lanes that were behind are full.
     pub(super) fn first_wanted(&self) -> Option<&str> {
         self.from.values().flatten().map(String::as_str).min()
     }
@@ -100,7 +100,7 @@ impl EventLanes {
         self.held.contains(&event.key) || self.released.contains_key(&event.key)
     }
 
-    /// Takes the events that were queued in the last few seconds.
+    /// Adds the events that were queued in the last few seconds to their lanes, as first attempts.
     pub(super) fn offer_recent(&mut self, events: Vec<QueuedEvent>, now: Instant) {
         self.released.retain(|_, at| now < *at + RELEASED_KEPT_FOR);
         for event in events {
@@ -132,7 +132,7 @@ impl EventLanes {
         QueueScan { is_whole, from }
     }
 
-    /// Takes an event that a scan has found. A recent one has not failed yet, so it never waits.
+    /// Adds an event that a scan has found to its lane. A recent event has not failed yet, so it is never backed off.
     pub(super) fn offer_scanned(&mut self, scan: &mut QueueScan, event: QueuedEvent, is_recent: bool, now: Instant) {
         let is_wanted = match scan.from.get(&event.bucket) {
             Some(from) => from.as_ref().is_some_and(|from| event.key >= *from),
@@ -175,7 +175,7 @@ impl EventLanes {
         Some(attempt)
     }
 
-    /// A failed event stays in memory for its retry, unless later events of its bucket wait for room.
+    /// Ends a delivery attempt. A failed event stays in memory for a retry, unless its bucket's later events need room.
     pub(super) fn finish(&mut self, attempt: Attempt, is_confirmed: bool, now: Instant) {
         let Attempt { event, track, failures } = attempt;
         let (events_max, bucket) = (self.track_events_max(), event.bucket.clone());

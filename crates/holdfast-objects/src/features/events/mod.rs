@@ -34,9 +34,9 @@ use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::{DurableQueue, QueueItem, StoredEntry, queue_entry, unqueued};
 use rules::sends_minio_form;
 
-/// Events are late. The condition counts those events.
+/// The condition raised while events are late for their webhooks. It counts the late events.
 pub const EVENTS_WAITING: &str = "events_waiting";
-/// Backlogs are full. The condition counts the buckets that refuse writes, once for each webhook.
+/// The condition raised while event backlogs are full. It counts the buckets that refuse writes, once per webhook.
 pub const EVENT_QUEUE_FULL: &str = "event_queue_full";
 
 /// The JSON document that a webhook receives.
@@ -64,12 +64,12 @@ impl QueueItem for EventMessage {
 }
 
 pub struct QueuedEvent {
-    /// `WEBHOOK/MILLISECONDS-ID`.
+    /// The event's key in the queue, as `WEBHOOK/MILLISECONDS-ID`.
     pub key: String,
     pub queued_ms: u64,
-    /// Empty if the entry cannot be parsed.
+    /// The name of the event's bucket. Empty if the queue entry cannot be parsed.
     pub bucket: String,
-    /// `None`: the entry cannot be parsed.
+    /// The JSON document for the webhook, or `None` if the queue entry cannot be parsed.
     pub message: Option<String>,
 }
 
@@ -130,7 +130,7 @@ pub(crate) async fn require_room(record: RecordRef<'_>, name: EventName) -> Back
     Ok(())
 }
 
-/// Queues an event for each webhook that wants it.
+/// Queues the event of a finished write for each webhook whose notification rule matches.
 pub(crate) async fn announce(record: RecordRef<'_>, write: FinishedWrite<'_>) -> BackendResult<()> {
     let rules = record.backend.rules_of::<NotificationRules>(record.bucket).await;
     let Some(rules) = rules.map_err(unqueued)? else {

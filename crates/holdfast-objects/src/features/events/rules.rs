@@ -1,4 +1,4 @@
-//! What a bucket's new notification rules must satisfy. Stored rules are never judged again.
+//! Validates a bucket's new notification rules. Stored rules are never validated again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::webhooks;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
-/// Release 0.2.0 sent AWS's form of message for MinIO's ARNs, too, and their receivers expect it. This
-/// setting of a bucket lists the webhooks of such rules. Without it, all stored rules are that old.
+/// The bucket setting that lists the webhooks which get AWS's message format although their rule has a MinIO ARN, as in
+/// release 0.2.0, because their receivers expect it. Without the setting, all stored rules are that old.
 pub(crate) const AWS_FORM_SETTING: &str = "notification-aws-form";
 
-/// Must succeed before a configuration is stored. It does nothing for other kinds. Without
+/// Validates a notification configuration before it is stored, and ignores other kinds of configuration. Without
 /// `checks_destinations`, a rule may name a webhook that is added later.
 pub async fn prepare_event_rules(
     backend: &Backend,

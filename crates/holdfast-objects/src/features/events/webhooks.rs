@@ -22,35 +22,35 @@ use crate::storage::hidden_buckets::HiddenBucket;
 
 pub use holdfast_remote::{WebhookError, WebhookSender};
 
-/// All webhooks by name. Only nodes can read it.
+/// The setting that holds all webhooks by name. Only nodes can read it, not gateways.
 pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
 /// Gateways learn from a setting under this prefix that a webhook exists. Its value is [`EXISTS`], and
 /// after it the buckets whose backlog is full, with spaces between.
 pub(crate) const NAMES: &str = "webhook/";
 const EXISTS: &str = "set";
-/// About 100 MiB on each of three nodes.
+/// The default limit of a bucket's waiting events, which take about 100 MiB on each of three nodes.
 const BACKLOG_MAX_DEFAULT: u64 = 100_000;
 
-/// Where events are sent
+/// An HTTP endpoint to which the events of buckets are sent.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Webhook {
-    /// Gets one POST for each event. Any status from 200 to 299 confirms it
+    /// The URL that gets one POST for each event. Any status from 200 to 299 confirms the event.
     pub url: String,
-    /// Sent as `Authorization: Bearer`. A token with a space names its own scheme, and is sent as it is
+    /// The token for `Authorization: Bearer`. A token with a space names its own scheme, and is sent as it is.
     pub token: Option<String>,
-    /// The authority of the receiver's certificate, in PEM. Default: those of each node's system
+    /// The CA of the receiver's certificate, in PEM. By default, each node uses its system's CAs.
     pub ca: Option<String>,
     /// A bucket with this many waiting events refuses writes that would add one. Default: 100,000
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog_max: Option<NonZeroU64>,
 }
 
-/// `None`: the webhook is deleted, and its events are being dropped.
+/// All webhooks by name. `None` marks a deleted webhook whose events are still being dropped.
 pub type Webhooks = BTreeMap<String, Option<Webhook>>;
 
 impl Webhook {
-    /// Paths and queries often hold a secret, so only this is shown.
+    /// The URL's scheme, host and port. Only these are shown, because paths and queries often hold a secret.
     pub fn origin(&self) -> String {
         Url::parse(&self.url)
             .map(|url| url.origin().ascii_serialization())
@@ -61,7 +61,7 @@ impl Webhook {
         self.backlog_max.map_or(BACKLOG_MAX_DEFAULT, NonZeroU64::get)
     }
 
-    /// Checks a new webhook.
+    /// Validates the URL, token and CA of a new webhook.
     pub fn validate(&self) -> Result<(), WebhookError> {
         WebhookSender::validate(&self.url, self.token.as_deref(), self.ca.as_deref())
     }
@@ -102,7 +102,7 @@ pub(crate) async fn full_buckets(client: &ClusterClient, name: &str) -> BackendR
 pub(crate) async fn set_full_buckets(client: &ClusterClient, name: &str, full: &BTreeSet<String>) -> BackendResult<()> {
     let words: Vec<&str> = [EXISTS].into_iter().chain(full.iter().map(String::as_str)).collect();
     let value: Arc<str> = words.join(" ").into();
-    // A webhook that was deleted meanwhile must not come back.
+    // Changes only an existing setting, so that a webhook that was deleted meanwhile does not come back.
     client
         .change_setting(&[NAMES, name].concat(), |stored| stored.map(|_| Arc::clone(&value)))
         .await?;
@@ -111,7 +111,7 @@ pub(crate) async fn set_full_buckets(client: &ClusterClient, name: &str, full: &
 
 /// Creates or replaces a webhook. Queued events go to the new address.
 pub async fn set(backend: &Backend, operator: Operator, name: &str, webhook: &Webhook) -> BackendResult<()> {
-    // All webhooks share one setting, so one with this field would keep an older member from parsing any.
+    // `backlog_max` needs upgraded members: all webhooks share one setting, which an older member could not parse.
     if webhook.backlog_max.is_some() {
         backend.require_sharing_level()?;
     }

@@ -1,12 +1,12 @@
-//! Tells when an object or an old version expires, and deletes one that has.
+//! Computes when an object or a noncurrent version expires, and deletes those that have expired.
 //!
-//! In a bucket with versions (rule V9), an expired object gets a marker, and old versions and last markers are
-//! removed.
+//! In a versioned bucket (rule V9), an expired object gets a delete marker, and noncurrent versions and lone delete
+//! markers are removed.
 //!
 //! **Invariant**: an expiry deletes or hides only the siblings that it has judged by a confirmed read (rules D6, J1).
 //!
-//! **Weak**: some changes come too late between the reads and the write: see [`holdfast_core::evidence`]. The event is
-//! queued first, so it is also sent for an expiry that is then refused.
+//! **Weak**: some changes between the reads and the write go unnoticed: see [`holdfast_core::evidence`]. The event is
+//! queued before the write, so it is also sent for an expiry that is then refused.
 
 use holdfast_core::evidence::{Confirmed, Destruction, EVIDENCE_AGE_MAX};
 use holdfast_core::types::bucket::Bucket;
@@ -40,26 +40,26 @@ use crate::storage::listing::{
 /// No object younger than an hour expires. Its put may still be retried, and its tick may be ahead of the clocks.
 const HOURS_OF_DAY: u64 = 24;
 
-/// What an expiry rests on.
+/// The confirmed read by which a version was judged to have expired.
 #[derive(Clone, Copy)]
 struct Evidence<'a> {
     read: &'a Confirmed<GetOutcome>,
-    /// When the first read began.
+    /// When the first read for this expiry began.
     began: Instant,
-    /// With other tags, the version might not have expired.
+    /// Whether the version has expired only because its tags match a lifecycle rule.
     depends_on_tags: bool,
 }
 
-/// The version right above a noncurrent one.
+/// The next newer version of a key, from whose date a noncurrent version ages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Successor {
     pub rank: VersionRank,
-    /// The age and position of the noncurrent version below this one.
+    /// The age and position of the noncurrent version that this successor has replaced.
     pub noncurrent: Noncurrent,
 }
 
 impl Successor {
-    /// A version as the successor of the next older one. `own` is its own successor.
+    /// Describes a version as the successor of the next older version. `own` is the version's own successor.
     pub fn new(rank: VersionRank, modified_ms: u64, own: Option<Self>) -> Self {
         let noncurrent = Noncurrent {
             since_ms: modified_ms,
@@ -69,7 +69,7 @@ impl Successor {
     }
 }
 
-/// The version as lifecycle rules see it.
+/// Converts a listed version into the form that lifecycle rules evaluate.
 pub fn aging<'a>(
     listed: &'a ListedVersion<'_>,
     successor: Option<Successor>,
@@ -85,8 +85,7 @@ pub fn aging<'a>(
     }
 }
 
-/// The earliest that a listed version can expire. That is exact unless it depends on tags, and
-/// [`lists_tags`] is false.
+/// The earliest time at which a listed version can expire. Exact, unless tags matter and [`lists_tags`] is false.
 pub fn earliest_expiration<'r>(
     backend: &Backend,
     bucket: &Bucket,
@@ -103,7 +102,7 @@ pub fn lists_tags(bucket: &Bucket) -> bool {
     !has_tag_lines(bucket)
 }
 
-/// When the current version expires.
+/// When the current version of an object expires under the lifecycle rules.
 pub fn expiration<'r>(
     object: ObjectRef<'_>,
     rules: &'r LifecycleRules,
@@ -143,7 +142,7 @@ fn due<'r>(
     (expiration.at_ms <= now_ms && modified_ms + day_ms / HOURS_OF_DAY <= now_ms).then_some(expiration)
 }
 
-/// Deletes or hides a listed version if it is still current, and has expired by this time. Returns whether it has.
+/// Deletes or hides a listed version if it is still current, and has expired by `now_ms`. Returns whether it did.
 pub(crate) async fn expire(
     object: ObjectRef<'_>,
     rules: &LifecycleRules,
@@ -172,7 +171,7 @@ pub(crate) async fn expire(
     remove_expired(object, evidence, sibling).await
 }
 
-/// Removes a listed version if it is still noncurrent, and has expired by this time. Returns whether it has.
+/// Removes a listed version if it is still noncurrent, and has expired by `now_ms`. Returns whether it did.
 pub(crate) async fn expire_noncurrent(
     object: ObjectRef<'_>,
     rules: &LifecycleRules,
@@ -202,7 +201,7 @@ pub(crate) async fn expire_noncurrent(
     else {
         return Ok(false);
     };
-    // A client may have removed newer versions since the listing. The current one does not count as kept.
+    // Recounts the newer noncurrent versions that the rule keeps: a client may have removed some since the listing.
     if newer_kept > 0 {
         let newest = newest_versions(object.key, newer_kept.saturating_add(1));
         let page = confirmed_page_of_versions(&object.backend.client, object.bucket, newest).await?;
@@ -222,7 +221,7 @@ pub(crate) async fn expire_noncurrent(
     remove_expired(object, evidence, sibling).await
 }
 
-/// Asks for a page that begins with the versions of this key. Longer keys may follow them.
+/// A query for a page that begins with the newest versions of `key`. Longer keys may follow them.
 fn newest_versions(key: &str, count: u64) -> VersionQuery<'_> {
     VersionQuery {
         prefix: key,
@@ -232,8 +231,8 @@ fn newest_versions(key: &str, count: u64) -> VersionQuery<'_> {
     }
 }
 
-/// Whether no node has another version of the key. A version that only one home or a stand-in has would
-/// become current without the marker, and the deleted object would return.
+/// Whether the delete marker is the key's only version on any node. A version that only one home or a stand-in has
+/// would become current without the marker, and the deleted object would return.
 async fn is_only_version(object: ObjectRef<'_>, marker: VersionRank) -> BackendResult<bool> {
     // Hints are checked before the homes, so that a hint that is handed off meanwhile is found on its home.
     let partition = object.backend.server.locate(object.bucket, object.key).await?.partition;
@@ -260,7 +259,7 @@ async fn is_only_version(object: ObjectRef<'_>, marker: VersionRank) -> BackendR
     Ok(ranks.eq([marker]))
 }
 
-/// Only an expiry by tags pays for a round, whose register stays for ever (rule C7).
+/// Writes an expiry. Only an expiry by tags uses a Paxos round, because its register stays for ever (rule C7).
 async fn write_expiry(
     object: ObjectRef<'_>,
     evidence: Evidence<'_>,
@@ -288,7 +287,7 @@ async fn hide_expired(
     let marker = own_name(object.bucket.settings.expiry_marker_id(above));
     announce_expiry(object, EventName::EXPIRE_MARK, above.dot.tick, &marker).await?;
     let (settings, key) = (object.bucket.settings, object.unjudged().object_key());
-    // The hidden version's remaining days count from this date, and the clock may have jumped since the pass began.
+    // Dates the marker anew: the hidden version ages from it, and the clock may have jumped since the pass began.
     let date_ms = object.backend.trusted_clock_ms().unwrap_or(judged_ms).max(judged_ms);
     let hiding = evidence.read.hiding(settings, key, date_ms);
     let is_written = write_expiry(object, evidence, hiding).await?;
@@ -298,7 +297,7 @@ async fn hide_expired(
     Ok(is_written)
 }
 
-/// `logged_as` is the operation in the bucket's server access log.
+/// Logs and audits an expiry. `logged_as` is the operation's name in the bucket's server access log.
 fn log_expiry(object: ObjectRef<'_>, version: Option<&VersionName>, logged_as: &str) {
     object.log_deletion();
     audit_job_on_key(
@@ -309,8 +308,8 @@ fn log_expiry(object: ObjectRef<'_>, version: Option<&VersionName>, logged_as: &
     );
 }
 
-/// Queues the event before the write. In the other order a crash would lose the event, because no later pass would
-/// find the object again.
+/// Queues the expiry event, ahead of the write. In the other order a crash would lose the event, because no later pass
+/// would find the object again.
 async fn announce_expiry(
     object: ObjectRef<'_>,
     name: EventName,

@@ -1,7 +1,7 @@
 //! Expires objects, old versions and uploads by the lifecycle rules of their bucket.
 //!
 //! `job/` walks each bucket and proposes versions, in the order of `version_walk.rs`. `expire.rs` judges one version by
-//! a confirmed read and deletes it, and tells clients when that will happen.
+//! a confirmed read and deletes it, and computes the expiry dates that clients see.
 
 mod expire;
 pub(super) mod job;

@@ -25,7 +25,7 @@ pub(super) type KeyVisit = Vec<(usize, Option<Successor>)>;
 
 #[derive(Default)]
 pub(super) struct VersionWalk {
-    /// All keys up to this one are done.
+    /// The last key whose versions the walk has all visited.
     after_key: String,
     long_key: Option<LongKey>,
 }
@@ -33,9 +33,9 @@ pub(super) struct VersionWalk {
 /// A key whose versions fill more than a page.
 struct LongKey {
     key: String,
-    /// The last version of each page above the next one to list. Without any, the next page is the key's first.
+    /// The last version of each page that precedes the next page to list. If empty, the key's first page is next.
     bookmarks: Vec<Successor>,
-    /// The versions below this rank have been visited.
+    /// The key's versions below this rank have been visited.
     floor: Option<VersionRank>,
 }
 
@@ -47,12 +47,12 @@ impl VersionWalk {
         }
     }
 
-    /// All keys up to this one have been returned by [`Self::take`].
+    /// The last key whose versions [`Self::take`] has all returned.
     pub(super) fn after_key(&self) -> &str {
         &self.after_key
     }
 
-    /// Where the next page must begin.
+    /// Where the next page of the version listing must begin.
     pub(super) fn position(&self) -> VersionPosition {
         let inside = self.long_key.as_ref();
         let (key, below) = inside
@@ -98,7 +98,7 @@ impl VersionWalk {
         (visits, next_key.is_none())
     }
 
-    /// Skips the rest of a long key, if the walk is within one.
+    /// Skips the remaining versions of a key that spans several pages, if the walk is within such a key.
     pub(super) fn leave_long_key(&mut self) {
         if let Some(long) = self.long_key.take() {
             self.after_key = long.key;
@@ -107,7 +107,7 @@ impl VersionWalk {
 }
 
 impl LongKey {
-    /// Returns what to visit, and whether that ends with the key's current version.
+    /// Returns the page's versions to visit now, and whether they end with the key's current version.
     fn take(&mut self, page: &[WalkEntry<'_>], cut_key: Option<&str>) -> (KeyVisit, bool) {
         let is_left = |(_, (key, rank, _)): &(usize, &WalkEntry<'_>)| *key == self.key && Some(*rank) >= self.floor;
         let (visit, oldest) = oldest_first(page.iter().enumerate().filter(is_left), self.bookmarks.last().copied());
@@ -124,7 +124,7 @@ impl LongKey {
     }
 }
 
-/// Reverses versions of one key. Also returns the oldest of them, as the successor of what follows.
+/// Reverses versions of one key. Also returns the oldest, which is the successor of the next page's first version.
 fn oldest_first<'a>(
     newest_first: impl Iterator<Item = (usize, &'a WalkEntry<'a>)>,
     mut successor: Option<Successor>,

@@ -9,15 +9,15 @@ use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 
 use crate::backend::Backend;
 
-/// A pass holds some pages of listings. Further buckets wait until one ends.
+/// The most concurrent import passes on a node, since each holds some listing pages. Further buckets wait.
 const PASSES_MAX: usize = 16;
-/// Keys that all passes copy at once.
+/// The most keys that all import passes of a node copy concurrently.
 const PASS_COPIES_MAX: usize = 64;
-/// Bodies of more than a MiB that all passes read at once.
+/// The most bodies above 1 MiB that all import passes of a node download concurrently.
 const PASS_BODIES_MAX: usize = 8;
-/// The same for the copies that clients cause, which must not wait behind those of passes.
+/// The most large bodies downloaded concurrently for clients, who must not wait behind the import's passes.
 const CLIENT_BODIES_MAX: usize = 4;
-/// Copies that clients have caused. Half of them are reserved for requests that wait for their copy.
+/// The most concurrent key copies triggered by clients. Half are reserved for requests that wait for their copy.
 const CLIENT_COPIES_MAX: usize = 128;
 
 type KeyTurn = Arc<tokio::sync::Mutex<()>>;
@@ -27,18 +27,18 @@ type KeyTurn = Arc<tokio::sync::Mutex<()>>;
 pub struct RunningImport {
     pub versions_copied: u64,
     pub bytes_copied: u64,
-    /// What the running pass has yet to deal with, as far as the source is counted.
+    /// How many versions the running pass has yet to process, as far as the source has been counted.
     pub versions_left: u64,
     pub bytes_left: u64,
     pub problems: u64,
-    /// Why it needs an operator.
+    /// Why the import is stalled and needs an operator.
     pub stalled: Option<String>,
-    /// Why its progress cannot be saved. The stored progress cannot tell that.
+    /// Why the import's progress cannot be saved, which the stored progress cannot report.
     pub(crate) unsaved: Option<String>,
 }
 
 pub struct ImportActivity {
-    /// A copy must keep the backend alive after its request has ended.
+    /// Lets a copy that a request has triggered keep the backend alive after that request has ended.
     backend: OnceLock<Weak<Backend>>,
     pub(crate) passes: Arc<Semaphore>,
     pub(crate) pass_copies: Semaphore,
@@ -47,11 +47,11 @@ pub struct ImportActivity {
     client_copies: Arc<Semaphore>,
     keys: Mutex<HashMap<(BucketId, String), KeyTurn>>,
     pub(crate) running: Mutex<BTreeMap<String, RunningImport>>,
-    /// Why this server's own import command has given up.
+    /// Why an import command that this server runs itself has given up.
     pub(crate) halt: Mutex<Option<String>>,
 }
 
-/// Keeps other copies on this server from the same key, which would fetch its bodies twice.
+/// Locks a key against other copies on this server, which would download its bodies twice.
 pub(crate) struct KeyGuard<'a> {
     keys: &'a Mutex<HashMap<(BucketId, String), KeyTurn>>,
     name: (BucketId, String),
@@ -80,7 +80,7 @@ impl ImportActivity {
         self.running.lock().clone()
     }
 
-    /// Why this node cannot save the progress of this bucket's import.
+    /// Why this node cannot save the progress of the bucket's import.
     pub(crate) fn unsaved(&self, bucket: &str) -> Option<String> {
         self.running.lock().get(bucket)?.unsaved.clone()
     }

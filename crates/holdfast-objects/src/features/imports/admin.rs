@@ -1,4 +1,4 @@
-//! Begins, steers and finishes imports (rules M4, M9).
+//! Starts, controls and finishes imports (rules M4, M9).
 
 use std::sync::Arc;
 
@@ -31,13 +31,13 @@ use crate::storage::hidden_buckets::HiddenBucket;
 
 const KEYS_MAX: usize = 1_000;
 const READS_AT_ONCE: usize = 16;
-/// A running pass saves its progress every second, so an older rate says nothing about the present.
+/// How long a saved transfer rate is shown. A running pass saves every second, so an older rate is stale.
 const RATE_VALID_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ImportPhase {
     Paused,
-    /// The first pass is under way.
+    /// The import's first pass is under way.
     Copying,
     Following,
     Verifying,
@@ -49,13 +49,13 @@ pub enum ImportPhase {
 #[derive(Debug)]
 pub struct ImportReport {
     pub bucket: String,
-    /// `None` once the import is finished.
+    /// The bucket's source, or `None` once the import is finished.
     pub source: Option<BucketSource>,
     pub stage: ImportPhase,
     pub progress: ImportProgress,
 }
 
-/// A change of the orders. What it leaves unset stays.
+/// A change of an operator's orders for an import. Unset fields keep their values.
 #[derive(Default, Debug)]
 pub struct ImportChange {
     pub paused: Option<bool>,
@@ -64,7 +64,7 @@ pub struct ImportChange {
     pub verify: bool,
 }
 
-/// Creates a bucket with the versioning and object lock of its source. A repetition completes what a failure has left.
+/// Starts an import into a new bucket with its source's versioning and object lock. A retry completes a failed start.
 pub async fn start(
     backend: &Backend,
     _: Operator,
@@ -115,7 +115,7 @@ pub async fn start(
     Ok(report(backend, &bucket).await?)
 }
 
-/// Asks for the source's versioning, and checks the rights of the remote's key. It retries for some seconds.
+/// Reads the source's versioning, and checks the rights of the remote's key. Retries for some seconds.
 async fn examine(backend: &Backend, source: &BucketSource) -> Result<Versioning, ImportError> {
     let mut schedule = RetrySchedule::begin();
     loop {
@@ -153,7 +153,7 @@ pub async fn change(backend: &Backend, _: Operator, name: &str, change: &ImportC
     let mut bucket = importing(backend, name).await?;
     let held = ImportProgress::read(backend, bucket.settings.id).await?.deletions_held;
     if change.verify {
-        // The fence must reach every member. For the rest, the verification waits by itself.
+        // Refuses only while a member is down, as the fence must reach all. The verification awaits the rest itself.
         if backend.server.view().members.iter().any(|member| !member.up) {
             require_settled(backend)?;
         }
@@ -175,8 +175,8 @@ pub async fn change(backend: &Backend, _: Operator, name: &str, change: &ImportC
     Ok(report(backend, &bucket).await?)
 }
 
-/// Copies these keys now. Later passes keep them current, although the source does not list them. Returns those that
-/// were not copied, each with the reason.
+/// Imports the given keys now. Later passes keep them current, although the source does not list them. Returns the keys
+/// that were not copied, each with the reason.
 pub async fn copy_keys(
     backend: &Backend,
     _: Operator,
@@ -205,7 +205,7 @@ pub async fn copy_keys(
         .await)
 }
 
-/// Takes the source from a verified bucket. `abandons` skips the verification.
+/// Finishes an import by detaching the verified bucket from its source. `abandons` skips the verification.
 pub async fn finish(
     backend: &Backend,
     _: Operator,
@@ -221,7 +221,7 @@ pub async fn finish(
         ImportState::Never | ImportState::Restoring | ImportState::Replica | ImportState::Promoted => {
             return Err(no_import(name));
         }
-        // An earlier attempt may have failed while it cleaned up.
+        // Cleans up a finished import again, because an earlier attempt may have failed during the cleanup.
         ImportState::Finished => {}
         ImportState::Running => {
             if !abandons {
@@ -264,7 +264,7 @@ fn require_verified(report: &ImportReport, accepts_conflicts: bool) -> RequestRe
     ))
 }
 
-/// Makes every home refuse the copies that began before now (rule M4). Clients' writes are repeated (rule V4).
+/// Makes every home refuse the import's writes that began before now (rule M4). Clients' writes are retried (rule V4).
 pub(crate) async fn fence(backend: &Backend, bucket: &Bucket, state: ImportState) -> BackendResult<Arc<Bucket>> {
     let raise = |row: &mut Bucket| {
         if row.settings.has_source() {
@@ -277,7 +277,7 @@ pub(crate) async fn fence(backend: &Backend, bucket: &Bucket, state: ImportState
     Ok(backend.client.change_bucket_everywhere(bucket, raise).await?)
 }
 
-/// Why a copy could hide from a read of all homes (rule M4). `epoch` is that of the layout in which the reads began.
+/// Why a read of all homes could miss a copy, if it could (rule M4). `epoch` is the layout's when the reads began.
 pub(crate) fn unsettled(backend: &Backend, epoch: Option<u64>) -> Option<String> {
     let (view, node) = (backend.server.view(), backend.server.node()?);
     let is_sound = |member| view.trust_of(member) == Some(Trust::Sound);

@@ -31,10 +31,10 @@ use crate::encryption::object_key::BodyKey;
 use crate::error::OperationError;
 use crate::operations::ingest::{IncomingBody, ReceivedBody};
 
-/// Longer bodies take turns, so that an import leaves most of the memory for bodies to clients.
+/// Larger bodies need a permit to be downloaded, so that an import leaves most body memory to clients.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 const PARTS_AT_ONCE: usize = 4;
-/// Leaves the remote client time to resume a body that stalls. Its error names the source.
+/// The idle timeout of a download. It lets the remote client resume a stalled body, or fail naming the source.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A version whose chunks are stored and checked, but not committed.
@@ -48,13 +48,13 @@ pub(super) struct FetchedObject {
 pub(super) struct BodyCopy<'a> {
     pub(super) source: Source<'a>,
     pub(super) target: RecordRef<'a>,
-    /// Counts the bytes as they arrive.
+    /// Counts the bytes as they arrive from the source.
     pub(super) bytes_read: &'a AtomicU64,
     pub(super) large_bodies: &'a Semaphore,
 }
 
 impl BodyCopy<'_> {
-    /// `None`: the version is gone, or has been replaced since it was listed.
+    /// Downloads and stores a version's body. `None` if the version is gone, or was replaced since it was listed.
     pub(super) async fn fetch(self, listed: &SourceVersion) -> ImportResult<Option<FetchedObject>> {
         let is_listed = |object: &SourceObject| object.version.summary.etag == listed.summary.etag;
         if listed.summary.etag.contains('-') {
@@ -126,14 +126,14 @@ impl BodyCopy<'_> {
         }
         drop(fetched);
         if parts.is_empty() || end < summary.size {
-            // Not every store serves parts, and MinIO refuses some if the upload had gaps. The rest becomes one part.
+            // Fetches the rest as one part: some stores serve no parts, and MinIO refuses some if the upload had gaps.
             let rest = self
                 .fetch_part(&object, parts.len() as u16 + 1, Some(end), key.clone())
                 .await?;
             end += rest.as_ref().map_or(0, |rest| rest.size);
             parts.extend(rest);
         }
-        // The notes go first. Otherwise a retry would continue with a part that has failed the check.
+        // Deletes the part notes before the checks, or a retry would continue with a part that has failed them.
         notes.claim().await?;
         if end != summary.size {
             return Err(wrong_length());
@@ -147,8 +147,7 @@ impl BodyCopy<'_> {
         Ok(FetchedObject { object, body, key })
     }
 
-    /// Stores the part with this number, or all bytes from `rest_from` as that part.
-    /// `None`: the source does not serve that part.
+    /// Stores part `number`, or all bytes from `rest_from` as that part. `None` if the source does not serve the part.
     async fn fetch_part(
         self,
         object: &SourceObject,
@@ -252,7 +251,7 @@ impl BodyCopy<'_> {
         Ok(())
     }
 
-    /// What was encrypted at the source is encrypted here: by the named key of the same name, or else by the default one.
+    /// Creates a body key if the source's object was encrypted: under the named key of the same name, or the default.
     async fn new_key(self, object: &SourceObject) -> ImportResult<Option<Arc<BodyKey>>> {
         match self.target.new_key(object.encryption.as_ref()).await {
             Err(OperationError::Invalid(error)) if error.code == KmsNotFound && object.encryption.is_some() => {

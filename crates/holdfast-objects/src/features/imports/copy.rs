@@ -33,7 +33,7 @@ use crate::attributes::{Attribute, Attributes};
 use crate::backend::records::RecordRef;
 use crate::encryption::object_key::WHOLE;
 
-/// The versions whose metadata, tags and locks are compared, too. That takes a request for each.
+/// Which versions also have their metadata, tags and locks compared with the source, at one request each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Inspected {
     None,
@@ -41,17 +41,17 @@ pub(crate) enum Inspected {
     All,
 }
 
-/// What a copy has done and found.
+/// What the import of one key has done and found.
 #[derive(Default, Debug)]
 pub(crate) struct CopyOutcome {
     pub(super) copied: Amount,
-    /// See [`super::state::PassFindings`] for these three.
+    /// `changes`, `deferred_deletions` and `unlisted` mean the same as in [`super::state::PassFindings`].
     pub(super) changes: u64,
     pub(super) deferred_deletions: u64,
     pub(super) unlisted: u64,
-    /// Why the key stays different from the source's.
+    /// Why the key cannot be made equal to the source's.
     pub(crate) problem: Option<String>,
-    /// The source has changed the key after a client wrote it here, or has a stronger lock than a client has left here.
+    /// Whether the source changed the key after a client wrote it here, or has a stronger lock than a client set here.
     pub(super) is_conflict: bool,
     /// How many versions of the key were found at the source.
     pub(crate) found: u64,
@@ -62,14 +62,14 @@ pub(crate) struct KeyCopy<'a> {
     pub(crate) source: Source<'a>,
     pub(crate) target: RecordRef<'a>,
     pub(crate) inspected: Inspected,
-    /// How many versions may still be removed.
+    /// How many more imported versions may be removed because the source no longer has them.
     pub(crate) deletion_budget: &'a AtomicU64,
     pub(crate) bytes_read: &'a AtomicU64,
     /// Limits how many large bodies are downloaded from the source at once.
     pub(crate) large_bodies: &'a Semaphore,
 }
 
-/// Whether a listing alone shows that a copy has nothing to do.
+/// Whether the listings alone show that a key is already imported completely.
 pub(super) fn is_copied(theirs: &[SourceVersion], held: &[HeldVersion]) -> bool {
     held.iter().all(|own| own.dot.is_imported()) && plan(theirs, held).is_empty()
 }
@@ -83,7 +83,7 @@ fn last_client_write_ms(held: &[HeldVersion]) -> Option<u64> {
 struct VersionErrors(Option<ImportError>);
 
 impl VersionErrors {
-    /// Passes on the errors that would also stop the other versions.
+    /// Remembers an error of one version, and returns only the errors that would also stop the other versions.
     fn keep(&mut self, result: ImportResult<()>) -> ImportResult<()> {
         match result {
             Err(error @ (ImportError::Refused { .. } | ImportError::BadAnswer(_) | ImportError::Unsupported(_)))
@@ -120,8 +120,8 @@ pub(super) fn amendments(theirs: &SourceObject, held: &Content, can_lock: bool) 
 }
 
 impl KeyCopy<'_> {
-    /// Copies the key. A side that the caller has not listed is listed here, the target first. After an error, the
-    /// outcome has what was done until then.
+    /// Imports the key. Lists the target and then the source, unless the caller has listed them. After an error,
+    /// `outcome` has what was done before it.
     pub(crate) async fn run(
         self,
         theirs: Option<&[SourceVersion]>,
@@ -195,7 +195,7 @@ impl KeyCopy<'_> {
         Ok(held_versions(self.target, HeldVersion::of).await?)
     }
 
-    /// MinIO hides `a/b` from listings while `a` exists. Of such a key, only the current version can be found.
+    /// Lists the key at the source, or else gets its current version: MinIO hides `a/b` from listings while `a` exists.
     async fn list_source(self) -> ImportResult<Vec<SourceVersion>> {
         let listed = self.source.list_key(self.target.key).await?;
         if !listed.is_empty() {
@@ -214,8 +214,8 @@ impl KeyCopy<'_> {
             .record)
     }
 
-    /// Reads a version's record, and counts a change if the replicas differ. The next pass confirms the read repair (rule M4).
-    /// Homes that all hold a client's write may differ, because no copy matters there any more.
+    /// Reads a version's record, and counts a change if the homes differ, so that the next pass confirms the read
+    /// repair (rule M4). Homes that all hold a client's write may differ, because the import is moot there.
     async fn compared_record(self, version: VersionId, outcome: &mut CopyOutcome) -> ImportResult<Record> {
         let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
         let is_changed_everywhere = got.clocks.iter().all(|(_, context)| context.tick_max() >= LINE);
@@ -224,7 +224,7 @@ impl KeyCopy<'_> {
         Ok(got.record)
     }
 
-    /// Compares what listings do not show, and amends tags and locks.
+    /// Compares a version's metadata with the source's, which listings do not show, and amends its tags and lock.
     async fn inspect(self, own: &mut HeldVersion, is_listed: bool, outcome: &mut CopyOutcome) -> ImportResult<()> {
         let version = own.summary.version;
         let record = self.compared_record(version, outcome).await?;
@@ -237,7 +237,7 @@ impl KeyCopy<'_> {
         let id = id_at_source(version, &sibling.content);
         let theirs = self.source.head(self.target.key, Some(&id)).await?;
         let Some(mut theirs) = theirs.filter(|theirs| theirs.version.summary.etag == own.summary.etag) else {
-            // The plan follows the listing, so an outdated listing would let a different object pass as verified.
+            // Fails if the source lists the version, as an outdated listing could get a different object verified.
             if is_listed {
                 return Err(listing_contradicted());
             }
@@ -261,7 +261,7 @@ impl KeyCopy<'_> {
         Ok(())
     }
 
-    /// The source may have turned on object lock after the import began.
+    /// Reports a lock that this bucket cannot store. The source may have enabled object lock after the import began.
     fn report_lost_lock(self, theirs: &SourceObject, outcome: &mut CopyOutcome) {
         let id = &theirs.version.id;
         if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket) {
@@ -274,7 +274,7 @@ impl KeyCopy<'_> {
         let record = self.compared_record(summary.version, outcome).await?;
         let tick = match admit_write(&record, summary, planned) {
             Ok(tick) => tick,
-            // The listing was outdated, so this pass proves nothing about the key.
+            // Counts a change, because the listing was outdated, and so this pass proves nothing about the key.
             Err(Unwritten::Present) => {
                 outcome.changes += 1;
                 return Ok(());
@@ -345,7 +345,7 @@ impl KeyCopy<'_> {
     async fn remove(self, version: VersionId, tick: Tick, outcome: &mut CopyOutcome) -> ImportResult<()> {
         let read = self.target.at(Some(version)).read_confirmed(WantedBodies::None).await?;
         let record = &read.record;
-        // Another copy may have written the null version again, after the source's listing.
+        // Skips a newer copy: another task may have imported the null version again since the source was listed.
         let Some(sibling) = record
             .shown()
             .filter(|own| own.dot.is_imported() && own.dot.tick < tick)

@@ -30,7 +30,7 @@ pub(super) async fn held_versions<T>(
     Ok(held)
 }
 
-/// Whether this imported version stays even if the source removes it (rule M7). Clients must then still see it.
+/// Whether an imported version is locked, and so stays visible to clients even if the source removes it (rule M7).
 pub(super) fn is_locked_copy(record: &Record, now_ms: u64) -> bool {
     record
         .shown()

@@ -29,12 +29,12 @@ use crate::jobs::{Job, await_registry, is_mine};
 
 const POLL: Duration = Duration::from_millis(250);
 const SAVE_EVERY: Duration = Duration::from_secs(1);
-/// Between passes, an import rests three times as long as the last one took, within these bounds.
+/// The shortest pause between import passes. Within its bounds, the pause is three times the last pass's duration.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_MAX: Duration = Duration::from_secs(3_600);
 /// The pause between passes grows by this for each import on the node, to limit the rate of listings at the source.
 const REST_FOR_EACH_IMPORT: Duration = Duration::from_millis(250);
-/// A failure that lasts this long is shown in the status of the cluster.
+/// An import whose failure lasts this long is shown as stalled in the cluster's status.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// A verification gives up after this many passes that found changes.
 const UNEQUAL_PASSES_MAX: u32 = 4;
@@ -57,7 +57,7 @@ impl PartialEq for ImportPlan {
     }
 }
 
-/// The work on one bucket, for as long as its plan stays the same and it is assigned to this node.
+/// The import of one bucket, for as long as its plan stays the same and it is assigned to this node.
 pub(crate) struct ImportRun {
     plan: ImportPlan,
     progress: Option<ImportProgress>,
@@ -72,7 +72,7 @@ pub(crate) struct ImportRun {
 
 struct RunningPass {
     pass: Pass,
-    /// The layout in which a verification must begin and end. `None`: the pass is no verification.
+    /// The layout epoch in which a verification must begin and end, or `None` if the pass is no verification.
     verifies_in: Option<u64>,
     begun: Instant,
     cost_at_start: u64,
@@ -143,7 +143,7 @@ impl Job for Imports {
                     .await
                     .ok()
             };
-            // The wait ends now and then, to notice a change of the plan.
+            // The wait for the next pass times out regularly, so that the job notices a change of its plan.
             let Ok(turn) = timeout(SAVE_EVERY, due).await else {
                 return ControlFlow::Continue(());
             };
@@ -172,7 +172,7 @@ impl Job for Imports {
             && let Err(error) = progress.write(backend, id).await
         {
             unsaved = Some(ImportError::Cluster(error).to_string());
-            // An operator may be waiting for the verdict of the pass that has just ended.
+            // Retries the save soon, because an operator may be waiting for the verdict of the last pass.
             run.next_pass = run.next_pass.min(Instant::now() + SAVE_EVERY);
         }
         if run.unsaved != unsaved {
@@ -198,7 +198,7 @@ impl Imports {
         now.as_ref() == Some(plan) && is_mine(&self.0, &unit_name(&plan.bucket))
     }
 
-    /// Shows an import in this node's metrics and conditions, or no longer.
+    /// Shows an import in this node's metrics and conditions. Without `figures`, removes it from them.
     fn publish(&self, bucket: &str, figures: Option<RunningImport>) {
         let mut running = FeatureState::of(&self.0).imports.running.lock();
         let was_stalled = running.remove(bucket).is_some_and(|before| before.stalled.is_some());
@@ -238,7 +238,7 @@ fn update_condition(backend: &Backend) {
 }
 
 impl ImportRun {
-    /// Begins a pass or works on it for a moment. Returns the failure that its tasks are retrying.
+    /// Begins an import pass, or runs it until the next save. Returns the failure that its tasks are retrying.
     async fn work(
         &mut self,
         backend: &Arc<Backend>,
@@ -282,7 +282,7 @@ impl ImportRun {
         Ok(None)
     }
 
-    /// `None`: a new fence was needed, which changes the plan.
+    /// Begins or resumes an import pass. Returns `None` if it had to raise a new fence, which changes the plan.
     async fn begin_pass(
         &self,
         backend: &Arc<Backend>,
@@ -401,7 +401,7 @@ async fn follow_versioning(backend: &Backend, bucket: &Bucket) -> ImportResult<(
     )))
 }
 
-/// Draws the conclusions of a whole pass. Returns whether the next one is due at once.
+/// Updates the progress and the verdict after a complete pass. Returns whether the next pass is due at once.
 fn end_pass(progress: &mut ImportProgress, orders: &ImportOrders, verifies: bool) -> bool {
     let found = std::mem::take(&mut progress.running);
     let deferred = found.deferred_deletions;
@@ -420,7 +420,7 @@ fn end_pass(progress: &mut ImportProgress, orders: &ImportOrders, verifies: bool
         (false, false, Some(Verdict::Equal)) => progress.verdict = Some(Verdict::StillChanging),
         (false, ..) => {}
     }
-    // A source that deletes all the time must not be listed without a rest.
+    // Only newly deferred deletions skip the pause, or a source that deletes all the time would be listed nonstop.
     let has_deferred = progress.deletion_budget > 0 && progress.last.deferred_deletions == 0;
     progress.last = found;
     has_deferred || progress.is_verifying(orders)

@@ -36,7 +36,7 @@ pub(super) use admin::fence;
 pub use admin::{ImportChange, ImportPhase, ImportReport, all, change, copy_keys, finish, start};
 pub use job::report_halt;
 
-/// Imports keep failing, or wait for an operator. The condition counts their buckets.
+/// The condition raised while imports keep failing, or wait for an operator. It counts their buckets.
 pub const IMPORT_STALLED: &str = "import_stalled";
 /// The condition that MinIO has written to a volume after the volume was imported. Its detail is the volume's path.
 pub const IMPORT_OUTDATED: &str = "import_outdated";

@@ -24,9 +24,9 @@ use crate::error::BackendResult;
 use crate::operations::write::CONTENDED;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// An object with fewer parts is simply copied again.
+/// The fewest parts for which a copy notes its progress. An object with fewer is copied again from its start.
 const NOTED_PARTS_MIN: u16 = 9;
-/// A noted part is used only if the rest of the object has this long to arrive.
+/// A noted part is reused only if its commit deadline leaves this long for the rest of the object to arrive.
 const TIME_LEFT_MIN_MS: u64 = 24 * 3_600 * 1_000;
 const ENTRIES_AT_ONCE: usize = 16;
 
@@ -35,16 +35,16 @@ const ENTRIES_AT_ONCE: usize = 16;
 pub(crate) struct StoredPart {
     pub(crate) id: u128,
     pub(crate) number: u16,
-    /// Where it begins in the object.
+    /// The part's byte offset in the object.
     pub(crate) offset: u64,
     pub(crate) size: u64,
-    /// Empty if the copy has no need of it.
+    /// The part's MD5 in hex. Empty if the copy does not need it.
     pub(crate) md5: String,
     pub(crate) checksums: StoredHeaders,
     pub(crate) commit_deadline_ms: u64,
 }
 
-/// The body that consists of these parts.
+/// Builds the manifest of a body from its stored parts.
 pub(crate) fn body_of_parts(parts: Vec<StoredPart>, is_sealed: bool) -> StoredBody {
     let commit_deadline_ms = parts.iter().map(|part| part.commit_deadline_ms).min().unwrap_or(0);
     let parts = parts.into_iter().map(|part| ManifestPart {
@@ -63,22 +63,22 @@ pub(crate) fn body_of_parts(parts: Vec<StoredPart>, is_sealed: bool) -> StoredBo
 #[derive(Serialize, Deserialize)]
 struct PartNote {
     part: StoredPart,
-    /// The headers from which the object's key derives. Empty if it is not encrypted.
+    /// The headers from which the object's encryption key is derived. Empty if the object is not encrypted.
     key_headers: StoredHeaders,
 }
 
 pub(crate) struct PartNotes<'a> {
     backend: &'a Backend,
-    /// `None`: the object has too few parts for notes.
+    /// The hidden bucket that stores the notes, or `None` if the object has too few parts for notes.
     bucket: Option<Arc<Bucket>>,
     prefix: String,
     loaded: Vec<PartNote>,
-    /// How many notes this copy relies on.
+    /// How many part notes this copy has loaded or written, and so relies on.
     count: AtomicUsize,
 }
 
 impl<'a> PartNotes<'a> {
-    /// `version` tells the object from the others of its key.
+    /// Loads the notes of an object's stored parts. `version` distinguishes the object from others with the same key.
     pub(crate) async fn load(target: RecordRef<'a>, version: &str, parts: u16) -> BackendResult<Self> {
         let (backend, bucket_id) = (target.backend, target.bucket.settings.id);
         let name = format!("{version} {}", target.key);
@@ -95,7 +95,7 @@ impl<'a> PartNotes<'a> {
         let bucket = HiddenBucket::Imports.open(&backend.client).await?;
         for key in document_keys(backend, &bucket, &notes.prefix).await? {
             let note: Option<PartNote> = read_document(backend, &bucket, &key).await?;
-            // Two nodes may have copied at once, each with a key of its own.
+            // Uses only notes with the same encryption key: two nodes may have copied at once, each with its own.
             let is_usable = |note: &PartNote| {
                 note.part.commit_deadline_ms > unix_ms() + TIME_LEFT_MIN_MS
                     && notes.key_headers().is_none_or(|first| first == note.key_headers)
@@ -107,7 +107,7 @@ impl<'a> PartNotes<'a> {
         Ok(notes)
     }
 
-    /// `None`: no part is stored yet.
+    /// The headers of the encryption key of the noted parts, or `None` if no part is stored yet.
     pub(crate) fn key_headers(&self) -> Option<&[(String, String)]> {
         self.loaded.first().map(|note| &note.key_headers[..])
     }
@@ -120,7 +120,7 @@ impl<'a> PartNotes<'a> {
 
     pub(crate) async fn add(&self, part: &StoredPart, key: Option<&BodyKey>) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
-        // A key that hides digests must not have them beside its object (see `BodyKey`).
+        // Writes no note that would reveal the MD5 of a part whose encryption key hides digests (see `BodyKey`).
         if key.is_some_and(BodyKey::hides_digests) && !part.md5.is_empty() {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl<'a> PartNotes<'a> {
         Ok(())
     }
 
-    /// Deletes the notes. Fails if another copy has done so first, because that one may have committed these parts.
+    /// Deletes the part notes. Fails if another copy has deleted them first, because it may have committed the parts.
     pub(crate) async fn claim(&self) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
         let keys = document_keys(self.backend, bucket, &self.prefix).await?;

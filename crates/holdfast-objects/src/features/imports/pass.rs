@@ -31,7 +31,7 @@ use crate::features::FeatureState;
 use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions};
 
 const COPIES_AT_ONCE: usize = 32;
-/// How many later keys may be done while one is still being copied.
+/// How many later keys an import pass may finish while an earlier key is still being copied.
 const KEYS_AHEAD_MAX: usize = 4_096;
 /// A key becomes a problem when this many attempts have failed although the source answers other requests.
 const ATTEMPTS_MAX: u32 = 6;
@@ -46,13 +46,13 @@ pub(crate) struct PassContext {
     deletion_budget: AtomicU64,
     pub(crate) bytes_read: AtomicU64,
     is_unsorted: AtomicBool,
-    /// What the source lists in all, once that is counted.
+    /// The total of versions and bytes that the source lists, once it is counted.
     total: Mutex<Option<Amount>>,
-    /// Why nothing has succeeded, and since when.
+    /// The failure that the pass's tasks are retrying, and since when nothing has succeeded.
     pub(crate) failure: Mutex<Option<(String, Instant)>>,
 }
 
-/// A key and what the listings have shown of it. `None`: that listing does not tell.
+/// A key and its versions in the source's and the bucket's listing. `None` if that listing does not show them.
 struct ListedKey {
     key: String,
     theirs: Option<Vec<SourceVersion>>,
@@ -66,23 +66,23 @@ struct KeyResult {
     outcome: CopyOutcome,
 }
 
-/// Dropping it ends all its tasks.
+/// One running pass of an import. Dropping it ends all its tasks.
 pub(crate) struct Pass {
     pub(crate) context: Arc<PassContext>,
     listed: mpsc::Receiver<Option<ListedKey>>,
     is_listed: bool,
     _walks: JoinSet<()>,
     copies: JoinSet<(u64, KeyResult)>,
-    /// Results that wait for those of earlier keys, by their number.
+    /// Results that wait for those of earlier keys, by the key's number in the listing.
     results: BTreeMap<u64, KeyResult>,
     keys_begun: u64,
     keys_counted: u64,
-    /// The bytes that the counted keys have copied.
+    /// The bytes copied for the keys whose results are already added to the progress.
     bytes_counted: u64,
 }
 
 impl Pass {
-    /// Begins at the position of `progress`. A verification asks all homes, and compares every version (rule M4).
+    /// Starts a pass at the saved position. A verification asks all homes, and compares every version (rule M4).
     pub(crate) fn start(
         backend: &Arc<Backend>,
         bucket: &Bucket,
@@ -90,7 +90,7 @@ impl Pass {
         progress: &ImportProgress,
     ) -> Self {
         let verifies = progress.is_verifying(orders);
-        // A verified bucket may wait for hours until others are verified, and a lock may be set meanwhile.
+        // Keeps inspecting a verified bucket: it may wait for hours for other buckets, and a lock may be set meanwhile.
         let inspects = verifies || progress.verdict == Some(Verdict::Equal);
         let mut bucket = bucket.clone();
         if verifies && !backend.client.is_planted(Planted::LastPassAsksQuorum) {
@@ -187,14 +187,14 @@ impl Pass {
             held,
             outcome,
         } = result;
-        // Every pass finds the same keys again, so only the first one and verifications log them.
+        // Only the first pass and verifications log problems, because every pass finds the same keys again.
         let is_logged = progress.passes == 0 || progress.is_verifying(&self.context.orders);
         let (found, bucket) = (&mut progress.running, self.context.bucket.name.as_str());
         self.bytes_counted += outcome.copied.bytes;
         progress.copied += outcome.copied;
         found.listed += listed;
         found.held += held;
-        // A source that lists out of order may still list the key later.
+        // A key does not count as unlisted if the source lists out of order, because it may still be listed later.
         let is_unlisted = listed.versions == 0 && !self.context.is_unsorted.load(Ordering::Relaxed);
         found.unlisted += outcome.unlisted + if is_unlisted { outcome.found } else { 0 };
         found.changes += outcome.changes;
@@ -257,7 +257,7 @@ impl PassContext {
         Source::of(&self.backend, &self.bucket).await
     }
 
-    /// Sends every key of either listing, and then `None`.
+    /// Merges the source's and the bucket's listing: sends every key of either, and then `None`.
     async fn join_listings(self: Arc<Self>, after: String, keys: mpsc::Sender<Option<ListedKey>>) {
         let mut theirs = self.walk_source(&after).await;
         let mut held = HeldWalk {
@@ -267,7 +267,7 @@ impl PassContext {
                 below: None,
             }),
         };
-        // The receiver goes only together with this task.
+        // Sending cannot fail, because the receiver is dropped only together with this task.
         let send = async |key, theirs, held| drop(keys.send(Some(ListedKey { key, theirs, held })).await);
         let mut highest = after;
         while !theirs.is_over {
@@ -295,7 +295,7 @@ impl PassContext {
         drop(keys.send(None).await);
     }
 
-    /// Runs ahead of the first pass, which would otherwise not know how much is left.
+    /// Counts the source's versions ahead of the first pass, which would otherwise not know how much is left.
     async fn count_source(self: Arc<Self>) {
         let (mut walk, mut total) = (self.walk_source("").await, Amount::default());
         while !walk.is_over {
@@ -327,10 +327,10 @@ impl PassContext {
         }
     }
 
-    /// The next whole key of the bucket, unless it lies beyond `up_to`.
+    /// The bucket's next key with all its versions, unless it lies beyond `up_to`.
     async fn next_held(&self, walk: &mut HeldWalk, up_to: Option<&String>) -> Option<(String, Vec<HeldVersion>)> {
         let mut attempt = 0;
-        // The last key of a page may go on in the next.
+        // Lists until two keys are buffered, because the versions of a page's last key may continue on the next page.
         while let Some(after) = walk.next.clone().filter(|_| walk.keys.len() < 2) {
             let query = VersionQuery {
                 prefix: "",
@@ -360,7 +360,7 @@ impl PassContext {
         up_to.is_none_or(|up_to| next <= up_to).then(|| walk.keys.pop_front())?
     }
 
-    /// Copies a key, and retries for as long as the failure is not the key's own.
+    /// Copies a key, and retries for as long as the failure is not specific to that key.
     async fn copy(&self, listed: &ListedKey) -> CopyOutcome {
         let (mut outcome, mut attempt, mut own_failures) = (CopyOutcome::default(), 0, 0);
         let _turn = FeatureState::of(&self.backend)
@@ -368,7 +368,7 @@ impl PassContext {
             .lock_key(self.bucket.settings.id, &listed.key)
             .await;
         loop {
-            // Each attempt counts these again. Changes stay counted, because a write that failed may still take effect.
+            // Resets what each attempt counts again. Changes stay counted, as a failed write may still take effect.
             (outcome.unlisted, outcome.deferred_deletions) = (0, 0);
             let copied_before = outcome.copied;
             let Err(error) = self.copy_once(listed, attempt == 0, &mut outcome).await else {
@@ -409,7 +409,7 @@ impl PassContext {
                 .run(listed.theirs.as_deref(), listed.held.as_deref(), outcome)
                 .await;
         }
-        // The attempt may have failed because the key has changed since it was listed.
+        // A retry lists the key again, because the attempt may have failed when the key changed after its listing.
         copy.run(None, None, outcome).await
     }
 

@@ -1,8 +1,8 @@
 //! Answers the clients of a bucket that is being imported. For a key that no client has written here, the source is
-//! right (rule M6).
+//! authoritative (rule M6).
 //!
-//! A read asks the source, and gets the copy if that is current. Otherwise it gets a record that is made up for it, whose
-//! body is streamed from the source. A write that depends on the object has the key copied first.
+//! A read asks the source, and returns the imported copy if that is current. Otherwise it returns a synthetic record,
+//! whose body is streamed from the source. A write that depends on the object has the key copied first.
 //!
 //! **Weak**: a body that is streamed from the source is not checked, and a missing key does not name its delete marker.
 
@@ -54,7 +54,7 @@ fn being_copied() -> OperationError {
     SlowDown.because(message).into()
 }
 
-/// An archived object stays unreadable until somebody restores it, so a 503 would only make clients retry.
+/// Converts a source's error for a client. An archived object gets no 503, since retries cannot make it readable.
 fn for_client(error: ImportError) -> OperationError {
     match error {
         ImportError::Refused { code, .. } if code == InvalidObjectState.name() => {
@@ -70,7 +70,7 @@ pub(super) async fn in_time<T>(asked: impl Future<Output = ImportResult<T>>) -> 
     timeout(WAIT_MAX, asked).await.map_err(late)?.map_err(for_client)
 }
 
-/// The record that a copy of this version would have, without its body.
+/// The record that a source's version would have once imported, without its body.
 pub(super) fn record_at_source(
     theirs: &SourceVersion,
     tick: Tick,
@@ -107,7 +107,7 @@ pub(super) fn record_at_source(
     Record::of_version(summary.version, sibling)
 }
 
-/// Reads the record that a client must see.
+/// Reads the record that a client must see during an import: the cluster's or the source's.
 pub(crate) async fn read_beside_source(
     target: RecordRef<'_>,
     r: Option<u8>,
@@ -132,13 +132,13 @@ pub(crate) async fn read_beside_source(
     copy_and_wait(target, Inspected::None).await?;
     got = target.read(r, bodies).await?;
     if authority == ReadAuthority::Source && authority_over(target, &got.record) == ReadAuthority::Source {
-        // If the source's listings omit the key, the copy misses a delete marker, and may uncover an older version.
+        // Asks the source again: if its listings omit the key, the copy misses a marker, and may show an old version.
         follow_source(target, &mut got).await?;
     }
     Ok(got)
 }
 
-/// Replaces the record by the source's if they differ. Returns false, and changes nothing, if a locked copy may be current.
+/// Replaces the read record by the source's if they differ. Returns false, unchanged, if a locked copy may be current.
 async fn follow_source(target: RecordRef<'_>, got: &mut GetOutcome) -> BackendResult<bool> {
     let theirs = in_time(differing_record(target, &got.record)).await?;
     let is_confirmed = theirs.is_none() && got.record.visible().is_some();
@@ -151,8 +151,8 @@ async fn follow_source(target: RecordRef<'_>, got: &mut GetOutcome) -> BackendRe
     Ok(true)
 }
 
-/// Whether the source has removed the version that is current here, from a key with locked copies. Those stay, so
-/// neither side alone knows the current version.
+/// Whether the source has removed the version that is current here, from a key with locked copies. Locked copies stay,
+/// so neither side alone knows the current version.
 async fn may_show_locked_copy(target: RecordRef<'_>, own: &Record) -> ImportResult<bool> {
     let (None, Versioning::Locked, Some(shown)) = (target.version, target.bucket.settings.versioning, own.shown())
     else {
@@ -163,7 +163,7 @@ async fn may_show_locked_copy(target: RecordRef<'_>, own: &Record) -> ImportResu
         id_at_source(own.version(), &shown.content),
     );
     if own.version().is_null() && is_locked_copy(own, unix_ms()) {
-        // A marker may have taken its id.
+        // Asks by HEAD, because a delete marker at the source may have taken the null version's id.
         return Ok(source.head(target.key, Some(&id)).await?.is_none());
     }
     let locked = |record: &EncodedRecord| is_locked_copy(&record.decode(), unix_ms()).then_some(());
@@ -178,13 +178,13 @@ fn authority_over(target: RecordRef<'_>, record: &Record) -> ReadAuthority {
     }
 }
 
-/// What the source has, unless the record here is a current copy of it, or a locked one that outlives its original.
+/// The source's record, unless the local record is a current copy of it, or a locked copy that outlives it.
 async fn differing_record(target: RecordRef<'_>, own: &Record) -> ImportResult<Option<Record>> {
     let source = Source::of(target.backend, target.bucket).await?;
     let id = match (target.version, own.visible()) {
         (None, _) => None,
         (Some(version), Some(sibling)) => Some(id_at_source(version, &sibling.content)),
-        // Only a listing tells a marker's date, and the source's id if the request does not name it.
+        // Lists the key, as only a listing shows a marker's date, and the source's id if the request does not name it.
         (Some(version), None) => {
             let mut listed = source.list_key(target.key).await?.into_iter();
             match listed.find(|theirs| theirs.summary.version == version) {
@@ -193,7 +193,7 @@ async fn differing_record(target: RecordRef<'_>, own: &Record) -> ImportResult<O
                     return Ok(Some(record_at_source(&marker, tick, marker.id_header(), None)));
                 }
                 Some(theirs) => Some(theirs.id),
-                // The listing may hide the key.
+                // Asks for the version by the request's id, because the source's listing may hide the key.
                 None => match target.name.filter(|_| source.has_versions || version.is_null()) {
                     Some(name) => Some(name.to_string()),
                     None => return Ok(Some(Record::new())),
@@ -202,7 +202,7 @@ async fn differing_record(target: RecordRef<'_>, own: &Record) -> ImportResult<O
         }
     };
     let theirs = match source.head_exact(target.key, id.as_deref()).await {
-        // The source refuses an id of a form that it never gives out.
+        // The source refuses an id of a form that it never issues, which means that the version does not exist.
         Err(ImportError::Refused { code, .. }) if id.is_some() && code == "InvalidArgument" => None,
         theirs => theirs?,
     };
@@ -250,7 +250,7 @@ async fn differing_record(target: RecordRef<'_>, own: &Record) -> ImportResult<O
     Ok(Some(record_at_source(&theirs.version, tick, headers, request)))
 }
 
-/// Copies the key, for a request whose outcome depends on a version that no client has written here.
+/// Imports the key first, for a request whose outcome depends on a version that no client has written here.
 pub(crate) async fn copy_first(target: RecordRef<'_>) -> BackendResult<()> {
     let record = target.read(None, WantedBodies::None).await?.record;
     if authority_over(target, &record) == ReadAuthority::Cluster {
@@ -268,14 +268,14 @@ pub(crate) async fn copy_first(target: RecordRef<'_>) -> BackendResult<()> {
     Err(being_copied())
 }
 
-/// The copy goes on if the wait ends first, so a retry of the request finds it done.
+/// Imports the key, and waits for that. The copy outlives a timeout, so a retry of the request finds it done.
 async fn copy_and_wait(target: RecordRef<'_>, inspected: Inspected) -> BackendResult<CopyOutcome> {
     let copy = spawn_copy(target, inspected, true).ok_or_else(being_copied)?;
     let ended = timeout(WAIT_MAX, copy).await.ok().and_then(Result::ok);
     ended.ok_or_else(being_copied)?.map_err(for_client)
 }
 
-/// `None`: too many copies for clients are under way. A pass will reach the key.
+/// Imports the key in a task. `None` if too many copies for clients are under way; a pass will reach the key.
 fn spawn_copy(
     target: RecordRef<'_>,
     inspected: Inspected,
@@ -289,7 +289,7 @@ fn spawn_copy(
     }))
 }
 
-/// Copies the key once, outside of any pass. It removes versions only for a request that depends on that.
+/// Imports the key once, outside of any pass. Removes versions only if `may_remove`, for a request that needs it.
 pub(crate) async fn copy_now(
     target: RecordRef<'_>,
     inspected: Inspected,
@@ -312,7 +312,7 @@ pub(crate) async fn copy_now(
     if !may_remove || outcome.deferred_deletions == 0 {
         return Ok(outcome);
     }
-    // Clients must not erase the copies of a source whose disk is not mounted, key by key (rule M7).
+    // Keeps clients from erasing the copies key by key if the source looks wiped, as with an unmounted disk (rule M7).
     let progress = ImportProgress::read(target.backend, target.bucket.settings.id).await?;
     if progress.deletions_held > 0 || progress.copied.versions >= HELD_DELETIONS_MIN && copy.source.is_empty().await? {
         return Err(ImportError::BadAnswer(

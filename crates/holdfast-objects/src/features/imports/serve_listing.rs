@@ -28,22 +28,22 @@ use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 
 const KEYS_AT_ONCE: usize = 32;
-/// How long a listing looks for a page that is not empty.
+/// How long a listing skips empty pages before it returns one.
 const EMPTY_PAGES_FOR: Duration = Duration::from_secs(10);
 
-/// What the two listings show of a key or a common prefix.
+/// What the source's and this cluster's listings show of one key or common prefix.
 #[derive(Default)]
 struct BothSides {
     is_prefix: bool,
-    /// From old to new.
+    /// The key's versions at the source, oldest first.
     theirs: Vec<SourceVersion>,
-    /// From new to old.
+    /// The key's versions in this cluster, newest first.
     own: Vec<EncodedRecord>,
-    /// The page of this cluster has ended among the imported versions of the key.
+    /// Whether this cluster's page has ended among the imported versions of the key, so that more may follow.
     has_more_copies: bool,
 }
 
-/// One page for a client.
+/// Lists one page for a client during an import, merged from the source's listing and this cluster's.
 pub(crate) async fn list_beside_source(
     backend: &Backend,
     bucket: &Bucket,
@@ -52,7 +52,7 @@ pub(crate) async fn list_beside_source(
     let begun = Instant::now();
     loop {
         let page = merged_page(backend, bucket, &list).await?;
-        // Clients may have deleted all keys of a page, and some programs take an empty page for the end.
+        // Skips pages whose keys clients have all deleted, because some programs take an empty page for the end.
         let is_due = |next: &String| *next == list.after || begun.elapsed() < EMPTY_PAGES_FOR;
         let Some(next) = page.next.clone().filter(|next| page.entries.is_empty() && is_due(next)) else {
             return Ok(page);
@@ -74,7 +74,7 @@ async fn merged_page(backend: &Backend, bucket: &Bucket, list: &List) -> Backend
         in_time(source_names(backend, bucket, list, below))
     );
     let (own, (mut names, their_end)) = (own?, theirs?);
-    // Below the versions of clients, the source's follow. They must wait if more of the former may come.
+    // The source's versions rank below those of clients, so they wait while more versions of clients may follow.
     let unfinished = match own.entries.last() {
         Some(PageEntry::Object { key, record }) if own.next.as_ref() == Some(key) && is_by_client(record) => Some(key),
         _ => None,
@@ -125,7 +125,7 @@ async fn merged_page(backend: &Backend, bucket: &Bucket, list: &List) -> Backend
     })
 }
 
-/// At least a page of the source's names, and the last of them if more follow.
+/// Lists at least a page of the source's keys and prefixes. Also returns the last name, if more follow.
 async fn source_names(
     backend: &Backend,
     bucket: &Bucket,
@@ -169,7 +169,7 @@ fn is_by_client(record: &EncodedRecord) -> bool {
 
 async fn current_object(key: RecordRef<'_>, mut sides: BothSides) -> BackendResult<Option<EncodedRecord>> {
     let (own, theirs) = (sides.own.pop(), sides.theirs.pop());
-    // A listing of objects has no version ids.
+    // Ignores the version id in the comparison, because a listing of objects has none.
     let is_same = |held: HeldVersion, theirs: &SourceVersion| {
         let version = theirs.summary.version;
         VersionFacts {
@@ -191,13 +191,13 @@ async fn current_object(key: RecordRef<'_>, mut sides: BothSides) -> BackendResu
         Some(theirs) if !may_be_locked && !is_changed_here(key).await? => {
             record_at_source(&theirs, tick_of_date(theirs.summary.date_ms), Vec::new(), None)
         }
-        // The source's listing may have left out a key that it has, and a locked copy outlives its original.
+        // Reads the key, as the source's listing may have omitted it, and a locked copy outlives its original.
         _ => key.read_for_client(None, WantedBodies::None).await?.record,
     };
     Ok(record.visible().map(|_| EncodedRecord::of(&record)))
 }
 
-/// The versions of clients, and below them those of the source that no client has removed, and the locked copies.
+/// A key's versions: those of clients, then those of the source that no client has removed, and the locked copies.
 async fn versions(
     key: RecordRef<'_>,
     sides: BothSides,
@@ -206,7 +206,7 @@ async fn versions(
     let locked = locked_only_here(key, &sides, below).await?;
     let mut records = Vec::from_iter(sides.own.into_iter().filter(is_by_client));
     let is_changed = !sides.theirs.is_empty() && is_changed_here(key).await?;
-    // These ranks do not depend on what is copied, so they stay the same from page to page.
+    // Ranks the source's versions as if none were copied, so that their ranks stay the same from page to page.
     let summaries = Vec::from_iter(sides.theirs.iter().map(|theirs| theirs.summary.clone()));
     for step in plan_copy(&summaries, &[]).into_iter().rev() {
         let CopyStep::Write { index, tick } = step else {

@@ -1,4 +1,4 @@
-//! Requests to the source of a bucket, and what its failures mean. The pass or the client retries them.
+//! Requests to the source of a bucket, and what their failures mean. The import pass or the client retries them.
 
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::{Bucket, Versioning};
@@ -15,7 +15,7 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::features::remotes::{self, BucketSource, SourceCall, SourceRequest};
 
-/// The setting of a bucket that exists if its source has versions. Some stores refuse every request about versions.
+/// The bucket setting that exists if the source has versions. Some stores refuse every request about versions.
 const HAS_VERSIONS_SETTING: &str = "source-has-versions";
 
 pub(crate) type ImportResult<T> = Result<T, ImportError>;
@@ -30,7 +30,7 @@ pub(crate) enum ImportError {
         code: String,
         message: String,
     },
-    /// The text continues a sentence about the source.
+    /// The source's answer is invalid. The text completes a sentence that begins with "the source".
     #[error("the source {0}")]
     BadAnswer(String),
     /// Holdfast cannot store what the source has.
@@ -65,7 +65,7 @@ impl ImportError {
         self.class() == Some(FailureClass::Absent)
     }
 
-    /// Whether the source has refused this request for a reason that no retry changes.
+    /// Whether the source has refused the request for a reason that no retry changes.
     pub(super) fn is_lasting_refusal(&self) -> bool {
         self.status().is_some_and(|status| status.is_client_error())
             && !self.class().is_some_and(FailureClass::is_retryable)
@@ -100,7 +100,7 @@ impl From<RemoteError> for ImportError {
                 Self::Cluster(InvalidRequest.because(why).into())
             }
             RemoteError::NoAnswer { cause, .. } => Self::Unreachable(cause),
-            // AWS and MinIO have no code of its own for this.
+            // Recognises an SSE-C object by the message, because AWS and MinIO have no error code for it.
             RemoteError::Refused(refusal)
                 if refusal
                     .message
@@ -173,12 +173,12 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// Returns the answer if it is a success.
+    /// Sends a request to the source once. Any answer but a success is an error.
     pub(super) async fn send(self, call: &SourceCall<'_>) -> ImportResult<Response> {
         send(remotes::source_request(self.backend, self.bucket, call).await?).await
     }
 
-    /// A request about one version. `None`: the current one.
+    /// Builds a request to the source about one version, or about the current one if `version_id` is `None`.
     pub(super) fn object_call<'k>(self, method: Method, key: &'k str, version_id: Option<&str>) -> SourceCall<'k> {
         let version_id = version_id.filter(|_| self.has_versions);
         SourceCall {
@@ -221,8 +221,8 @@ pub(crate) async fn versioning_at(backend: &Backend, source: &BucketSource) -> I
     })
 }
 
-/// Refuses a key that may not read tags or locks. A store then leaves their headers out, and every version would seem to
-/// have none. The key that is asked for need not exist.
+/// Refuses an access key that may not read tags or locks: a store would leave their headers out, and every version
+/// would seem to have none. The probed object need not exist.
 pub(crate) async fn require_rights(backend: &Backend, source: &BucketSource, has_lock: bool) -> ImportResult<()> {
     let needed = [
         ("tagging", "GetObjectTagging"),
@@ -241,7 +241,7 @@ pub(crate) async fn require_rights(backend: &Backend, source: &BucketSource, has
                 )));
             }
             Err(error) if error.is_transient() => return Err(error),
-            // SeaweedFS answers 500 for the tags of a missing key.
+            // Ignores other errors, because SeaweedFS answers 500 for the tags of a missing key.
             _ => {}
         }
     }

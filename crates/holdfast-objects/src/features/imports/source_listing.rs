@@ -8,10 +8,10 @@ use holdfast_s3::remote::{RemoteEntry, RemotePage, RemoteWalk};
 use super::source::{ImportError, ImportResult, Source, bucket_call, parsed};
 use super::source_object::{SourceObject, SourceVersion};
 
-/// Most keys have few versions, and the rest of a page about one key is wasted on others with that prefix.
+/// The first page size when listing one key: most have few versions, and the rest is wasted on longer keys.
 const SINGLE_KEY_ENTRIES: u32 = 32;
-/// Asked for a single entry, MinIO does not list. It gets the prefix as a key, and repeats the spelling of the request, so
-/// it would list `a` as `/a`.
+/// The smallest page that MinIO really lists. Asked for one entry, it gets the prefix as a key, and repeats the
+/// spelling of the request, so it would list `a` as `/a`.
 const TRUE_LISTING_ENTRIES_MIN: u32 = 2;
 
 /// Whether a store or its proxy may read this key as another one. MinIO stores the folder `a/` as `a__XLDIR__`, and
@@ -20,7 +20,7 @@ fn is_ambiguous(key: &str) -> bool {
     key.ends_with("__XLDIR__") || key.contains('\\') || key.split('/').any(|segment| matches!(segment, "" | "." | ".."))
 }
 
-/// The whole keys of one page, each with its versions from old to new.
+/// The complete keys of one page of the source's listing, each with its versions from old to new.
 #[derive(Default)]
 pub(super) struct SourcePage {
     pub(super) keys: BTreeMap<String, Vec<SourceVersion>>,
@@ -28,7 +28,7 @@ pub(super) struct SourcePage {
 }
 
 impl Source<'_> {
-    /// After an error, the same page can be asked for again.
+    /// Lists the source's next page. After an error, the same page can be requested again.
     pub(super) async fn next_page(self, walk: &mut RemoteWalk) -> ImportResult<SourcePage> {
         if let Some(at) = walk.prefix.find("//")
             && !self
@@ -41,8 +41,8 @@ impl Source<'_> {
         self.read_page(walk).await
     }
 
-    /// Whether some key really has a second slash after this folder. Asked for the prefix `a//`, SeaweedFS lists `a/b` as
-    /// `a//b`, so only the listing of `a/` tells.
+    /// Whether some key really has a second slash after `folder`. Asked for the prefix `a//`, SeaweedFS lists `a/b` as
+    /// `a//b`, so only the listing of `a/` shows the truth.
     async fn has_unnamed_folder(self, folder: &str, lists_versions: bool) -> ImportResult<bool> {
         let (mut walk, wanted) = (RemoteWalk::after("", lists_versions), format!("{folder}/"));
         (walk.prefix, walk.delimiter) = (folder.to_owned(), "/".to_owned());
@@ -71,7 +71,7 @@ impl Source<'_> {
         let mut page = walk
             .advance(page)
             .map_err(|error| ImportError::BadAnswer(error.to_string()))?;
-        // A store that normalizes the prefix lists keys that the client's policy may not cover.
+        // Drops names outside the prefix: a store that normalizes it lists keys that the client's policy may not cover.
         page.keys.retain(|key, _| key.starts_with(&walk.prefix));
         page.prefixes.retain(|prefix| prefix.starts_with(&walk.prefix));
         let versions = |entries: Vec<RemoteEntry>| entries.into_iter().map(SourceVersion::listed).collect();
@@ -96,7 +96,7 @@ impl Source<'_> {
         };
         loop {
             let mut page = self.next_page(&mut walk).await?;
-            // The key sorts before all others with that prefix.
+            // Stops at the first complete key, because the wanted key sorts before all longer keys with that prefix.
             if walk.is_over || !page.keys.is_empty() || walk.has_begun_key_after(key) {
                 return Ok(page.keys.remove(key).unwrap_or_default());
             }
@@ -128,7 +128,7 @@ impl Source<'_> {
         Ok(self.next_page(&mut walk).await?.keys.is_empty() && walk.is_over)
     }
 
-    /// Whether the source answers at all, so that a failure must be that of one object.
+    /// Whether the source answers a listing. If it does, a failure must be specific to one object.
     pub(super) async fn is_up(self) -> bool {
         let mut walk = RemoteWalk::after("", false);
         walk.page_entries = 1;

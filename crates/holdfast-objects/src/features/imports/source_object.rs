@@ -25,7 +25,7 @@ use crate::features::remotes::SourceCall;
 /// A version or a delete marker at the source.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceVersion {
-    /// Its id there.
+    /// The version's id at the source.
     pub(super) id: String,
     pub(super) summary: VersionFacts,
 }
@@ -44,7 +44,7 @@ impl SourceVersion {
         }
     }
 
-    /// The stored header that keeps its id, if one is needed (rule M5).
+    /// The stored header that keeps the version's id at the source, if that differs from its id here (rule M5).
     pub(super) fn id_header(&self) -> StoredHeaders {
         let differs = self.id != self.summary.version.to_string();
         Vec::from_iter(differs.then(|| (ID_HEADER.to_owned(), self.id.clone())))
@@ -58,7 +58,7 @@ pub(super) fn id_at_source(version: VersionId, content: &Content) -> String {
         .map_or_else(|| version.to_string(), str::to_owned)
 }
 
-/// All that the source tells of an object, apart from its bytes.
+/// All that the source reports about an object, apart from its bytes.
 pub(super) struct SourceObject {
     pub(super) version: SourceVersion,
     /// Content type, user metadata and the like.
@@ -70,7 +70,7 @@ pub(super) struct SourceObject {
 }
 
 impl SourceObject {
-    /// The headers to store, without those of encryption.
+    /// The headers to store with the imported object, without those of encryption.
     pub(super) fn stored_headers(&self, with_lock: bool) -> ImportResult<StoredHeaders> {
         let mut headers = self.metadata.clone();
         headers.extend(self.version.id_header());
@@ -105,12 +105,12 @@ pub(super) fn unsupported(error: S3Error) -> ImportError {
 }
 
 impl Source<'_> {
-    /// Describes a version, or the current one. `None`: the source has proved that there is no such object.
+    /// Describes a version at the source, or the current one. `None` if the source has proved that it does not exist.
     pub(super) async fn head(self, key: &str, version_id: Option<&str>) -> ImportResult<Option<SourceObject>> {
         match self.send(&self.checksum_call(Method::HEAD, key, version_id)).await {
             Ok(response) if self.is_other_version(version_id, &response) => Ok(None),
             Ok(response) => self.describe(key, version_id, response.headers()).await.map(Some),
-            // The answer to a HEAD has no error code, so a get must tell what the status means.
+            // The answer to a HEAD has no error code, so a GET must find out what its status means.
             Err(error) if error.status().is_some_and(|status| status.is_client_error()) => {
                 if self.is_absent(key, version_id).await? || error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) {
                     return Ok(None);
@@ -128,13 +128,13 @@ impl Source<'_> {
         match self.send(&call).await {
             Ok(_) => Ok(false),
             Err(error) if error.is_absence() => Ok(true),
-            // A marker answers 405, and an empty object 416.
+            // The version exists: a delete marker answers 405, and an empty object 416.
             Err(error) if matches!(error.status().map(u16::from), Some(405 | 416)) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Begins to read a whole version. `None`: it is gone.
+    /// Begins to download a whole version from the source. `None` if the version is gone.
     pub(super) async fn get(self, key: &str, version_id: &str) -> ImportResult<Option<(SourceObject, Response)>> {
         match self.send(&self.checksum_call(Method::GET, key, Some(version_id))).await {
             Ok(response) if self.is_other_version(Some(version_id), &response) => Ok(None),
@@ -150,14 +150,14 @@ impl Source<'_> {
     /// A get that fails if the object has been replaced since it was described.
     pub(super) fn same_object_call<'k>(self, key: &'k str, version_id: &str, etag: &str) -> SourceCall<'k> {
         let mut call = self.object_call(Method::GET, key, Some(version_id));
-        // Only the null version can be replaced. SeaweedFS would compare the ETag of the current version.
+        // Sends `If-Match` only for the replaceable null version. SeaweedFS would compare the current version's ETag.
         if !etag.is_empty() && version_id == "null" {
             call.headers.push(("if-match", format!("\"{etag}\"")));
         }
         call
     }
 
-    /// Not every store counts the tags in its answer to a HEAD, so their absence there proves nothing.
+    /// Reads a version's tags. Not every store counts them in its answer to a HEAD, so no count there proves nothing.
     pub(super) async fn tags(self, key: &str, version_id: &str) -> ImportResult<Tags> {
         let mut call = self.object_call(Method::GET, key, Some(version_id));
         call.query.push(("tagging", String::new()));
@@ -167,7 +167,8 @@ impl Source<'_> {
         }
     }
 
-    /// MinIO also takes its ids in capitals and without hyphens, and policies must judge the one spelling of each (rule M5).
+    /// Whether the source answered under another version id than was asked for. MinIO also accepts its ids in capitals
+    /// and without hyphens, but policies must judge one spelling of each (rule M5).
     fn is_other_version(self, asked_id: Option<&str>, response: &Response) -> bool {
         let told_id = value(response.headers(), "x-amz-version-id").filter(|id| self.has_versions && !id.is_empty());
         asked_id.zip(told_id).is_some_and(|(asked, told)| asked != told)
@@ -200,7 +201,7 @@ impl Source<'_> {
             let value = value(answer, algorithm.header())?.into_owned();
             Some(Checksum { algorithm, value })
         });
-        // MinIO's CopyObject joins the parts but keeps their composite checksum, which nobody can verify any more.
+        // Drops a composite checksum without parts, which MinIO's CopyObject leaves behind, and nobody can verify.
         let checksum = checksum
             .filter(|sum| summary.etag.contains('-') || ChecksumType::of(&sum.value) != ChecksumType::Composite);
         Ok(SourceObject {
@@ -218,7 +219,7 @@ fn encryption_of(answer: &HeaderMap) -> Option<Encryption> {
     if !value(answer, SSE_HEADER)?.starts_with("aws:kms") {
         return Some(Encryption::ClusterKey);
     }
-    // MinIO writes `arn:aws:kms:NAME`, and AWS `arn:aws:kms:REGION:ACCOUNT:key/NAME`.
+    // Extracts the key's name: MinIO writes `arn:aws:kms:NAME`, and AWS `arn:aws:kms:REGION:ACCOUNT:key/NAME`.
     let id = value(answer, KMS_KEY_HEADER).unwrap_or_default();
     let name = id.rsplit(':').next().unwrap_or_default();
     Some(Encryption::NamedKey {

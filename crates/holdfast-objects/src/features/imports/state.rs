@@ -15,24 +15,24 @@ use crate::storage::hidden_buckets::HiddenBucket;
 
 pub(crate) const ORDERS_SETTING: &str = "import-orders";
 
-/// Fewer deletions never wait for an operator, even if they are half of a bucket.
+/// The fewest deletions at the source that can wait for an operator. Fewer never do, even if they are half a bucket.
 pub(crate) const HELD_DELETIONS_MIN: u64 = 10;
 
-/// The progress must fit an inline body with four lists of this length, and two keys.
+/// The most JSON bytes of a list of keys. The progress must fit an inline body with four such lists, and two keys.
 const LIST_BYTES_MAX: usize = 4_500;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ImportOrders {
     pub(crate) paused: bool,
-    /// Keys that may stay behind. A final `*` matches any rest.
+    /// Keys that the import may fail to copy. A final `*` matches any suffix.
     pub(crate) leave_out: Vec<String>,
-    /// How many held deletions an operator has allowed.
+    /// How many of the deletions that wait for an operator have been allowed.
     pub(crate) deletions_allowed: u64,
-    /// Rises with each such permission, which counts only once.
+    /// Rises each time an operator allows deletions, so that each permission is used only once.
     pub(crate) permission: u64,
-    /// Rises with each verification, at least to the version of the settings that fenced off earlier copies (rule M4).
-    /// 0: none was asked for.
+    /// Rises with each requested verification, at least to the version of the settings that fenced off earlier copies
+    /// (rule M4). 0 if none was requested.
     pub(crate) fence: u64,
 }
 
@@ -47,7 +47,7 @@ impl ImportOrders {
         self.leave_out.iter().any(matches)
     }
 
-    /// `None`: the import has not been set up to its end.
+    /// Reads the orders of a bucket's import. `None` if the import has not been set up completely.
     pub(crate) async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Option<Self>> {
         let name = bucket_setting_name(bucket, ORDERS_SETTING);
         Ok(Self::parse(backend.client.setting(&name).await?.as_deref()))
@@ -75,7 +75,7 @@ impl ImportOrders {
     }
 }
 
-/// Versions and markers, and the bytes of their bodies.
+/// A number of versions and delete markers, and the bytes of their bodies.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Amount {
     pub versions: u64,
@@ -89,7 +89,7 @@ impl std::ops::AddAssign for Amount {
     }
 }
 
-/// How many keys something concerns, and the first of them, each with a reason.
+/// A count of affected keys, and the first few of those keys, each with a reason.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeyList {
     pub count: u64,
@@ -98,7 +98,7 @@ pub struct KeyList {
 
 impl KeyList {
     pub(crate) fn add(&mut self, key: &str, reason: &str) {
-        // Once an entry has not fitted, no later one is tried.
+        // Once a key has not fitted into the list, later keys are only counted.
         if self.count == self.first.len() as u64 {
             self.first.push((key.to_owned(), reason.to_owned()));
             if serde_json::to_vec(&self.first).is_ok_and(|json| json.len() > LIST_BYTES_MAX) {
@@ -109,19 +109,19 @@ impl KeyList {
     }
 }
 
-/// What a pass has found so far.
+/// What an import pass has found so far.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PassFindings {
-    /// What the source has listed.
+    /// The versions and bytes that the source has listed.
     pub listed: Amount,
-    /// Versions that are here, and that only a get finds at the source.
+    /// How many imported versions the source does not list, although a GET finds them there.
     pub unlisted: u64,
-    /// Imported versions that were here when the pass reached them.
+    /// How many imported versions were already stored when the pass reached them.
     pub(crate) held: u64,
-    /// Writes, removals and amendments, and versions on which the homes or the source's answers disagreed.
+    /// Counts writes, removals and amendments, and versions on which the homes or the source's answers disagreed.
     pub(crate) changes: u64,
-    /// Versions that the source no longer has, and that wait for a later pass (rule M7).
+    /// How many versions the source no longer has, whose removal waits for a later pass (rule M7).
     pub(crate) deferred_deletions: u64,
     pub problems: KeyList,
     pub left_out: u64,
@@ -143,12 +143,12 @@ pub struct ImportProgress {
     pub node: String,
     pub updated_ms: u64,
     pub passes: u64,
-    /// The key up to which the running pass is done. `None`: no pass is running.
+    /// The key up to which the running pass is done, or `None` if no pass is running.
     pub(crate) position: Option<String>,
     pub(crate) running: PassFindings,
     /// What the last whole pass has found.
     pub last: PassFindings,
-    /// What the running pass has dealt with, the bodies under way included.
+    /// The versions and bytes that the running pass has processed, including the bodies under way.
     pub done: Amount,
     pub total: Option<Amount>,
     pub copied: Amount,
@@ -157,17 +157,17 @@ pub struct ImportProgress {
     pub failure: Option<String>,
     /// How many versions the next pass may remove.
     pub(crate) deletion_budget: u64,
-    /// Versions that the source no longer has, and that stay until an operator allows their removal.
+    /// How many versions the source no longer has, which stay until an operator allows their removal.
     pub deletions_held: u64,
     /// The last [`ImportOrders::permission`] that was used.
     pub(crate) permission: u64,
-    /// The source has listed keys out of order, so a pass that continued at a key could skip some.
+    /// Whether the source has listed keys out of order, so that a pass that resumed at a key could skip some.
     pub(crate) is_unsorted: bool,
-    /// The fence of the verification that the next two fields are about.
+    /// The fence of the verification that `unequal_passes` and `verdict` belong to.
     pub(crate) fence: u64,
     pub(crate) unequal_passes: u32,
     pub(crate) verdict: Option<Verdict>,
-    /// The fence behind which the last verifying pass began. Each needs its own, because an earlier one's writes may be late.
+    /// The fence behind which the last verifying pass began. Each pass needs a new one, as earlier writes may be late.
     pub(crate) fence_used: u64,
 }
 
@@ -192,7 +192,7 @@ impl ImportProgress {
         .await
     }
 
-    /// The findings to show: those of the first pass while it runs.
+    /// The findings to show: those of the first pass while it runs, and later those of the last complete pass.
     pub const fn findings(&self) -> &PassFindings {
         if self.passes == 0 { &self.running } else { &self.last }
     }
@@ -203,7 +203,7 @@ impl ImportProgress {
     }
 }
 
-/// The setting of a bucket that a restore has created.
+/// The bucket setting that marks a bucket as created by a restore.
 pub(crate) const RESTORE_SETTING: &str = "restore";
 /// The setting that names the origin of a bucket that is or was a replica.
 pub(crate) const ORIGIN_SETTING: &str = "replica-origin";
@@ -212,7 +212,7 @@ fn progress_key(bucket: BucketId) -> String {
     format!("{bucket}/progress")
 }
 
-/// Deletes the orders, the progress and any notes of parts.
+/// Deletes an import's orders, its progress and any notes of parts.
 pub(crate) async fn forget_import(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
     let name = bucket_setting_name(bucket, ORDERS_SETTING);
     backend.client.change_setting(&name, |_| None).await?;

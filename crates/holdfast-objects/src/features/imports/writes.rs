@@ -29,7 +29,7 @@ pub(crate) fn is_locked(error: &OperationError) -> bool {
     matches!(error, OperationError::Write(error) if error.fault == WriteFault::Unmet(Unmet::Locked))
 }
 
-/// `replaced` covers the values of clients in a demoted bucket (rule M14).
+/// Writes an imported version. `replaced` covers the values that clients wrote in a demoted bucket (rule M14).
 pub(crate) async fn put_copy(
     target: RecordRef<'_>,
     version: VersionId,
@@ -68,16 +68,16 @@ pub(crate) async fn put_copy(
     Ok(())
 }
 
-/// Fails as [`is_locked`] if a lock protects the null version. Only an import's write is a round, which checks that
-/// again, because only there can a client lock the version meanwhile (rule V8).
-/// An empty object may renew another one, because MinIO rewrites its locked folder objects.
+/// Prepares to replace the null version, and fails as [`is_locked`] if a lock protects it. Only an import's write is a
+/// round, which checks that again, because only there can a client lock the version meanwhile (rule V8). An empty
+/// object may renew another one, because MinIO rewrites its locked folder objects.
 async fn release_null(target: RecordRef<'_>, next: &ImportedValue) -> BackendResult<()> {
     let got = target
         .at(Some(VersionId::NULL))
         .read_confirmed(WantedBodies::None)
         .await?;
     for own in got.record.siblings() {
-        // Amendments pass on to a copy with the same ETag (rule M2), so they must name the retention of that copy.
+        // Amendments carry over to a new copy with the same ETag (rule M2), so they must name that copy's retention.
         let (retention, is_renewed) = match next {
             ImportedValue::Object { etag, headers, body } if *etag == own.content.etag => (
                 Attributes::new(headers).get::<Lock>().retention,
@@ -91,7 +91,7 @@ async fn release_null(target: RecordRef<'_>, next: &ImportedValue) -> BackendRes
             return Err(WriteError { state, fault }.into());
         }
         if lock.retention.is_some() {
-            // The round judges by the earliest clock of the homes, because ours may be ahead (rule V8).
+            // Lets a round judge the retention's end by the homes' earliest clock, because ours may be ahead (rule V8).
             amend_copy(target, VersionId::NULL, own, Change::Retention(retention)).await?;
         }
     }
@@ -116,7 +116,7 @@ fn audit_copy(target: RecordRef<'_>, operation: &str, detail: &str, version: &Ve
     });
 }
 
-/// Returns false if the sibling is gone.
+/// Changes the tags, ACL or lock of an imported version. Returns false if the sibling is gone.
 pub(crate) async fn amend_copy(
     target: RecordRef<'_>,
     version: VersionId,

@@ -1,4 +1,4 @@
-//! Checks all versions of all objects. A scrub reads only what a disk has, and a comparison finds only
+//! Checks all versions of all objects for lost chunks. A scrub reads only what a disk has, and a comparison finds only
 //! what some member has, so neither notices a chunk that all members lack.
 //!
 //! **Weak**: one node lists all keys, and a restart of that node ends the audit.
@@ -23,7 +23,7 @@ pub(super) const OBJECTS_AT_ONCE: usize = 8;
 
 #[derive(Clone, Default, Debug)]
 pub struct AuditReport {
-    /// `None` while the audit runs.
+    /// When the audit for lost objects ended, or `None` while it runs.
     pub ended_ms: Option<u64>,
     pub checked: u64,
     /// Objects, or remainders of buckets, that could not be checked.
@@ -33,23 +33,23 @@ pub struct AuditReport {
     pub lost_keys: BTreeSet<LostKey>,
 }
 
-/// One pass through the cluster.
+/// One check of all objects in the cluster for lost data.
 struct Audit<'a> {
     lost: &'a LostObjects,
-    /// The repair that shows the progress.
+    /// The number of the repair under which the audit's progress is shown, if any.
     repair: Option<u64>,
     report: AuditReport,
     first_error: Option<OperationError>,
 }
 
 impl LostObjects {
-    /// The audit of the repair with this number, if it has one.
+    /// The report of the lost-object audit that belongs to the given repair, if that repair has one.
     pub fn audit_of(&self, _: Operator, repair: u64) -> Option<AuditReport> {
         let known = self.of_repair.lock().clone();
         known.filter(|(number, _)| *number == repair).map(|(_, report)| report)
     }
 
-    /// Gives a repair an audit. Returns false if it has one already.
+    /// Schedules a lost-object audit for a repair. Returns false if the repair has one already.
     pub fn plan_audit(&self, _: Operator, repair: u64) -> bool {
         let mut known = self.of_repair.lock();
         let is_new = known.as_ref().is_none_or(|(number, _)| *number != repair);
@@ -64,7 +64,7 @@ impl LostObjects {
         self.audit(Some(repair), damaged).await;
     }
 
-    /// The objects in `damaged` are read whole, because a scrub could not repair a copy of them.
+    /// Checks all objects for lost data. Those in `damaged` are read whole, as a scrub could not repair a copy of them.
     pub(crate) async fn audit(&self, repair: Option<u64>, damaged: &[ObjectKey]) -> AuditReport {
         let mut audit = Audit {
             lost: self,
@@ -94,8 +94,8 @@ impl LostObjects {
         audit.report
     }
 
-    /// The versions of which some sibling has chunks, or a master key that was given up. Inline bodies are stored
-    /// with their records, so they cannot be lost alone.
+    /// The versions that can be lost: those with chunks, or with a master key that was given up. Inline bodies are
+    /// stored with their records, so they cannot be lost alone.
     pub(super) async fn versions_to_check(&self, bucket: &Bucket, page: &VersionPage) -> Vec<LostKey> {
         let mut versions = Vec::new();
         for (key, record) in page.records() {
@@ -111,7 +111,7 @@ impl LostObjects {
         versions
     }
 
-    /// Whether the object is lost, and whether it could be marked.
+    /// Checks an object, and marks it if it is lost. Returns whether it is lost, and any error of checking or marking.
     async fn check_and_mark(&self, bucket: &Bucket, object: &LostKey, depth: CheckDepth) -> (bool, BackendResult<()>) {
         match self.find_loss(bucket, object, None, depth).await {
             Ok(Some(span)) => (true, self.mark(object, span).await),
@@ -124,7 +124,7 @@ impl LostObjects {
 impl Audit<'_> {
     async fn check_buckets(&mut self, damaged: &[ObjectKey]) -> BackendResult<()> {
         for bucket in self.lost.client.buckets().await? {
-            // Clients cannot give a bucket such a name. The cluster's own buckets have no chunks.
+            // Skips the cluster's own buckets, which have no chunks. No client's bucket can begin with an underscore.
             if !bucket.name.starts_with('_') {
                 let walked = self.check_bucket(&bucket, damaged).await;
                 self.note_failure(walked);
@@ -172,7 +172,7 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Marks also know of damage within chunks, and of losses that cannot be confirmed while a member is down.
+    /// Adds the marked objects. Marks also cover damage within chunks, and losses unconfirmed while a member is down.
     async fn merge_marks(&mut self) -> BackendResult<()> {
         self.report.lost = self.report.lost.max(self.lost.review_marks().await?);
         for mark in self.lost.marks_after("").await?.0 {

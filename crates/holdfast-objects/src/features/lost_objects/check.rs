@@ -1,4 +1,4 @@
-//! Checks that each chunk of each sibling of one version is on some member or can be rebuilt, and that its key exists.
+//! Checks that every chunk of one version is on some member or can be rebuilt, and that its master key exists.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use super::LostObjects;
 /// Chunks of one object that are probed at a time.
 const PROBES_AT_ONCE: usize = 16;
 const PROBE_DEADLINE_MS: u32 = 10_000;
-/// A busy node refuses some reads. That says nothing about the chunk, so the probe is retried.
+/// The pauses before retrying a probe that a busy node has refused, which says nothing about the chunk.
 const OVERLOAD_PAUSES_MS: [u64; 3] = [50, 250, 1_000];
-/// Downloads read ranges of this size, so copies that are damaged in different ranges still serve.
+/// The size of a probed range, as in downloads, so that copies damaged in different ranges still count as readable.
 pub(super) const RANGE_BYTES: u32 = 1 << 20;
 
 /// An object, or one version of it, whose data are lost.
@@ -24,7 +24,7 @@ pub(super) const RANGE_BYTES: u32 = 1 << 20;
 pub struct LostKey {
     pub bucket: String,
     pub key: String,
-    /// Null in a bucket without versions.
+    /// The lost version's id, which is null in a bucket without versions.
     pub version: VersionId,
 }
 
@@ -38,10 +38,10 @@ impl LostKey {
     }
 }
 
-/// How much of each chunk is read.
+/// How much of each chunk a check for lost data reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CheckDepth {
-    /// Only its entry in a node's index, which costs no seek in a segment file.
+    /// Reads only the chunk's entry in a node's index, which costs no seek in a segment file.
     Index,
     FirstByte,
     Whole,
@@ -55,7 +55,7 @@ pub(crate) struct ChunkSpan {
     pub length: u32,
 }
 
-/// Stands for the lost range of an object that has its chunks, but whose master key was given up.
+/// The placeholder for the lost range of an object that has its chunks, but whose master key was given up.
 const WITHOUT_KEY: ChunkSpan = ChunkSpan {
     id: ChunkId {
         part: PartId(0),
@@ -66,7 +66,7 @@ const WITHOUT_KEY: ChunkSpan = ChunkSpan {
 };
 
 impl CheckDepth {
-    /// The distance between two probes in a part.
+    /// The distance in bytes between two probes within a part.
     fn step_bytes(self, part: &ManifestPart) -> u64 {
         let step = match self {
             Self::Index | Self::FirstByte => part.chunk_bytes,
@@ -93,15 +93,15 @@ impl CheckDepth {
 }
 
 impl LostObjects {
-    /// Whether the range can be read or rebuilt. An error means that this is unknown. Without the chunk's length,
-    /// a coded bucket has to ask all members.
+    /// Whether a chunk's range can be read or rebuilt. An error means that this is unknown. Without the chunk's length,
+    /// an erasure-coded bucket has to ask all members.
     pub(super) async fn is_stored(
         &self,
         settings: BucketSettings,
         span: ChunkSpan,
         chunk_length: Option<u32>,
     ) -> Result<bool, ReadFault> {
-        // One byte stands for the whole chunk, but lies in one fragment. An empty read shows that there are k.
+        // A one-byte probe reads only one fragment, so an empty read must also show that the chunk has k fragments.
         let empty = ChunkSpan { length: 0, ..span };
         Ok(self.probe(settings, span, chunk_length).await?
             && (span.length != 1 || self.probe(settings, empty, chunk_length).await?))
@@ -135,8 +135,8 @@ impl LostObjects {
         }
     }
 
-    /// A lost range of any sibling of the object. `suspect` is tried first, because a check of
-    /// another depth would miss damage in the middle of a chunk.
+    /// Finds a lost range in any sibling of the object. `suspect` is probed first, because a shallow check would miss
+    /// damage in the middle of a chunk.
     pub(super) async fn find_loss(
         &self,
         bucket: &Bucket,
@@ -148,7 +148,7 @@ impl LostObjects {
         for sibling in got.record.siblings() {
             match self.keyring.has_given_up(&sibling.content.headers).await {
                 Ok(true) => return Ok(Some(WITHOUT_KEY)),
-                // A server that lacks the master key can still check chunks, but must not drop this mark.
+                // A server without the master key can still check chunks, but must keep a given-up key's mark.
                 Err(_) if suspect == Some(WITHOUT_KEY) => return Ok(suspect),
                 Ok(false) | Err(_) => {}
             }
@@ -161,7 +161,7 @@ impl LostObjects {
         }
         for part in &parts {
             if let Some(span) = self.find_loss_in(bucket.settings, part, depth).await? {
-                // The sibling may have been replaced and its chunks collected during a long check.
+                // Reads the record again: a long check may outlast the sibling's replacement and garbage collection.
                 let is_live = has_chunk(&parts_of(&self.read_siblings(bucket, object).await?)?, &span);
                 return Ok(is_live.then_some(span));
             }
@@ -186,7 +186,7 @@ impl LostObjects {
                 offset = offset.saturating_add(depth.step_bytes(part));
             }
             for (span, is_stored) in spans.into_iter().zip(join_all(probes).await) {
-                // Members are asked one by one, so a probe can miss a chunk that a stand-in hands off meanwhile.
+                // Probes twice: members are asked one by one, so a probe can miss a chunk during its handoff.
                 if !is_stored? && !probe(span).await? {
                     return Ok(Some(span));
                 }
@@ -196,7 +196,7 @@ impl LostObjects {
     }
 
     async fn read_siblings(&self, bucket: &Bucket, object: &LostKey) -> Result<GetOutcome, ReadFault> {
-        // Members of an older release cannot read by id, and without versions the null version is the current one.
+        // Reads by version id only if necessary, because members of an older release cannot read by id.
         let needs_id = bucket.settings.versioning.has_versions() || !object.version.is_null();
         let get = Get {
             settings: bucket.settings,

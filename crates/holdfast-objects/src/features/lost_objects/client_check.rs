@@ -10,7 +10,7 @@ use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
 use crate::features::FeatureState;
 use crate::operations::{FoundObject, ObjectRef};
 
-/// The check of one version. Where a method returns an error, the answer is unknown.
+/// Checks one version for lost data. If a method returns an error, the answer is unknown.
 pub struct LossCheck<'a> {
     lost: &'a LostObjects,
     bucket: &'a Bucket,
@@ -46,7 +46,7 @@ impl<'a> LossCheck<'a> {
         Ok(true)
     }
 
-    /// Reads the first byte of a chunk, or the range of it that was found lost.
+    /// Whether a chunk is readable. Reads its first byte, or the range of it that was found lost earlier.
     pub async fn has_chunk(&self, id: ChunkId, length: Option<u32>) -> Result<bool, ReadFault> {
         self.lost
             .is_stored(self.bucket.settings, self.span_of(id), length)

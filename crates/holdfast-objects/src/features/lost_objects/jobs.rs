@@ -15,11 +15,11 @@ use crate::backend::Backend;
 use crate::features::FeatureState;
 use crate::jobs::{Job, await_registry, is_mine};
 
-/// The one unit of both jobs, so that they are assigned to the same node.
+/// The unit of work of both lost-object jobs, so that they are assigned to the same node.
 const UNIT: &str = "_lost-objects";
-/// Writers do not notify us, so we poll, but only while objects are marked.
+/// How often marked objects are checked again, because writers do not notify us. Without marks, nothing polls.
 const POLL: Duration = Duration::from_secs(2);
-/// The job resumes watching layouts up to this long after an audit, and would miss a removal that ends sooner.
+/// After an audit, the job resumes watching layouts within this time, and misses a removal that ends sooner.
 const AUDIT_POLL: Duration = Duration::from_secs(1);
 /// An audit that could not check everything is repeated after this long.
 const AUDIT_RETRY_MS: u64 = 600_000;
@@ -28,7 +28,7 @@ fn unit_if(exists: bool) -> Vec<(String, ())> {
     Vec::from_iter(exists.then(|| (UNIT.to_owned(), ())))
 }
 
-/// Drops the marks of objects that were restored or deleted, a page in each step.
+/// The job that drops the loss marks of objects that were restored or deleted, one page in each step.
 pub(crate) struct MarkReview(pub(crate) Arc<Backend>);
 
 impl Job for MarkReview {
@@ -36,7 +36,7 @@ impl Job for MarkReview {
     const PAUSE_FACTOR: u32 = 10;
 
     type Plan = ();
-    /// The position after which the next page begins. `None`: all pages are done.
+    /// The position after which the next page of marks begins, or `None` when all pages are done.
     type Checkpoint = Option<String>;
 
     fn units(&self) -> Vec<(String, ())> {
@@ -81,11 +81,11 @@ impl Job for MarkReview {
     }
 }
 
-/// Checks all objects after the removal of a member has given up data.
+/// The job that checks all objects for lost data after the removal of a member has given up data.
 pub(crate) struct AuditAfterRemoval {
     backend: Arc<Backend>,
     layouts: watch::Receiver<Arc<Layout>>,
-    /// Set from the end of such a removal until an audit is complete, or is assigned to another node.
+    /// Set from the end of a removal that gave up data until an audit is complete, or is assigned to another node.
     is_wanted: AtomicBool,
 }
 
@@ -104,7 +104,7 @@ impl Job for AuditAfterRemoval {
     const PAUSE_FACTOR: u32 = 0;
 
     type Plan = ();
-    /// Whether every object was checked.
+    /// Whether the audit has checked every object.
     type Checkpoint = bool;
 
     fn units(&self) -> Vec<(String, ())> {
@@ -119,11 +119,11 @@ impl Job for AuditAfterRemoval {
             return;
         }
         let mut layouts = self.layouts.clone();
-        // The removed members stay in a joint layout, and no chunk counts as lost while they do.
+        // Waits until the joint layout ends, because no chunk counts as lost while the removed members are in it.
         if layouts.wait_for(|layout| layout.gives_up()).await.is_err()
             || layouts.wait_for(|layout| !layout.is_joint()).await.is_err()
         {
-            // The node is stopping.
+            // The layout channel is closed, so the node is stopping.
             std::future::pending::<()>().await;
         }
         self.is_wanted.store(true, Ordering::Relaxed);

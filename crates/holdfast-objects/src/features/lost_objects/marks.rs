@@ -27,20 +27,20 @@ use crate::storage::listing::{page_of_keys, visible_in};
 
 const COUNT_SETTING: &str = "lost-objects";
 pub const MARK_PREFIX: &str = "lost/";
-/// A mark's key holds this much of the object's key, so that marks sort like objects.
+/// A loss mark's key holds this many bytes of the object's key, so that marks sort like objects.
 const SORTED_BYTES_MAX: usize = 800;
 const MARKS_AT_ONCE: usize = 8;
-/// The marks are counted again after each change of the count, because other nodes may change marks meanwhile.
+/// The most recounts of the loss marks. One follows each change of the count, as other nodes may change marks too.
 const RECOUNTS_MAX: usize = 3;
 
 pub struct LossMark {
     pub object: LostKey,
-    /// The range that was found lost.
+    /// The range of a chunk that was found lost.
     span: Option<ChunkSpan>,
     etag: String,
 }
 
-/// The number of marked objects, as this node knows it.
+/// The number of objects that are marked as lost, according to this node's registry.
 pub fn lost_count(backend: &Backend) -> u64 {
     lost_count_in(&backend.client.registry())
 }
@@ -91,7 +91,7 @@ impl LostObjects {
             return Ok(());
         };
         self.mark(object, span).await?;
-        // Once there is a count, the job keeps it current.
+        // Publishes only the first count of marks. Once there is one, the review job keeps it current.
         if self.client.confirmed_setting(COUNT_SETTING).await?.is_none() {
             self.recount().await?;
         }
@@ -105,7 +105,7 @@ impl LostObjects {
         }
     }
 
-    /// The range that an earlier check found lost. The object may have been replaced since.
+    /// The chunk range that an earlier check has marked as lost. The object may have been replaced since.
     pub(crate) async fn marked_span(&self, object: &LostKey) -> Result<Option<ChunkSpan>, ReadFault> {
         let Some(marks) = HiddenBucket::Side.find(&self.client).await? else {
             return Ok(None);
@@ -128,7 +128,7 @@ impl LostObjects {
         self.marked_span(object).await.ok()?
     }
 
-    /// Whether any version of a key may be marked. It costs no request in a cluster without marks.
+    /// Whether any version of a key may be marked as lost. Costs no request in a cluster without marks.
     pub(super) async fn may_be_marked(&self, bucket: &Bucket, key: &str) -> bool {
         let marks = HiddenBucket::Side.cached(&self.client);
         let Some(marks) = marks.filter(|_| lost_count_in(&self.client.registry()) > 0) else {
@@ -138,7 +138,7 @@ impl LostObjects {
         if !bucket.settings.versioning.has_versions() {
             return self.marked_span(&object).await != Ok(None);
         }
-        // The marks of all versions begin with that of the null version.
+        // Lists by prefix, because the mark keys of all versions begin with that of the null version.
         let page = page_of_keys(&self.client, &marks, &object.mark_key(&marks).key, "").await;
         page.is_ok_and(|page| visible_in(&page).next().is_some())
     }
@@ -242,7 +242,7 @@ impl LostObjects {
         if self.check_again(&mark.object, mark.span).await?.is_none()
             && let Some(marks) = HiddenBucket::Side.find(&self.client).await?
         {
-            // Another node may have marked a later sibling meanwhile.
+            // Deletes the mark only if it is unchanged, because another node may have marked a later sibling meanwhile.
             let condition = Some(WriteCondition::matching(mark.etag.clone()));
             self.write_mark(&marks, &mark.object, PutValue::Deletion, condition)
                 .await?;
@@ -261,7 +261,7 @@ impl LostObjects {
         self.recount().await
     }
 
-    /// Counts the marks, and publishes the number.
+    /// Counts the loss marks, and stores the number in the registry.
     pub(crate) async fn recount(&self) -> BackendResult<u64> {
         let mut count = 0;
         for _ in 0..RECOUNTS_MAX {

@@ -40,7 +40,7 @@ pub use salvage::take_offers;
 /// Limits the background tasks that mark losses found by reads. A loss beyond the limit is marked by a later read.
 const REPORTS_MAX: usize = 64;
 
-/// Clones share the state.
+/// Checks objects for lost data, and marks those that are lost. Clones share their state.
 #[derive(Clone)]
 pub struct LostObjects {
     client: ClusterClient,
@@ -60,7 +60,7 @@ impl LostObjects {
         }
     }
 
-    /// Marks an object in the background, if it still has this chunk.
+    /// Marks an object as lost in a background task, if a second check confirms the loss.
     pub(crate) fn report(&self, object: LostKey, span: ChunkSpan) {
         let (lost, Ok(permit)) = (self.clone(), self.reports.clone().try_acquire_owned()) else {
             return;

@@ -1,6 +1,6 @@
 //! Checks a page of the cluster's objects for a caller that wants the names of all that cannot be read (rule R6).
 //!
-//! Unlike an audit, it also names those that wait for a member that is down, and it keeps no state between two pages.
+//! Unlike an audit, the check also names objects that wait for a member that is down, and is stateless.
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
@@ -11,10 +11,10 @@ use super::{CheckDepth, LostKey, LostObjects};
 use crate::server::Operator;
 use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions, parse_rank};
 
-/// Each version may cost a survey of all members, so a page is shorter than that of a listing.
+/// The versions checked per page: fewer than in a listing, because each may cost a survey of all members.
 const PAGE_VERSIONS: u32 = 250;
 
-/// Where a check continues. The default is the beginning.
+/// Where a check for unreadable objects continues. The default is the beginning.
 #[derive(Clone, Default, Debug)]
 pub struct CheckPosition {
     bucket: String,
@@ -22,7 +22,7 @@ pub struct CheckPosition {
 }
 
 impl CheckPosition {
-    /// Reads what [`Self::text`] wrote, or an empty text.
+    /// Parses what [`Self::text`] wrote. An empty text is the beginning.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if text.is_empty() {
@@ -38,7 +38,7 @@ impl CheckPosition {
         })
     }
 
-    /// The key comes last, because only it can contain a slash.
+    /// Encodes the position as `bucket/rank/key`. The key comes last, because only it can contain a slash.
     #[must_use]
     pub fn text(&self) -> String {
         let rank = self.after.version_marker().unwrap_or_default();
@@ -50,7 +50,7 @@ impl CheckPosition {
 pub struct CheckedPage {
     pub checked: u64,
     pub lost: Vec<LostKey>,
-    /// These cannot be read now, but a member that has not answered may have them.
+    /// Objects that cannot be read now, but that a member that has not answered may have.
     pub unavailable: Vec<LostKey>,
     /// The bucket whose remaining objects cannot be listed.
     pub unlisted: Option<String>,
@@ -58,10 +58,10 @@ pub struct CheckedPage {
 }
 
 impl LostObjects {
-    /// Marks what it finds lost. The last page drops the marks of objects that are readable again.
+    /// Checks a page of objects, and marks the lost ones. The last page drops the marks of objects readable again.
     pub async fn check_page(&self, _: Operator, from: CheckPosition) -> CheckedPage {
         let registry = self.client.registry();
-        // The cluster's own buckets have no chunks.
+        // Skips the cluster's own buckets, which have no chunks.
         let is_left = |bucket: &Bucket| !bucket.name.starts_with('_') && bucket.name >= from.bucket;
         let mut buckets =
             Vec::from_iter(registry.buckets().filter(|bucket| is_left(bucket)).take(2).cloned()).into_iter();
@@ -80,7 +80,7 @@ impl LostObjects {
             });
         }
         if page.next.is_none() {
-            // If this fails, the job reviews the marks later.
+            // Ignores a failure, because the review job drops outdated marks later.
             let _ = self.review_marks().await;
         }
         page

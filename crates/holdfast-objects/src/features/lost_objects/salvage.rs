@@ -14,10 +14,10 @@ use super::check::RANGE_BYTES;
 use super::{ChunkSpan, LostObjects};
 use crate::server::Operator;
 
-/// Offers in flight for one request. They share the syncs of the homes, and each holds at most one range of a chunk.
+/// The most concurrent salvage offers of a request. They share the homes' syncs; each holds at most one chunk range.
 const OFFERS_AT_ONCE: usize = 32;
 
-/// Returns the outcomes in the order of the offers.
+/// Hands salvage offers to the core, and returns their outcomes in the same order.
 pub async fn take_offers(
     lost: &LostObjects,
     _: Operator,
@@ -36,7 +36,7 @@ async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer)
     }
 }
 
-/// A record that the cluster cannot decrypt is not wanted, because it may replace a readable object.
+/// Previews an offered record. One that the cluster cannot decrypt is unwanted, as it may replace a readable object.
 async fn preview_record(lost: &LostObjects, node: &RunningNode, offer: RecordOffer) -> SalvageOutcome {
     let record = offer.copy.record.clone();
     let outcome = node.salvage(SalvageOffer::Record(offer)).await;
@@ -62,7 +62,7 @@ async fn take_chunk_offer(lost: &LostObjects, node: &RunningNode, chunk: ChunkOf
         Ok(true) => outcome,
         // An overload or a timeout says nothing about the members' pieces, so the old ones must not replace them.
         Err(ReadFault::Overloaded | ReadFault::TimedOut { .. }) => SalvageOutcome::Undecided,
-        // While a member is down, damage makes a chunk unavailable instead of lost.
+        // Other errors count as failed reads: while a member is down, damage makes a chunk unavailable instead of lost.
         Ok(false) | Err(_) => {
             let chunk = ChunkOffer {
                 has_failed_read: true,
@@ -74,7 +74,7 @@ async fn take_chunk_offer(lost: &LostObjects, node: &RunningNode, chunk: ChunkOf
 }
 
 impl LostObjects {
-    /// Reads a whole chunk if there is a reason to doubt it.
+    /// Whether a chunk is readable. Reads it whole if it is in doubt or its object may be marked, and else assumes so.
     async fn is_readable(&self, header: &ChunkHeader, is_in_doubt: bool) -> Result<bool, ReadFault> {
         let Some(bucket) = self.client.registry().bucket_by_id(header.owner.bucket).cloned() else {
             return Ok(true);

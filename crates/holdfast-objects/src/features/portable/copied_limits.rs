@@ -16,7 +16,7 @@ use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::BackendResult;
 
-/// Holds the hashes of the copied values, separated by spaces.
+/// The bucket setting with the hashes of the limits that were copied from the origin, separated by spaces.
 pub(crate) const COPIED_LIMITS_SETTING: &str = "copied-limits";
 
 const LIMIT_NAMES: [&str; 5] = ["quota", "policy", "public access block", "owner", "encryption"];
@@ -42,7 +42,7 @@ async fn present_hashes(backend: &Backend, bucket: &Bucket) -> BackendResult<Lim
     Ok(limit_hashes(&bucket.access, quota.as_deref(), encryption.as_deref()))
 }
 
-/// Only the limits whose present value is a copied one.
+/// The hashes of the replica's limits whose present value was copied from its origin.
 async fn copied_hashes(backend: &Backend, bucket: &Bucket) -> BackendResult<LimitHashes> {
     let name = bucket_setting_name(bucket.settings.id, COPIED_LIMITS_SETTING);
     let Some(copied) = backend.client.setting(&name).await? else {
@@ -52,7 +52,7 @@ async fn copied_hashes(backend: &Backend, bucket: &Bucket) -> BackendResult<Limi
     Ok(present.map(|hash| hash.filter(|hash| copied.contains(hash.as_str()))))
 }
 
-/// Describes each limit that was set at the replica itself, and that these new ones would replace or remove.
+/// Describes each limit that was set at the replica itself, and that the `new` limits would replace or remove.
 pub(crate) async fn overwritten_limits(
     backend: &Backend,
     bucket: &Bucket,
@@ -68,7 +68,7 @@ pub(crate) async fn overwritten_limits(
         .collect())
 }
 
-/// Call this before storing the new values. The values of the previous copy stay exempt, in case storing fails.
+/// Marks the `new` limits as copied, before they are stored. The previous copy stays exempt, in case storing fails.
 pub(crate) async fn mark_as_copied(backend: &Backend, bucket: &Bucket, new: LimitHashes) -> BackendResult<()> {
     let all = [copied_hashes(backend, bucket).await?, new].concat();
     let value = Arc::<str>::from(Vec::from_iter(all.into_iter().flatten()).join(" "));
@@ -85,7 +85,8 @@ pub(crate) async fn has_copied_encryption(backend: &Backend, bucket: &Bucket) ->
     Ok(encryption.is_some())
 }
 
-/// The row by which the origin's requests are judged. It must never be stored. `user` is that of the origin's key.
+/// The replica's row without the copied limits, to judge the origin's requests by. It must never be stored. `user` is
+/// the user of the origin's access key.
 pub(crate) async fn without_copied_limits(
     backend: &Backend,
     mut bucket: Arc<Bucket>,
@@ -98,7 +99,7 @@ pub(crate) async fn without_copied_limits(
     }
     access.policy.take_if(|_| policy.is_some());
     access.public_access_block.take_if(|_| block.is_some());
-    // Without an owner, no user's quota applies. The key of a user needs the owner for its rights.
+    // Drops a copied owner, so that no user quota applies, unless the origin's key is a user's and needs it for rights.
     access.ownership.user.take_if(|_| owner.is_some() && user.is_none());
     Ok(bucket)
 }

@@ -1,4 +1,4 @@
-//! Turns what a read has found into portable versions, and what it may have missed into words.
+//! Converts stored siblings into portable versions, and describes which writes a read may have missed.
 
 use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::dot_text::dot_text;
@@ -17,7 +17,7 @@ use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::sibling_name;
 
-/// Whether a stored header travels among the headers of a version. The id, the date and the encryption have fields of
+/// Whether a stored header is exported among a version's headers. The id, the date and the encryption have fields of
 /// their own.
 pub(super) fn is_portable(name: &str) -> bool {
     object_headers::is_stored(name)
@@ -25,8 +25,8 @@ pub(super) fn is_portable(name: &str) -> bool {
         || AmendedHeader::ALL.iter().any(|header| header.name() == name)
 }
 
-/// The sibling that a record shows, and then the values that it hides, newest first. Attempts at one write count once
-/// (rule D7).
+/// The siblings to export: the one that the record shows, then its hidden values, newest first. Retries of one write
+/// count once (rule D7).
 pub(super) fn exported_siblings(record: &Record) -> impl Iterator<Item = &Sibling> {
     let hidden = record.siblings().iter().rev().skip(1).filter(|sibling| {
         let is_last_attempt = || record.find_request(sibling.request).map(|last| last.dot) == Some(sibling.dot);
@@ -35,7 +35,7 @@ pub(super) fn exported_siblings(record: &Record) -> impl Iterator<Item = &Siblin
     record.shown().into_iter().chain(hidden)
 }
 
-/// `None`: no member that may hold a write was silent.
+/// A warning that names the silent members, whose writes a read may have missed. `None` if no member was silent.
 pub(super) fn gap_in_words(backend: &Backend, silent: &[NodeId]) -> Option<String> {
     silent.first()?;
     let members = backend.server.view().members;
@@ -49,8 +49,8 @@ pub(super) fn gap_in_words(backend: &Backend, silent: &[NodeId]) -> Option<Strin
     ))
 }
 
-/// The stamps of the versions that their named key does not open, or whose key cannot be looked up. They may have been
-/// erased by the deletion of that key, so a backup must not reuse their bodies from an earlier backup.
+/// The stamps of the versions whose named encryption key does not decrypt them, or cannot be looked up. Deleting that
+/// key may have erased them, so a backup must not reuse their bodies from an earlier backup.
 pub(super) async fn erased_stamps(backend: &Backend, records: &[(String, Record)]) -> Vec<String> {
     let siblings = records.iter().flat_map(|(_, record)| exported_siblings(record));
     let named = Vec::from_iter(siblings.filter(|it| matches!(Attributes::of(it).key_source(), KeySource::Named(_))));
@@ -88,7 +88,7 @@ pub(super) async fn describe(
     if matches!(encryption, Some(PortableEncryption::NamedKey { .. })) && headers.iter().any(|it| is_checksum(&it.0)) {
         match Box::pin(BodyKey::stored(&source.backend.keyring, &content.headers, None)).await {
             Ok(key) => key.iter().for_each(|key| key.toggle_checksum(WHOLE, &mut headers)),
-            // The key is gone. The version is still listed, and the export of its body names the cause.
+            // The encryption key is gone. The version is listed without checksums, and its body's export says why.
             Err(OperationError::Invalid(_)) => headers.retain(|(name, _)| !is_checksum(name)),
             Err(error) => return Err(error),
         }

@@ -24,13 +24,13 @@ use crate::storage::listing::{
     SINGLE_KEY_ENTRIES, VersionPage, VersionPosition, VersionQuery, parse_rank, whole_page_of_versions,
 };
 
-/// How many keys read their side records at once.
+/// How many keys of an exported page have their side records read concurrently.
 const KEYS_AT_ONCE: usize = 32;
 
 /// The reason why a page of an export may omit acknowledged writes.
 #[derive(PartialEq, Eq, Debug)]
 pub enum PageGap {
-    /// Members that may hold such writes have not answered. The text names them.
+    /// Members that may hold acknowledged writes have not answered. The text names them.
     Silent(String),
     /// The machine has started with only half of its disks, which cannot tell whether they are outdated (rule T5).
     RestartedHalf,
@@ -49,19 +49,19 @@ impl PageGap {
     }
 }
 
-/// Versions by key, and newest first within a key. Hidden siblings follow their null version on the same page.
+/// A page of an export, by key and then newest first. Hidden siblings follow their null version on the same page.
 #[derive(Default, Debug)]
 pub struct ExportedPage {
     pub versions: Vec<PortableVersion>,
-    /// The `after` of the next page.
+    /// The `after` parameter that requests the next page, or `None` on the last page.
     pub next: Option<String>,
     pub gaps: Vec<PageGap>,
-    /// See [`StreamEnd::erased`].
+    /// The stamps of the versions that the deletion of their encryption key may have erased: [`StreamEnd::erased`].
     pub erased: Vec<String>,
 }
 
 impl ExportedPage {
-    /// The page as the stream of a listing.
+    /// Converts the page into the frames of a listing.
     pub fn into_frames(self) -> impl Iterator<Item = VersionFrame> + Send {
         let Self {
             versions,
@@ -87,7 +87,7 @@ pub async fn page(backend: &Backend, bucket: &OpenBucket, prefix: &str, after: &
     limited_page(backend, bucket, prefix, after, PAGE_ENTRIES_MAX).await
 }
 
-/// Like [`page`], but short, for whoever wants only the first key with the prefix.
+/// Like [`page`], but with few entries, for callers that want only the first key with the prefix.
 pub(crate) async fn short_page(
     backend: &Backend,
     bucket: &Bucket,
@@ -202,12 +202,12 @@ pub(super) async fn describe_with(
     described.boxed().try_concat().await
 }
 
-/// The rank comes first, because only the key can contain a slash.
+/// Encodes a listing position as `rank/key`. The rank comes first, because only the key can contain a slash.
 pub(super) fn position_text(position: &VersionPosition) -> String {
     format!("{}/{}", position.version_marker().unwrap_or_default(), position.key)
 }
 
-/// The `after` of the page that follows all versions of this key.
+/// The `after` parameter for the page that follows all versions of `key`.
 pub(crate) fn position_after(key: &str) -> String {
     position_text(&VersionPosition {
         key: key.to_owned(),

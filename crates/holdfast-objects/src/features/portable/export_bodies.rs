@@ -35,12 +35,12 @@ use crate::operations::{BodyInterrupted, FoundObject, ObjectRef, ResponseBody};
 
 /// How many records and small bodies are read at once, to hide the latency of disks and peers.
 const VERSIONS_AT_ONCE: usize = 32;
-/// A longer body waits for its turn. So one request reads at most 8 MiB ahead.
+/// The largest body that an export reads ahead of its turn. So one request reads at most 8 MiB ahead.
 const SMALL_BYTES_MAX: u64 = 256 * 1024;
 
 type Frames = BoxStream<'static, VersionFrame>;
 
-/// Reads a request for bodies to its end.
+/// Reads the addresses of all versions whose bodies a request asks for.
 pub async fn read_wanted(mut frames: FrameSource<'_>) -> BackendResult<Vec<VersionAddress>> {
     let mut wanted = Vec::new();
     loop {
@@ -60,8 +60,8 @@ pub async fn read_wanted(mut frames: FrameSource<'_>) -> BackendResult<Vec<Versi
     }
 }
 
-/// For each address in order: `Version` and its body, `Gone` or `Failed`. A marker has no body, and `Failed` may replace
-/// the rest of one. The caller adds `End`.
+/// Streams, for each wanted version in order, `Version` and its body, `Gone` or `Failed`. A delete marker has no body,
+/// and `Failed` may replace the rest of a body. The caller adds `End`.
 pub(crate) fn bodies(
     backend: Arc<Backend>,
     bucket: Arc<Bucket>,
@@ -98,11 +98,11 @@ struct BodyExport {
     may_salvage: bool,
 }
 
-/// A version whose record has been read.
+/// A version to export, whose record has been read but whose body has not.
 struct FoundVersion {
     version: PortableVersion,
     object: FoundObject,
-    /// The parts that the asker lacks, and their bytes within the body as it travels.
+    /// The parts that the requester lacks. `range` is their byte range within the exported body.
     parts: Vec<PortablePart>,
     range: Range<u64>,
 }
@@ -117,7 +117,7 @@ impl BodyExport {
         }
     }
 
-    /// `None`: the version is gone. If it has been replaced, the result is the version that has its id now.
+    /// Reads a wanted version, or the version that has replaced it under the same id. `None` if it is gone.
     async fn find(&self, address: &VersionAddress) -> BackendResult<Option<FoundVersion>> {
         let id = check_address(&address.key, &address.id, &address.stamp)?;
         let source = RecordRef::new(&self.backend, &self.bucket, &address.key).at(Some(id));
@@ -174,7 +174,7 @@ impl BodyExport {
         Ok((lines, got))
     }
 
-    /// Reads the first piece, so that a body that cannot be read at all is answered by `Failed` alone.
+    /// Starts a version's frames. Reads the body's start first, so that an unreadable body yields only `Failed`.
     async fn begin(self: Arc<Self>, found: FoundVersion) -> Frames {
         let object = ObjectRef::unchecked(&self.backend, &self.bucket, &found.version.key);
         let body = if is_sealed_in_transit(&found.version) {
@@ -206,7 +206,7 @@ async fn salvage_record(source: RecordRef<'_>, address: &VersionAddress) -> Opti
     position_of(address, &got).map(|_| (lines, got))
 }
 
-/// Only a null version has side records.
+/// Reads the side records of a null version. No other version has any.
 async fn lines_of(sides: &SideIndex, source: RecordRef<'_>) -> BackendResult<KeyLines> {
     match source.version {
         Some(id) if !id.is_null() => Ok(KeyLines::default()),
@@ -268,7 +268,7 @@ struct PartCutter {
     parts: std::vec::IntoIter<PortablePart>,
     body: BodyDataStream<ResponseBody>,
     piece: Bytes,
-    /// How many bytes the current part still has, and the hash of those before.
+    /// How many bytes of the current part remain, and the hash of its bytes so far.
     open: Option<(u64, blake3::Hasher)>,
 }
 

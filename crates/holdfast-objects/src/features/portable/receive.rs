@@ -24,36 +24,36 @@ use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 use crate::names::versions::sibling_name;
 
-/// Enough writers to fill the batch of one sync.
+/// How many received keys are written concurrently: enough to fill the batch of one disk sync.
 const KEYS_AT_ONCE: usize = 64;
-/// Lets the next parts and keys arrive while a writer waits for the disks.
+/// The most bytes that one request queues, so that the next parts and keys arrive while a writer waits for disks.
 const QUEUED_BYTES_MAX: usize = 8 << 20;
-/// What a queued frame counts for at least, which limits the number of tiny ones.
+/// The least size that a queued frame is charged, which limits the number of tiny frames.
 const FRAME_BYTES_MIN: usize = 256;
 
-/// What the caller knows of the sender. The default suits a restore.
+/// What the receiver of a stream of versions knows about its sender. The default suits a restore.
 #[derive(Clone, Copy, Default)]
 pub struct ReceiveOptions<'a> {
-    /// The `read_ms` of a replica's origin.
+    /// The Unix millisecond after which a replica's origin read the keys that it sends. It orders null versions.
     pub read_ms: Option<u64>,
     pub ranking: ChainRanking,
-    /// `None`: the sender is an operator.
+    /// Checks the sender's right to write each key. `None` if the sender is an operator.
     pub rights: Option<WriteRights<'a>>,
-    /// Who is charged for the memory of bodies.
+    /// The tenant that is charged for the memory of the received bodies.
     pub tenant: Tenant,
-    /// The sender wants to know the current version of each key. That costs a read.
+    /// Whether the answer names the current version of each key, which costs a read per key.
     pub reports_current: bool,
 }
 
 /// The answer to a stream of writes.
 #[derive(Default, Debug)]
 pub struct ReceivedStream {
-    /// One for each version and deletion, in order.
+    /// One receipt for each received version and deletion, in order.
     receipts: Vec<VersionReceipt>,
     pub(crate) end: StreamEnd,
 }
 
-/// Takes the frames after `Origin` up to `End`. After an error, some of them may have been stored.
+/// Stores the versions in the frames between `Origin` and `End`. After an error, some may have been stored.
 pub async fn receive(
     backend: &Backend,
     bucket: &OpenBucket,
@@ -95,7 +95,7 @@ pub async fn receive(
     distributed.map(|()| received)
 }
 
-/// The id of the key's current object or marker, which is empty if it has neither. `None`: the read has failed.
+/// The id of the key's current object or delete marker: empty if it has neither, `None` if the read has failed.
 async fn current_id(key: RecordRef<'_>) -> Option<String> {
     let record = key.read(None, WantedBodies::None).await.ok()?.record;
     let name = record.shown().map(|shown| sibling_name(record.version(), shown));
@@ -107,7 +107,7 @@ pub fn receipt_frames(received: ReceivedStream) -> impl Iterator<Item = VersionF
     receipts.chain([VersionFrame::End(received.end)])
 }
 
-/// Opens a queue for each run of frames with one key, and fills it.
+/// Distributes the frames to queues, one for each run of frames that belong to the same key.
 async fn distribute<'a>(
     frames: &mut FrameSource<'_>,
     room: &'a Semaphore,
@@ -131,7 +131,7 @@ async fn distribute<'a>(
         }
         if let Some(key) = key.filter(|key| current.as_ref().is_none_or(|(current, _)| current != *key)) {
             let (sender, queue) = mpsc::unbounded_channel();
-            // This closes the previous queue first, because the new writer may have to wait for that one.
+            // Closes the previous key's queue first, because the new writer may have to wait for the previous writer.
             current = Some((key.clone(), sender));
             let _ = keys.send((key.clone(), queue)).await;
         }
@@ -140,7 +140,7 @@ async fn distribute<'a>(
             .ok_or_else(|| malformed("a body precedes its version"))?;
         let bytes = (FRAME_BYTES_MIN + bytes_of(&frame)).min(QUEUED_BYTES_MAX);
         let share = room.acquire_many(bytes as u32).await.ok();
-        // A writer reads its queue to the end, so the channel is open.
+        // The send cannot fail, because a writer reads its queue to the end.
         let _ = queue.send((frame, share));
     }
 }

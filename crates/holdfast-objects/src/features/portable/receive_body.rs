@@ -33,10 +33,10 @@ use crate::error::OperationError;
 use crate::features::imports::part_notes::{PartNotes, StoredPart, body_of_parts};
 use crate::operations::ingest::idle_timeout::IdleTimeout;
 
-/// A reason may quote the sender, so it is cut to this length before it returns in a receipt.
+/// The most characters of the reason in a receipt, which may quote the sender's input.
 const REASON_CHARS_MAX: usize = 500;
 
-/// What the writers of one request share.
+/// The state that the key writers of one received stream share.
 pub(super) struct Reception {
     pub(super) is_replica: bool,
     pub(super) read_ms: Option<u64>,
@@ -44,7 +44,7 @@ pub(super) struct Reception {
     pub(super) tenant: Tenant,
     /// Set once the bucket's row says that it has encrypted objects, so that only one writer changes the row.
     pub(super) uses_encryption: OnceCell<()>,
-    /// The same for the exemption from dropping leading slashes.
+    /// Set once the bucket's row says that it keeps leading slashes, so that only one writer changes the row.
     pub(super) keeps_slashes: OnceCell<()>,
 }
 
@@ -86,10 +86,10 @@ impl From<WriteError> for Unstored {
     }
 }
 
-/// A frame, with its share of the memory for queues.
+/// A queued frame, with the permit for the queue memory that it occupies.
 pub(super) type QueuedFrame<'a> = (VersionFrame, Option<SemaphorePermit<'a>>);
 
-/// The frames of one key.
+/// The queue of received frames for one key.
 pub(super) struct KeyFrames<'a> {
     queue: mpsc::UnboundedReceiver<QueuedFrame<'a>>,
     returned: Option<VersionFrame>,
@@ -100,7 +100,7 @@ impl<'a> KeyFrames<'a> {
         Self { queue, returned: None }
     }
 
-    /// Takes the next part, or leaves the frame that stands in its place.
+    /// Consumes the header of the body's next part. Any other frame is left in the queue.
     async fn part(&mut self) -> ReceiveResult<Option<PortablePart>> {
         match self.next().await {
             Some(VersionFrame::Part(part)) => Ok(Some(part)),
@@ -112,7 +112,7 @@ impl<'a> KeyFrames<'a> {
         }
     }
 
-    /// The outcome of a body that does not continue as it must. The frame stays, because it may begin the next version.
+    /// The receipt for a body with an unexpected frame. The frame is put back, as it may begin the next version.
     fn unexpected(&mut self, frame: Option<VersionFrame>) -> Unstored {
         self.returned = frame;
         match &self.returned {
@@ -152,7 +152,7 @@ pub(super) struct BodyReception<'a, 'q> {
 }
 
 impl BodyReception<'_, '_> {
-    /// Stores the body that follows the version. Without one, the receipt says how many parts earlier requests have left.
+    /// Stores the body that follows a version. If none does, the receipt counts the parts that are stored already.
     pub(super) async fn store(mut self) -> ReceiveResult<UncommittedBody> {
         let first = self.frames.part().await?;
         let (body, key) = match first {
@@ -200,7 +200,7 @@ impl BodyReception<'_, '_> {
             if let Entry::Vacant(entry) = parts.entry(part.number) {
                 let mut stored = self.store_part(&part, (end, checked.size), key.as_deref()).await?;
                 (checked.key_id.into_iter()).for_each(|id| keep_key_id(&mut stored.checksums, id));
-                // Without a note of the last part, a sender always has a part left with which to commit the version.
+                // The last part is never noted, so that a sender always has a part left to commit the version with.
                 if !part.is_last {
                     notes.add(&stored, key.as_deref()).await?;
                 }
@@ -254,7 +254,7 @@ impl BodyReception<'_, '_> {
         })
     }
 
-    /// Stores the data of one part, up to its hash.
+    /// Stores the data frames of one part, and verifies the hash that ends the part.
     async fn store_bytes(
         &mut self,
         length: u64,
@@ -306,7 +306,7 @@ impl BodyReception<'_, '_> {
         }
     }
 
-    /// A restore returns each version as it was. Only a replica applies its bucket's rules of encryption.
+    /// Creates the body's encryption key, if any. A replica applies its bucket's rules, but a restore does not.
     async fn new_key(&self) -> ReceiveResult<Option<Arc<BodyKey>>> {
         let (RecordRef { backend, bucket, .. }, version) = (self.target, self.version);
         let mut encryption = version.encryption.clone();
@@ -327,7 +327,7 @@ impl BodyReception<'_, '_> {
     }
 }
 
-/// How many parts follow each other from the first byte.
+/// How many of the stored parts are contiguous from the body's first byte.
 fn count_consecutive(parts: &BTreeMap<u16, StoredPart>) -> u16 {
     let mut end = 0;
     let follows = |part: &&StoredPart| std::mem::replace(&mut end, part.offset + part.size) == part.offset;

@@ -26,23 +26,23 @@ use super::describe::is_portable;
 use crate::attributes::{Attributes, StoredHeaders};
 use crate::features::imports::writes::can_lock;
 
-/// This release writes stamps of 50 bytes.
+/// The longest version stamp that is accepted. This release writes stamps of 50 bytes.
 const STAMP_BYTES_MAX: usize = 256;
-/// SHA-512 in base64 has 88 bytes, and a count of parts may follow.
+/// The longest checksum that is accepted: SHA-512 in base64 has 88 bytes, and a count of parts may follow.
 const CHECKSUM_BYTES_MAX: usize = 96;
 /// The last millisecond of the year 9999. HTTP has no form for a later date.
 const DATE_MS_MAX: u64 = 253_402_300_799_999;
 
-/// A version that may be stored.
+/// A received version that has passed validation, and may be stored.
 pub(super) struct CheckedVersion {
     pub(super) facts: VersionFacts,
     pub(super) stamp: String,
     pub(super) is_hidden_sibling: bool,
-    /// All that is stored with it, apart from the headers of a key that this cluster makes.
+    /// The headers to store with the version, except those of an encryption key that this cluster creates.
     pub(super) headers: StoredHeaders,
     /// How this cluster encrypts the body.
     pub(super) encryption: Option<Encryption>,
-    /// The body arrives sealed by a customer's key.
+    /// Whether the body arrives encrypted with a customer's key (SSE-C).
     pub(super) is_sealed: bool,
 }
 
@@ -53,7 +53,7 @@ fn require(holds: bool, rule: &str) -> S3Result<()> {
     Err(InvalidArgument.because(format!("The version is invalid: {rule}.")))
 }
 
-/// Returns the id that the version has in this cluster.
+/// Validates a version's key, id and stamp, and returns the id that the version has in this cluster.
 pub(super) fn check_address(key: &str, id: &str, stamp: &str) -> S3Result<VersionId> {
     require((1..=KEY_BYTES_MAX).contains(&key.len()), "a key has 1 to 1024 bytes")?;
     require(stamp.len() <= STAMP_BYTES_MAX, "its stamp is too long")?;
@@ -168,7 +168,7 @@ fn is_checksum(value: &str) -> bool {
     value.len() <= CHECKSUM_BYTES_MAX && value.bytes().all(is_allowed)
 }
 
-/// With the customer's header, no key of this cluster is ever derived from the seal.
+/// Validates SSE-C headers. The algorithm header ensures that no key of this cluster is derived from the seal.
 fn check_seal(headers: &[(String, String)]) -> S3Result<()> {
     let seal = Attributes::new(headers).seal().ok().flatten();
     let is_valid = headers.len() == 2
@@ -178,21 +178,21 @@ fn check_seal(headers: &[(String, String)]) -> S3Result<()> {
     require(is_valid, "the headers of its customer's key are malformed")
 }
 
-/// A part that may be stored.
+/// A received part that has passed validation, and may be stored.
 pub(super) struct CheckedPart {
-    /// How many bytes clients see.
+    /// The part's size as clients see it, without the overhead of encryption.
     pub(super) size: u64,
-    /// The id from which the key of a sealed part derives.
+    /// The id from which the encryption key of an SSE-C part is derived.
     pub(super) key_id: Option<PartId>,
 }
 
 impl CheckedVersion {
-    /// The ETag tells readers whether a body has parts, so the frames must agree with it.
+    /// Whether the ETag is that of a multipart body. Readers rely on the ETag, so the frames must agree with it.
     pub(super) fn has_parts(&self) -> bool {
         self.facts.etag.contains('-')
     }
 
-    /// `previous` is the number of the part before, or 0.
+    /// Validates a received part. `previous` is the number of the preceding part, or 0.
     pub(super) fn check_part(&self, part: &PortablePart, previous: u16) -> S3Result<CheckedPart> {
         let size = if self.is_sealed {
             plain_bytes(part.length)

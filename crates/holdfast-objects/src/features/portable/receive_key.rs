@@ -34,12 +34,12 @@ use crate::error::BackendResult;
 use crate::features::imports::writes::{amend_copy, can_lock, is_locked, put_copy, remove_copy};
 use crate::features::quotas::WriteQuotas;
 
-/// The core allows a key as many siblings.
+/// The most hidden siblings that a received key may have, which equals the core's limit on siblings.
 const HIDDEN_SIBLINGS_MAX: usize = 100;
-/// A move names chunks that it has not written, so it must be committed long before they could be collected (rule D10).
+/// The deadline for committing a version's new rank, long before its reused chunks could be collected (rule D10).
 const MOVE_COMMIT_MS: u64 = 2 * MESSAGE_LIFE_MS;
 
-/// Refuses a write of this key that the sender may not make. The flag marks a deletion or a delete marker.
+/// Checks the sender's right to write a key. The flag is set for a deletion or a delete marker.
 pub type WriteRights<'a> = &'a (dyn Fn(&str, bool) -> BackendResult<()> + Sync);
 
 pub(super) struct KeyWriter<'a, 'q> {
@@ -48,9 +48,9 @@ pub(super) struct KeyWriter<'a, 'q> {
     rights: Option<WriteRights<'a>>,
     frames: KeyFrames<'q>,
     chain: VersionChain,
-    /// The receipt for all later versions, because the chain lacks the rank of one whose record could not be read.
+    /// Set once a version's record could not be read. All later versions get this receipt, as their rank is unknown.
     broken: Option<VersionReceipt>,
-    /// A hidden sibling must be sent again. The values above it wait for that, because it could not be put below them later.
+    /// Whether a hidden sibling must be sent again. Newer values wait, because it could not be put below them later.
     awaits_hidden: bool,
 }
 
@@ -79,7 +79,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
             let outcome = match frame {
                 VersionFrame::Version(version) => self.take_version(*version).await,
                 VersionFrame::Deletion(address) => Box::pin(self.delete(&address)).await,
-                // This is the rest of a body that was not needed, or has failed.
+                // Skips the remaining frames of a body that was not needed, or has failed.
                 _ => continue,
             };
             receipts.push(outcome.unwrap_or_else(|Unstored(receipt)| receipt));
@@ -174,7 +174,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         self.commit(version, tick, body, &record).await
     }
 
-    /// Gives an object that is here a higher rank. The merge keeps its amendments, even concurrent ones (rule V6).
+    /// Gives a stored version a higher rank. The merge keeps its amendments, even concurrent ones (rule V6).
     async fn move_up(&self, version: &CheckedVersion, tick: Tick) -> ReceiveResult<VersionReceipt> {
         let (id, commit_deadline_ms) = (version.facts.version, unix_ms() + MOVE_COMMIT_MS);
         let changed = || failed("The version has changed while it was moved. Send it again.");
@@ -192,7 +192,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         };
         let (etag, mut headers) = (own.content.etag.clone(), own.content.headers.clone());
         if own.content.is_amended(AmendedHeader::Lock) && own.content.header(LOCK_HEADER).is_none() {
-            // A version that has had a lock beats every copy without this header (rule V2).
+            // Adds an empty lock header, as a version that has had a lock beats every copy without one (rule V2).
             let lifted = Lock {
                 legal_hold: Some(false),
                 ..Lock::default()
@@ -200,7 +200,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
             headers.push((LOCK_HEADER.to_owned(), lifted.encode()));
             headers.sort_unstable();
         }
-        // The second pass of its put gives a version a later date at its origin (rule V3).
+        // Keeps the later date, because a put's second fan-out gives a version a later date at its origin (rule V3).
         let date_ms = own.modified_ms().max(version.facts.date_ms);
         let object = ImportedValue::Object { etag, headers, body };
         put_copy(self.target, id, tick, date_ms, object, None).await?;
@@ -232,7 +232,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         held: &Record,
     ) -> ReceiveResult<VersionReceipt> {
         let facts = &version.facts;
-        // A restore returns what the bucket held, even if that exceeded its quota.
+        // Only a replica checks quotas. A restore returns what the bucket held, even if that exceeded its quota.
         let _admission = if self.reception.is_replica {
             let demand = WriteDemand::Object(facts.size, None);
             Some(WriteQuotas(self.target).take(demand).boxed().await?)
@@ -256,7 +256,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         Ok(VersionReceipt::Stored)
     }
 
-    /// Gives a version that is here already the sender's tags, ACL and lock.
+    /// Gives a version that is already stored the sender's tags, ACL and lock.
     async fn amend(&self, version: &CheckedVersion, own: &Sibling) -> ReceiveResult<VersionReceipt> {
         let (id, mut outcome) = (version.facts.version, Ok(VersionReceipt::Present));
         let mut held = own.content.clone();
@@ -331,7 +331,7 @@ fn tick_of(step: ReceiveStep) -> ReceiveResult<Tick> {
     })
 }
 
-/// Compares what no amendment can change. Under a customer's key, that includes the seal.
+/// Whether the received and the stored version have the same immutable headers, including the seal under SSE-C.
 fn has_metadata_of(version: &CheckedVersion, own: &Content) -> bool {
     let is_compared =
         |(name, _): &&(String, String)| object_headers::is_stored(name) || version.is_sealed && name == SEALED_HEADER;
@@ -352,7 +352,7 @@ fn changes(theirs: &[(String, String)], own: &Content, can_lock: bool) -> Vec<Ch
     changes.extend(changed(Acl::HEADER).map(Change::Acl));
     if can_lock {
         let (theirs, own) = (Attributes::new(theirs).get::<Lock>(), own.lock());
-        // No amendment returns a hold to the state in which it was never set.
+        // If the sender has no legal hold, ours is switched off, because no amendment can return a hold to "never set".
         let hold = theirs.legal_hold.or(own.legal_hold.map(|_| false));
         changes.extend(hold.filter(|_| hold != own.legal_hold).map(Change::LegalHold));
         changes.extend((theirs.retention != own.retention).then_some(Change::Retention(theirs.retention)));

@@ -23,7 +23,7 @@ use crate::backend::records::side_records::SideIndex;
 use crate::error::{BackendResult, OperationError};
 use crate::storage::listing::{VersionQuery, salvaged_page_of_versions};
 
-/// A page of a bucket or of one key. It is salvaged if a whole read fails, or has left out a running member.
+/// Exports a page of a bucket or key, by a salvage read if a whole read fails or leaves out a running member.
 pub async fn page(
     backend: &Backend,
     bucket: &OpenBucket,

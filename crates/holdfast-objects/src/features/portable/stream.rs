@@ -1,4 +1,4 @@
-//! Reads frames from the bytes of an HTTP body. Large data passes without a copy.
+//! Reads the frames of a stream of versions from an HTTP body, without copying large data.
 
 use std::fmt::Display;
 
@@ -19,7 +19,7 @@ pub struct FrameSource<'a> {
 }
 
 impl<'a> FrameSource<'a> {
-    /// The stream must have an idle timeout of its own, as the bodies of all front ends do.
+    /// Wraps a body's byte stream, which must have its own idle timeout, as the bodies of all front ends do.
     pub fn new<E: Display>(pieces: impl Stream<Item = Result<Bytes, E>> + Send + 'a) -> Self {
         let broken = |error: E| IncompleteBody.because(format!("The body did not arrive: {error}."));
         Self {

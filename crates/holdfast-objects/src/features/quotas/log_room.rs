@@ -13,7 +13,7 @@ use crate::error::BackendResult;
 use crate::features::FeatureState;
 
 impl WriteQuotas<'_> {
-    /// Whether a log object of this size may include the requests of strangers to the bucket `logged`.
+    /// Whether the quotas leave room for a log object that includes strangers' requests to the bucket `logged`.
     pub(crate) async fn have_room_for_strangers(self, logged: BucketId, bytes: u64) -> BackendResult<bool> {
         let (backend, bucket) = (self.0.backend, self.0.bucket);
         for limit in self.quotas().await? {

@@ -24,15 +24,15 @@ use crate::error::BackendResult;
 use crate::features::FeatureState;
 use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions};
 
-/// Even the smallest quota takes one full `DeleteObjects`.
+/// The fewest delete markers that any quota allows: enough for one full `DeleteObjects`.
 const ALLOWANCE_MIN: u64 = 1_000;
-/// A quota allows one marker for so many of its bytes, which is the length of the longest key.
+/// A byte quota allows one delete marker per this many bytes, which is the length of the longest key.
 const MARKER_BYTES: u64 = 1_024;
-/// A server counts this often while it admits one allowance of markers.
+/// How many times a server recounts the delete markers while it admits one allowance of them.
 const COUNTS_PER_ALLOWANCE: u64 = 4;
-/// Limits how long one deletion is delayed by a count.
+/// The most pages that one deletion lists to count delete markers, which limits its delay.
 const PAGES_PER_DELETION: usize = 8;
-/// While deletions are refused, the pause between the counts that notice removed markers.
+/// While a quota refuses deletions, delete markers are recounted after this pause, to notice removed ones.
 const RECOUNT_AFTER: Duration = Duration::from_secs(1);
 
 /// How many markers a quota allows beyond one for each version.
@@ -76,7 +76,7 @@ impl WriteQuotas<'_> {
     }
 
     async fn may_have_object(self) -> BackendResult<bool> {
-        // The object may still be only at the source.
+        // During an import, the object may exist only at the source.
         if self.0.bucket.settings.is_importing() {
             return Ok(true);
         }
@@ -84,7 +84,7 @@ impl WriteQuotas<'_> {
         Ok(current.record.visible().is_some())
     }
 
-    /// Continues the count, or begins one that is due. Other deletions go by the last count meanwhile.
+    /// Continues the count of delete markers, or begins one if due. Concurrent deletions use the last count.
     async fn count_markers(self, limit: &ScopedQuota, meter: &UsageMeter) {
         let Ok(mut running) = meter.marker_scan.try_lock() else {
             return;
@@ -136,7 +136,7 @@ impl WriteQuotas<'_> {
             }
             scan.buckets.pop_if(|_| page.next.is_none());
             scan.after = page.next.unwrap_or_default();
-            // One deletion must not wait for several timeouts.
+            // Stops at a failed listing, so that one deletion does not wait for several timeouts.
             if has_failed {
                 return;
             }

@@ -14,17 +14,17 @@ use tokio::sync::watch;
 
 use crate::storage::listing::VersionPosition;
 
-/// A meter that is in use is measured again after this time.
+/// How often the usage under a quota is measured while writes need it.
 pub(crate) const MEASURED_EVERY: Duration = Duration::from_secs(1);
-/// A worker that measures for its neighbours does so earlier, so that its figures arrive before theirs are due.
+/// The shorter interval of a worker that shares its measurements, so that they arrive before its neighbours measure.
 pub(crate) const SHARED_EVERY: Duration = Duration::from_millis(800);
-/// After a measurement, the next one waits this multiple of its duration. That bounds their load.
+/// The pause after a usage measurement, as a multiple of its duration. It bounds the load of measuring.
 pub(crate) const REST_FACTOR: u32 = 5;
 
 /// With this many entries, a [`PerKey`] drops those that no request holds.
 const ENTRIES_MAX: usize = 10_000;
 
-/// A shared value for each key in use.
+/// A map that creates one shared value per key on first use.
 pub(crate) struct PerKey<K, V>(Mutex<HashMap<K, Arc<V>>>);
 
 impl<K, V> Default for PerKey<K, V> {
@@ -76,7 +76,7 @@ impl StoredUsage {
         }
     }
 
-    /// Objects and bytes, with the bytes of parts.
+    /// The stored objects and bytes, including the bytes in the parts of open uploads.
     pub const fn total(self) -> Usage {
         self.objects.plus(Usage {
             bytes: self.uploads.bytes,
@@ -101,7 +101,7 @@ impl UploadsByKey {
     }
 }
 
-/// What a quota is about.
+/// The bucket or user to which a quota applies.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum QuotaScope {
     Bucket(BucketId),
@@ -113,7 +113,7 @@ pub(crate) struct UsageMeters {
     pub(crate) meters: PerKey<QuotaScope, UsageMeter>,
     /// Held while a user gets a new bucket, so that concurrent requests do not all see room for one.
     pub(crate) new_buckets: PerKey<Arc<str>, tokio::sync::Mutex<()>>,
-    /// Held while a user creates an access key, for the same reason.
+    /// Held while a user creates an access key, so that concurrent requests do not all see room for one.
     pub(crate) new_keys: PerKey<Arc<str>, tokio::sync::Mutex<()>>,
     pub(crate) reports: PerKey<BucketId, tokio::sync::Mutex<()>>,
 }
@@ -122,7 +122,7 @@ pub(crate) struct UsageMeters {
 pub(crate) struct AdmittedWrite {
     pub(crate) bucket: BucketId,
     pub(crate) key: String,
-    /// What the write adds. The data that it replaces are not subtracted, because the write may fail.
+    /// The usage that the write adds. The data that it replaces are not subtracted, because the write may fail.
     pub(crate) added: StoredUsage,
 }
 
@@ -132,11 +132,11 @@ pub(crate) struct UsageMeter {
     pub(crate) in_flight: watch::Sender<Vec<Arc<AdmittedWrite>>>,
     pub(crate) neighbour: Mutex<NeighbourUsage>,
     pub(crate) markers: Mutex<MarkerMeter>,
-    /// The count of markers that is under way. The deletion that holds the lock continues it.
+    /// The running count of delete markers. The deletion that holds the lock continues it.
     pub(crate) marker_scan: tokio::sync::Mutex<Option<MarkerScan>>,
 }
 
-/// What another worker of this host has measured.
+/// The usage under a quota, as another worker of this host has measured it.
 #[derive(Default)]
 pub(crate) struct NeighbourUsage {
     pub(crate) used: StoredUsage,
@@ -154,12 +154,12 @@ pub(crate) struct MarkerCount {
 pub(crate) struct MarkerMeter {
     pub(crate) counted: MarkerCount,
     pub(crate) counted_at: Option<Instant>,
-    /// The markers that this server has admitted since the last count began.
+    /// How many delete markers this server has admitted since the last count began.
     pub(crate) admitted: u64,
 }
 
 pub(crate) struct MarkerScan {
-    /// The buckets that are left. The last one is being listed.
+    /// The buckets whose delete markers remain to be counted. The last one is being listed.
     pub(crate) buckets: Vec<Arc<Bucket>>,
     pub(crate) after: VersionPosition,
     pub(crate) found: MarkerCount,
@@ -168,13 +168,13 @@ pub(crate) struct MarkerScan {
 #[derive(Default)]
 pub(crate) struct MeterState {
     pub(crate) buckets: HashMap<BucketId, (Usage, UploadsByKey)>,
-    /// When the last measurement began, and how long it took.
+    /// When the last usage measurement began, and how long it took.
     pub(crate) measured: Option<(Instant, Duration)>,
-    /// The figures include writes that may have replaced objects, or failed.
+    /// Whether the usage includes admitted writes, which may have replaced objects, or failed.
     pub(crate) is_estimate: bool,
-    /// The sum of those writes.
+    /// The sum of the writes that are added on top of the last measurement.
     pub(crate) admitted: StoredUsage,
-    /// The last measurement was sent to other workers.
+    /// Whether the last measurement was sent to the other workers of this host.
     pub(crate) is_shared: bool,
 }
 
@@ -195,7 +195,7 @@ impl MeterState {
     }
 }
 
-/// Keeps a write in the meter's measurements until it is dropped.
+/// Keeps an admitted write counted in a quota's measurements until this guard is dropped.
 pub(crate) struct WriteInFlight(pub(crate) Arc<UsageMeter>, pub(crate) Arc<AdmittedWrite>);
 
 impl Drop for WriteInFlight {

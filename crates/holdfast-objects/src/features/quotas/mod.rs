@@ -38,22 +38,22 @@ use meters::{AdmittedWrite, QuotaScope};
 use usage::LockedMeter;
 use users::user_quota;
 
-/// Open uploads under one quota. Even empty ones take rows on disk, and each measurement reads them all.
+/// The most open uploads under one quota. Even empty ones take rows on disk, and each measurement reads them all.
 const OPEN_UPLOADS_MAX: u64 = 10_000;
 /// The limit for the parts of open uploads: a hundred uploads with as many parts as S3 allows.
 const OPEN_PARTS_MAX: u64 = 1_000_000;
 
 const REFUSALS: &str = "holdfast_quota_refusals_total";
 
-/// What a write frees.
+/// The stored data that a write replaces, and so frees under a quota.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct ReplacedData {
-    /// The bytes of the siblings that it replaces, and one object if the key holds any value.
+    /// The bytes of the siblings that the write replaces, and one object if the key holds any value.
     siblings: Usage,
     /// A new sibling up to this size passes even if the quota is exceeded. It is not the sum of
     /// the siblings' sizes: two racing writes could then double a key again and again.
     allowance: u64,
-    /// The size of the part with the same number.
+    /// The size of the existing part that a new part of the same number replaces.
     part: Option<u64>,
 }
 
@@ -93,7 +93,7 @@ fn added_by(demand: WriteDemand<'_>) -> StoredUsage {
     added
 }
 
-/// `key_part_bytes`: what the open uploads of the write's key hold already.
+/// Checks a write against one quota. `key_part_bytes` is what the open uploads of the write's key already hold.
 fn judge(
     demand: WriteDemand<'_>,
     limit: &ScopedQuota,
@@ -109,12 +109,12 @@ fn judge(
         )))
     };
     let (OpenUploads { count, parts, .. }, new_keys) = (used.uploads, 1 - replaced.siblings.objects);
-    // `new_size` is what the key's next sibling holds at least.
+    // `new_size` is the least size that the key's next sibling will have.
     let (used, bytes, objects, new_size) = match demand {
-        // Markers have a bound of their own, in `markers.rs`.
+        // Delete markers have a limit of their own, in `markers.rs`.
         WriteDemand::DeleteMarker => return Ok(()),
         WriteDemand::Object(size, _) => (used.total(), size, new_keys, size),
-        // The parts were admitted before. If they counted here, too many of them would block each other.
+        // A completion ignores open parts, which were admitted before. Counting them could block all completions.
         WriteDemand::Completion(size) => (used.objects, size, new_keys, size),
         WriteDemand::Upload if count >= OPEN_UPLOADS_MAX => return too_many("open uploads", OPEN_UPLOADS_MAX),
         WriteDemand::Upload => (used.total(), 0, new_keys, 0),
@@ -162,12 +162,12 @@ pub(crate) const fn may_apply(bucket: &Bucket) -> bool {
 pub(crate) struct WriteQuotas<'a>(pub(crate) RecordRef<'a>);
 
 impl WriteQuotas<'_> {
-    /// Refuses a write that will not fit, and reserves nothing.
+    /// Refuses a write that will not fit its quotas, but reserves nothing.
     pub(crate) async fn check(self, demand: WriteDemand<'_>) -> BackendResult<()> {
         self.admit(demand, false).await.map(drop)
     }
 
-    /// Counts a write that is about to be committed, or refuses it. It counts as in flight while the result is held.
+    /// Charges a write to its quotas before its commit, or refuses it. It counts as in flight while the result is held.
     pub(crate) async fn take(self, demand: WriteDemand<'_>) -> BackendResult<WriteAdmission> {
         match demand {
             WriteDemand::DeleteMarker => self.take_marker().await.map(|()| WriteAdmission::default()),
@@ -175,7 +175,7 @@ impl WriteQuotas<'_> {
         }
     }
 
-    /// The bucket's quota comes first. All writes lock the meters in this order.
+    /// The quotas that apply: the bucket's, then its user's. All writes lock the meters in this order.
     async fn quotas(self) -> BackendResult<Vec<ScopedQuota>> {
         let mut quotas = Vec::new();
         let mut add = |scope, quota: Quota| quotas.extend(quota.has_limit().then_some(ScopedQuota { scope, quota }));
@@ -217,7 +217,7 @@ impl WriteQuotas<'_> {
         Ok(WriteAdmission::holding(in_flight))
     }
 
-    /// Tries the cheapest answer first: most writes fit without replacing anything.
+    /// Checks a write against one quota. Reads what it replaces only if it does not fit without, as most writes do.
     async fn fit(self, meter: &mut LockedMeter<'_>, limit: &ScopedQuota, demand: WriteDemand<'_>) -> BackendResult<()> {
         let judge_now = |meter: &LockedMeter<'_>, replaced| {
             judge(demand, limit, meter.used(), meter.part_bytes_of(self.0.key), replaced)
@@ -229,7 +229,7 @@ impl WriteQuotas<'_> {
         let replaced = self.replaced_by(demand).await?;
         let mut verdict = judge_now(meter, replaced);
         if verdict.is_err() && meter.confirm().await {
-            // The key may have been deleted meanwhile, and its bytes must not be subtracted twice.
+            // Reads the key again, as it may have been deleted meanwhile, and its bytes must not be subtracted twice.
             let replaced = self.replaced_by(demand).await?;
             verdict = judge_now(meter, replaced);
         }

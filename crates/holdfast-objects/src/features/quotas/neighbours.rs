@@ -19,17 +19,17 @@ use super::meters::{MEASURED_EVERY, NeighbourUsage, OpenUploads, QuotaScope, RES
 use crate::backend::Backend;
 use crate::features::FeatureState;
 
-/// Begins each datagram. The other datagrams between members are plain JSON, so their readers ignore this one.
+/// The prefix of a quota datagram. Other datagrams between members are plain JSON, so their readers ignore it.
 const DATAGRAM_TAG: &[u8] = b"quota";
 
 #[derive(Serialize, Deserialize)]
 struct SharedMeasurement {
-    /// The quota is that of this user, or else that of the bucket.
+    /// The user whose quota was measured, or `None` for the quota of `bucket`.
     user: Option<String>,
     bucket: u64,
-    /// The objects and their bytes; the open uploads, their parts and their bytes.
+    /// In order: objects, their bytes, open uploads, their parts, and the parts' bytes.
     usage: [u64; 5],
-    /// In Unix milliseconds. The workers of a host share its clock.
+    /// From when until when the measurement is valid, in Unix milliseconds. The workers of a host share its clock.
     valid_ms: (u64, u64),
 }
 
@@ -52,7 +52,7 @@ pub(super) fn share_measurement(backend: &Backend, scope: &QuotaScope, used: Sto
     };
     let StoredUsage { objects, uploads } = used;
     for neighbour in &neighbours {
-        // Workers with higher ids wait until our next measurement has ended. Otherwise all would begin theirs at once.
+        // Workers with higher ids may use the figures until our next measurement ends, or all would measure at once.
         let valid_for = if neighbour.id > me {
             MEASURED_EVERY.max(took * (REST_FACTOR + 2))
         } else {

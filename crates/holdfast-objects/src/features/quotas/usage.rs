@@ -30,18 +30,18 @@ use crate::error::{BackendResult, OperationError};
 use crate::features::FeatureState;
 use crate::storage::listing::open_uploads;
 
-/// How long a server goes by its neighbours' measurements. Its own last figures decide if measurements begin to fail.
+/// How long a server may rely on its neighbours' measurements. Its own last figures decide if measuring fails.
 const OWN_FIGURES_AGE_MAX: Duration = Duration::from_secs(60);
-/// The timeout of each request of a measurement. Writes wait for it, so it is short.
+/// The timeout of each request of a usage measurement. It is short, because writes wait for the measurement.
 const STEP_WITHIN: Duration = Duration::from_secs(1);
 /// The timeout of a whole measurement, which may have thousands of requests.
 const MEASURED_WITHIN: Duration = Duration::from_secs(10);
-/// How long a write that does not fit waits for the next measurement. Beyond that, the estimate decides.
+/// The longest that a write over quota waits for a new measurement. Beyond that, the estimate decides.
 const REFUSAL_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Buckets that are measured at a time, and uploads that are read at a time in each.
+/// How many buckets are measured concurrently, and how many uploads are read concurrently in each.
 const READS_AT_ONCE: usize = 8;
 
-/// The measurement of one bucket. `None`: that part of it failed.
+/// A bucket's id, objects and open uploads. A part is `None` if measuring it has failed.
 type BucketMeasurement = (BucketId, Option<Usage>, Option<UploadsByKey>);
 
 async fn count_uploads(backend: &Backend, bucket: &Bucket) -> Option<UploadsByKey> {
@@ -52,7 +52,7 @@ async fn count_uploads(backend: &Backend, bucket: &Bucket) -> Option<UploadsByKe
                 .await
             {
                 Ok((_, parts)) => parts,
-                // It was closed and collected after the listing.
+                // The upload was closed and garbage-collected after the listing.
                 Err(OperationError::Read(ReadFault::NoSuchUpload)) => Vec::new(),
                 Err(error) => return Err(error),
             };
@@ -75,7 +75,7 @@ async fn count_uploads(backend: &Backend, bucket: &Bucket) -> Option<UploadsByKe
     Some(all)
 }
 
-/// Uploads come first, so that one that is completed meanwhile is counted twice and not missed.
+/// Measures a bucket, uploads first, so that an upload that completes meanwhile is counted twice and not missed.
 async fn measure_bucket(backend: &Backend, bucket: &Bucket) -> BucketMeasurement {
     let uploads = timeout(MEASURED_WITHIN / 2, count_uploads(backend, bucket)).await;
     let count = timeout(STEP_WITHIN, backend.client.count(bucket.settings)).await;
@@ -86,7 +86,7 @@ async fn measure_bucket(backend: &Backend, bucket: &Bucket) -> BucketMeasurement
     (bucket.settings.id, objects, uploads.ok().flatten())
 }
 
-/// Leaves out the buckets that are not measured in time.
+/// Measures buckets concurrently, and leaves out those that are not measured in time.
 async fn measure_buckets(backend: &Backend, buckets: &[Arc<Bucket>]) -> Vec<BucketMeasurement> {
     let mut measuring = Vec::with_capacity(buckets.len());
     for bucket in buckets {
@@ -112,8 +112,8 @@ fn sum_of(measured: &[BucketMeasurement], bucket_count: usize) -> Option<StoredU
     (measured.len() == bucket_count).then_some(sum)
 }
 
-/// `None` if they cannot be counted in time. Any client that may list can ask, so the requests for one
-/// bucket take turns.
+/// Counts a bucket's open uploads, or returns `None` on a timeout. Any client that may list can ask, so the requests
+/// for one bucket take turns.
 pub async fn uploads_in(backend: &Backend, bucket: &Bucket) -> Option<OpenUploads> {
     let turn = FeatureState::of(backend).usage_meters.reports.of(bucket.settings.id);
     let counting = async {
@@ -123,7 +123,7 @@ pub async fn uploads_in(backend: &Backend, bucket: &Bucket) -> Option<OpenUpload
     Some(timeout(MEASURED_WITHIN / 2, counting).await.ok()??.sum)
 }
 
-/// A meter while it judges one write. Other writes wait.
+/// A quota's meter, locked while it checks one write. Other writes under that quota wait.
 pub(crate) struct LockedMeter<'a> {
     backend: &'a Backend,
     bucket: &'a Bucket,
@@ -164,7 +164,7 @@ impl<'a> LockedMeter<'a> {
         locked
     }
 
-    /// A neighbour's recent measurement plus this server's writes, some of which it thus counts twice.
+    /// A neighbour's recent measurement plus this server's admitted writes, some of which may be counted twice.
     fn used_by_neighbour(&self) -> Option<StoredUsage> {
         let neighbour = self.meter.neighbour.lock();
         let is_usable = neighbour.valid_ms.contains(&unix_ms()) && !self.state.due_in(OWN_FIGURES_AGE_MAX).is_zero();
@@ -181,7 +181,7 @@ impl<'a> LockedMeter<'a> {
         })
     }
 
-    /// The objects in the bucket of this write.
+    /// The objects and bytes in the bucket that is being written to.
     pub(super) fn used_by_bucket(&self) -> Usage {
         let bucket = self.state.buckets.get(&self.bucket.settings.id);
         bucket.map(|(objects, _)| *objects).unwrap_or_default()
@@ -218,8 +218,8 @@ impl<'a> LockedMeter<'a> {
         let _ = timeout(STEP_WITHIN, ended).await;
     }
 
-    /// Measures again, so that a refusal rests on no estimate and sees earlier deletions. Returns false
-    /// if the figures stay as they are.
+    /// Measures again before a refusal, so that the refusal is based on no estimate, and sees earlier deletions.
+    /// Returns false if it has not measured.
     pub(crate) async fn confirm(&mut self) -> bool {
         let is_fresh = self.state.measured.is_some_and(|(begun, _)| begun >= self.arrived);
         let rest = self.state.due_in(Duration::ZERO);
@@ -243,7 +243,7 @@ impl<'a> LockedMeter<'a> {
             }
         };
         let is_listed = listed.is_some();
-        // The bucket of this write comes first, and is there even if this server's registry lags.
+        // The written bucket is measured first, and is included even if this server's registry lags.
         let mut buckets = vec![Arc::new(self.bucket.clone())];
         buckets.extend(listed.into_iter().flatten().filter(|other| other.settings.id != id));
         let measured = measure_buckets(self.backend, &buckets).await;

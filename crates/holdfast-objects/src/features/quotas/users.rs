@@ -30,22 +30,22 @@ use crate::server::Operator;
 use crate::storage::listing::page_of_keys;
 
 pub(crate) const SETTING_PREFIX: &str = "user-quota/";
-/// Every server holds all buckets in memory, and a listing reads them all, so one user must not slow that down.
+/// A user's default limit of buckets. Every server holds all buckets in memory, and a listing reads them all.
 const BUCKETS_DEFAULT: u64 = 1_000;
-/// Leaves room for a key for each of a team's programs, and for replacing them one by one.
+/// A user's default limit of access keys: enough for each of a team's programs, and to replace them one by one.
 const KEYS_DEFAULT: u64 = 20;
 /// How long to wait for the last deletions to reach the slowest home, before the object count is trusted.
 const COUNT_LAG: Duration = Duration::from_secs(1);
 
-/// The stored limits of a user. `None`: no limit, or for buckets the default.
+/// The stored limits of a user. `None` means no limit on data, and the default limit on buckets and keys.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UserQuota {
     pub bytes: Option<u64>,
     pub objects: Option<u64>,
     pub buckets: Option<u64>,
-    /// The user's default limit. It is fixed when a user with at least half of [`BUCKETS_DEFAULT`] asks
-    /// for another bucket, so a user who had more before there was a limit has room to grow.
+    /// The user's default limit of buckets. It is fixed when a user with at least half of [`BUCKETS_DEFAULT`] asks for
+    /// another bucket, so a user who had more before there was a limit has room to grow.
     pub default_buckets: Option<u64>,
     /// With this many access keys, the user cannot create another itself. 0: only operators manage its keys.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,7 +80,7 @@ pub struct UserUsage {
     pub name: Arc<str>,
     pub quota: UserQuota,
     pub buckets: usize,
-    /// `None` if a bucket cannot be measured.
+    /// What the user's buckets store, or `None` if one of them cannot be measured.
     pub used: Option<StoredUsage>,
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn change_user_quota(
     Ok(())
 }
 
-/// Replaces the limits on data and buckets.
+/// Replaces a user's limits on data and buckets, and keeps its limit on access keys.
 pub async fn set_user_quota(backend: &Backend, _: Operator, user: &str, new: UserQuota) -> BackendResult<()> {
     if new != UserQuota::default() {
         backend.require_sharing_level()?;
@@ -145,7 +145,7 @@ pub async fn set_user_quota(backend: &Backend, _: Operator, user: &str, new: Use
     change_user_quota(backend, user, change).await
 }
 
-/// A node holds all buckets in memory. A gateway has to read them.
+/// The buckets of a user. A node has them in memory, and a gateway reads them from the nodes.
 pub(crate) async fn buckets_of(backend: &Backend, user: &str) -> BackendResult<Vec<Arc<Bucket>>> {
     if backend.server.node().is_none() {
         return confirmed_buckets_of(backend, user).await;
@@ -230,7 +230,7 @@ pub(crate) async fn create_within_limit(
                 coordinator: backend.server.view().node,
             });
         }
-        // This node may not have heard of the last deletion yet.
+        // Recounts by a confirmed read before refusing, because this node may have missed a bucket's deletion.
         if confirmed_buckets_of(backend, &user).await?.len() as u64 >= buckets_max {
             return Err(too_many_buckets(&user, buckets_max));
         }
@@ -258,8 +258,8 @@ pub(crate) async fn require_room_for_bucket(backend: &Backend, bucket: &Bucket, 
     Ok(())
 }
 
-/// Refuses a deletion that would evade a quota, unless an operator asks for it. A new bucket of the same name would
-/// have no quota. Also refuses a bucket whose source may have objects that are not here yet (rule M9).
+/// Refuses a bucket's deletion that would evade a quota, unless an operator asks for it: a new bucket of that name
+/// would have no quota. Also refuses a bucket whose source may have objects that are not here yet (rule M9).
 pub async fn require_deletable(backend: &Backend, caller: &Caller, bucket: &Bucket) -> BackendResult<()> {
     if bucket.settings.has_source() {
         let name = &bucket.name;

@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 pub(crate) struct RemoteClients(RwLock<HashMap<String, (RemoteAddress, Arc<RemoteConnection>)>>);
 
 impl RemoteClients {
-    /// The pool for the remote of this name. It is replaced when the address has changed.
+    /// The connection pool for the named remote. The pool is replaced when the remote's address has changed.
     pub(crate) fn get(&self, name: &str, address: &RemoteAddress) -> Result<Arc<RemoteConnection>, HttpError> {
         if let Some((_, connection)) = self.0.read().get(name).filter(|(known, _)| known == address) {
             return Ok(Arc::clone(connection));

@@ -49,7 +49,7 @@ pub async fn source_of(client: &ClusterClient, bucket: BucketId) -> BackendResul
     Ok(client.bucket_source(bucket).await?)
 }
 
-/// Only a node can do this.
+/// Stores or removes the source of a bucket. Works only on a node, not on a gateway.
 pub(crate) async fn set_source(
     client: &ClusterClient,
     bucket: BucketId,
@@ -65,10 +65,10 @@ pub async fn exists(client: &ClusterClient, remote: &str) -> BackendResult<bool>
     Ok(is_remote_name(remote) && client.remote_address(remote).await?.is_some())
 }
 
-/// A read, and the client that sends it.
+/// A read request to a remote store, and the client that sends it.
 pub(crate) type SourceRequest = (RemoteClient, RemoteRequest);
 
-/// A request to the source of a bucket. `None`: the bucket has no source, or its remote is gone.
+/// Builds a request to the source of a bucket. `None` if the bucket has no source, or its remote is gone.
 pub(crate) async fn source_request(
     backend: &Backend,
     bucket: BucketId,
@@ -93,7 +93,7 @@ pub(crate) async fn source_request(
     Ok(Some((client, call.to_read(&source)?)))
 }
 
-/// Like [`source_request`], for a bucket that need not exist here. Only a node can do this.
+/// Like [`source_request`], for a bucket that need not exist in this cluster. Fails on a gateway.
 pub(crate) async fn remote_request(
     backend: &Backend,
     source: &BucketSource,
@@ -103,7 +103,7 @@ pub(crate) async fn remote_request(
     Ok(client(backend, &source.remote).await?.map(|client| (client, read)))
 }
 
-/// The client of a node for the remote of this name.
+/// A client for the named remote, or `None` if there is no such remote. It needs the secret, which only nodes have.
 pub(crate) async fn client(backend: &Backend, name: &str) -> BackendResult<Option<RemoteClient>> {
     if is_remote_name(name)
         && let Some(remote) = backend.client.remote(name).await?
@@ -154,7 +154,7 @@ impl SourceCall<'_> {
     }
 }
 
-/// Signs the reads of a gateway from the source of one bucket.
+/// Has a node sign a gateway's reads from the source of one bucket, because a gateway lacks the secret.
 struct SignedByNode {
     cluster: ClusterClient,
     bucket: BucketId,
@@ -194,7 +194,7 @@ pub async fn list(backend: &Backend, _: Operator) -> BackendResult<Vec<(String, 
     Ok(remotes)
 }
 
-/// A remote with its secret.
+/// Returns the named remote, including its secret.
 pub async fn get(backend: &Backend, _: Operator, name: &str) -> RequestResult<Remote> {
     backend.require_node("keys of remotes")?;
     check_name(name)?;
@@ -206,7 +206,7 @@ pub async fn set(backend: &Backend, _: Operator, name: &str, remote: Remote) -> 
     backend.require_node("keys of remotes")?;
     check_name(name)?;
     let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
-    // An older node would let a gateway redirect a remote, or change the source of a bucket.
+    // Requires upgraded nodes: an older one would let a gateway redirect a remote, or change a bucket's source.
     let older = backend.server.members_without_versions();
     if !older.is_empty() {
         return Err(RequestError::refused(
@@ -270,7 +270,7 @@ pub async fn delete(backend: &Backend, _: Operator, name: &str) -> RequestResult
             ));
         }
     }
-    // The secret goes first, so that a remote that is no longer listed has left none behind.
+    // Deletes the secret before the address, so that a remote that is no longer listed has left no secret behind.
     for prefix in [REMOTE_SECRETS, REMOTE_ADDRESSES] {
         let changed = client.change_setting(&[prefix, name].concat(), |_| None).await;
         changed.map_err(|error| RequestError::from(error).unfinished("delete the remote again"))?;
@@ -297,7 +297,7 @@ fn check_name(name: &str) -> RequestResult<()> {
     ))
 }
 
-/// Checks a remote that the cluster shall keep, and brings its URL into the form that is signed.
+/// Validates a remote before it is stored, and normalises its URL to the form that is signed.
 fn storable(mut remote: Remote) -> Result<Remote, RemoteProblem> {
     let refuse = |what, advice| Err(RemoteProblem::new(what, advice));
     let RemoteAddress { url, options, .. } = &mut remote.address;
@@ -314,7 +314,7 @@ fn storable(mut remote: Remote) -> Result<Remote, RemoteProblem> {
             "let the proxy admit the nodes by their addresses",
         );
     }
-    // These characters separate the fields of a signature.
+    // Rejects spaces, slashes and commas, which separate the fields of a signature.
     let is_field = |text: &str| {
         !text.is_empty()
             && text

@@ -15,14 +15,14 @@ use crate::server::conditions::MemberConditions;
 pub struct ReplicationActivity {
     /// The replications that this node runs, by the name of their bucket.
     pub(crate) running: Mutex<BTreeMap<String, ReplicationFigures>>,
-    /// What was read of each bucket's progress, and when.
+    /// Caches which versions each bucket's target has, with the time at which that was read.
     pub(crate) coverage: Mutex<HashMap<BucketId, (Instant, Arc<ReplicationCoverage>)>>,
-    /// The passes that an ended job owed but could not store: for each bucket, the time after which one must begin.
+    /// For each bucket, the time after which a pass must begin, if an ended job could not store that the pass is due.
     pub(super) unsaved_passes: Mutex<HashMap<BucketId, u64>>,
     pub(super) has_unsaved_passes: Notify,
     /// The buckets whose replica did not answer this node's last lifecycle pass, each with the text for the status.
     held_expiries: Mutex<BTreeMap<String, String>>,
-    /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
+    /// For each replica, when this server last stored a contact from its origin, in Unix milliseconds.
     pub(super) replica_contacts: Mutex<HashMap<BucketId, u64>>,
 }
 
@@ -31,14 +31,14 @@ pub struct ReplicationFigures {
     pub lag_ms: u64,
     pub writes_waiting: u64,
     pub problems: u64,
-    /// Why the status of the cluster must name this bucket.
+    /// Why the cluster's status must report the replication of this bucket.
     pub(crate) trouble: Option<String>,
 }
 
-/// Which versions of a bucket the target has. The default says that it has none.
+/// Which versions of a bucket its replication target has. The default says that the target has none.
 #[derive(Default, Debug)]
 pub(crate) struct ReplicationCoverage {
-    /// The digest of the rules under which this holds.
+    /// The digest of the replication rules for which the coverage is valid.
     pub(crate) rules: String,
     /// The target has the versions with these dates, in Unix milliseconds, unless their key has failed.
     pub(crate) dates: std::ops::Range<u64>,
@@ -59,7 +59,7 @@ impl ReplicationActivity {
         self.update_condition(conditions);
     }
 
-    /// Raises or clears the condition that names this node's troubled buckets.
+    /// Raises or clears the condition that names the buckets whose replication is in trouble on this node.
     pub(super) fn update_condition(&self, conditions: &MemberConditions) {
         let (running, held) = (self.running.lock(), self.held_expiries.lock());
         let of_jobs = running

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use holdfast_core::types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// An older announcement permits no request any more, even if the two clocks are as far apart as rule S4 allows.
+/// How long a job's announcement counts as recent. An older one permits no request, even with rule S4's clock skew.
 const RECENT_MS: u64 = 60_000;
 
-/// For each node, the Unix millisecond at which its job last announced that it is sending.
+/// For each node, the Unix millisecond at which its replication job last announced that it is sending.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Announcements(BTreeMap<u64, u64>);
 
@@ -17,7 +17,7 @@ pub(super) const fn is_recent(announced_ms: u64, now_ms: u64) -> bool {
 }
 
 impl Announcements {
-    /// The new time is higher than the last one even if the clock has stepped back, so that other jobs notice it.
+    /// Renews a node's announcement. Its time rises even if the clock has stepped back, so that other jobs notice it.
     pub(super) fn renew(&mut self, node: NodeId, now_ms: u64) {
         self.0.retain(|_, announced_ms| is_recent(*announced_ms, now_ms));
         let announced_ms = self.0.entry(node.0).or_default();
@@ -34,7 +34,7 @@ impl Announcements {
         newer.map(|(node, ms)| (NodeId(*node), *ms))
     }
 
-    /// Returns the time of the latest announcement that was new.
+    /// Merges the announcements of `other`, and returns the time of the latest one that was new.
     pub(super) fn merge(&mut self, other: &Self) -> Option<u64> {
         let newer = Vec::from_iter(other.newer_than(self));
         self.0.extend(newer.iter().map(|(node, ms)| (node.0, *ms)));

@@ -1,4 +1,4 @@
-//! Holds the entries that are sent next, joins those of one key, and delays the retries of keys that have failed.
+//! Holds the replication queue's entries that are sent next, groups them by key, and delays retries of failed keys.
 //!
 //! **Invariant**: memory is bounded. An entry that does not fit or has failed stays in the stored queue, where a later
 //! scan finds it.
@@ -12,24 +12,24 @@ use super::target::SendError;
 use crate::features::imports::state::KeyList;
 
 const HELD_ENTRIES_MAX: usize = 16_384;
-/// A scan pauses while this many keys wait, so that new entries are not queued behind a long backlog.
+/// A queue scan pauses while this many keys wait in memory, so that new entries do not wait behind a long backlog.
 const SCAN_PAUSES_AT_KEYS: usize = 256;
-/// Further keys that fail are retried by every scan.
+/// The most failed keys with a backoff of their own. Further keys that fail are retried by every scan.
 const RETRIES_MAX: usize = 1_000;
 const FIRST_RETRY_AFTER: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-/// A key that no scan has offered for this long after its retry was due has no entries any more.
+/// A failed key is forgotten this long after its retry was due, because it then has no queue entries any more.
 const RETRY_KEPT_FOR: Duration = Duration::from_secs(600);
-/// A key that was not refused becomes a problem after this many failures in a row.
+/// A key is reported as a problem after this many failures in a row, or at once if the target has refused it.
 const FAILURES_OF_PROBLEM: u32 = 4;
-/// A listing that began before an entry was deleted may still return it for this long.
+/// How long a deleted queue entry is ignored, because a listing that began earlier may still return it.
 const DELETED_KEPT_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct ReplicationBacklog {
-    /// The names of the entries that wait here or are being sent.
+    /// The names of the queue entries that wait in memory or are being sent.
     held: HashSet<String>,
-    /// The names of the entries that have been sent, and until when listings of them are ignored.
+    /// The names of the queue entries that have been sent, and until when they are ignored in listings.
     ignored: HashMap<String, Instant>,
     waiting: HashMap<String, Vec<QueueEntry>>,
     /// The keys that wait and are not being sent, oldest first.
@@ -41,13 +41,13 @@ pub(super) struct ReplicationBacklog {
 struct KeyRetry {
     failures: u32,
     due: Instant,
-    /// A newer entry is tried at once, because its write may have replaced the object that has failed.
+    /// The newest failed entry of the key. A newer one is tried at once, as its write may have replaced the object.
     newest_entry: String,
     error: SendError,
 }
 
 impl ReplicationBacklog {
-    /// Whether [`Self::offer`] would take this entry.
+    /// Whether [`Self::offer`] would accept the queue entry.
     pub(super) fn wants(&self, entry: &QueueEntry, now: Instant) -> bool {
         let retry = self.retries.get(&entry.write.key);
         let is_delayed = retry.is_some_and(|it| now < it.due && entry.name <= it.newest_entry)
@@ -86,7 +86,7 @@ impl ReplicationBacklog {
         keys.map(work).collect()
     }
 
-    /// Without an error, the entries have been deleted from the stored queue.
+    /// Ends the sending of a key. An error schedules a retry; without one, its stored entries have been deleted.
     pub(super) fn finish(&mut self, work: KeyWork, error: Option<SendError>, now: Instant) {
         let KeyWork { key, entries, .. } = work;
         self.sending.remove(&key);
@@ -114,7 +114,7 @@ impl ReplicationBacklog {
         }
     }
 
-    /// Keeps the entries of a key that has been sent, so that it is sent again from `due` on. That is no failure.
+    /// Keeps the entries of a key that has been sent, so that it is sent again from `due` on. This is no failure.
     pub(super) fn repeat(&mut self, work: KeyWork, due: Instant) {
         let names = Vec::from_iter(work.entries.iter().map(|entry| (entry.name.clone(), due)));
         self.finish(work, None, due);

@@ -1,4 +1,4 @@
-//! The gate for deletions at a target. Each needs a queued write or a confirmed read (rules J1, M12).
+//! Collects the deletions for a replication target. Each needs a queued write or a confirmed read (rules J1, M12).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use holdfast_s3::model::versions::VersionName;
 use super::queue::QueueEntry;
 use crate::names::versions::id_of;
 
-/// The ids to delete of one key. Any id makes a store that is no replica delete the key.
+/// The version ids of one key to delete at the target. At a store that is no replica, any id deletes the key.
 #[derive(Default, Debug)]
 pub(super) struct TargetDeletions {
     ids: BTreeSet<String>,
@@ -26,7 +26,7 @@ impl TargetDeletions {
         &self.ids
     }
 
-    /// The ids in the order in which they were added, and in which the target must delete them.
+    /// The version ids in the order in which they were added, and in which the target must delete them.
     pub(super) fn in_order(&self) -> &[String] {
         &self.in_order
     }
@@ -45,15 +45,15 @@ impl TargetDeletions {
         self.add(entry.write.version.clone());
     }
 
-    /// Adds a replica's version, if the read of that version does not show it.
+    /// Adds the deletion of a replica's version, if the confirmed read does not show that version in this cluster.
     pub(super) fn add_surplus_version(&mut self, id: &str, read: &Confirmed<GetOutcome>) {
-        // A bucket without versioning answers with its object for any id.
+        // Also checks the id, because a bucket without versioning answers with its object for any id.
         if read.record.shown().is_none() || read.record.version().is_null() && !version_id(id).is_null() {
             self.add(id.to_owned());
         }
     }
 
-    /// Adds another store's object, if the read of the current version shows none.
+    /// Adds the deletion of another store's object, if the confirmed read shows no current object in this cluster.
     pub(super) fn add_surplus_object(&mut self, read: &Confirmed<GetOutcome>) {
         if read.record.visible().is_none() {
             self.add(VersionName::NULL.to_string());

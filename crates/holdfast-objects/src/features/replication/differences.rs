@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::attributes::Attributes;
 
-/// The progress must fit an inline body together with its three lists of problems.
+/// The most JSON bytes of the differing keys, which must fit the progress's inline body with three lists of problems.
 const LIST_BYTES_MAX: usize = 4_500;
 /// A write is queued after it is stored, so its entry may be this much younger than a difference that it explains.
 const QUEUED_WITHIN_MS: u64 = 1_000;
@@ -22,13 +22,13 @@ pub(crate) enum KeyDifference {
     OnlyThere,
     DeletedThere,
     WeakerLock,
-    /// Also stands for the kinds of later releases.
+    /// The target serves another version. Also stands for the kinds of difference that later releases add.
     #[serde(other)]
     OtherVersion,
 }
 
 impl KeyDifference {
-    /// Compares our current version with a replica's newest ones. A write that the replica has yet to get is no difference.
+    /// Compares our current version with a replica's newest ones. A write that is yet to be sent is no difference.
     pub(super) fn at_replica(ours: Option<&PortableVersion>, theirs: &[PortableVersion]) -> Option<Self> {
         let top = theirs.first()?;
         let Some(ours) = ours else {
@@ -64,9 +64,9 @@ pub(super) fn version_lock(version: &PortableVersion) -> Lock {
 struct FoundDifference {
     kind: KeyDifference,
     found_ms: u64,
-    /// The running pass has not found it again yet.
+    /// Whether the running pass has yet to find this difference again.
     is_stale: bool,
-    /// Another node has found it, maybe before this one sent the key again.
+    /// Whether another node has found the difference, perhaps before this node sent the key again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_hearsay: bool,
 }
@@ -75,7 +75,7 @@ struct FoundDifference {
 #[serde(default)]
 pub(crate) struct DifferingKeys {
     named: BTreeMap<String, FoundDifference>,
-    /// Stands for all keys that did not fit the list.
+    /// The difference that stands for all keys that did not fit the list.
     unnamed: Option<FoundDifference>,
 }
 
@@ -84,7 +84,7 @@ impl DifferingKeys {
         self.named.contains_key(key)
     }
 
-    /// Once the list has overflowed, the check of a further key would cost a request and add nothing.
+    /// Whether a key is worth comparing. Once the list of differences is full, a further key would add nothing.
     pub(super) fn is_worth_checking(&self, key: &str) -> bool {
         self.names(key) || self.unnamed.is_none_or(|found| found.is_stale)
     }
@@ -121,7 +121,7 @@ impl DifferingKeys {
         self.unnamed = self.unnamed.or(other.unnamed);
     }
 
-    /// A key that must be compared again.
+    /// A key that another node has found to differ, and that this node must compare again.
     pub(super) fn hearsay(&self) -> Option<String> {
         Some(self.named.iter().find(|(_, found)| found.is_hearsay)?.0.clone())
     }
@@ -144,12 +144,12 @@ impl DifferingKeys {
         self.unnamed.take_if(|found| found.is_stale);
     }
 
-    /// Since when keys differ, if none of them is named any more. Only a pass can find them again.
+    /// Since when keys differ, if the list has overflowed and names none any more. Only a pass can find them again.
     pub(super) fn forgotten_since_ms(&self) -> Option<u64> {
         Some(self.unnamed.filter(|_| self.named.is_empty())?.found_ms)
     }
 
-    /// Each key with its explanation. A difference counts only when no write that may end it is still queued.
+    /// The differing keys with explanations. A difference counts only when no write that may end it is still queued.
     pub(super) fn settled(&self, oldest_queued_ms: Option<u64>) -> impl Iterator<Item = (String, String)> {
         let named = self.named.iter();
         named

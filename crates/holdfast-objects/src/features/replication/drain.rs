@@ -1,5 +1,5 @@
-//! Empties a bucket's queue. Three loops run, and none waits for another: one polls for new entries, one scans for older
-//! ones, and one sends what `backlog.rs` holds.
+//! Drains a bucket's replication queue. Three loops run, and none waits for another: one polls for new entries, one
+//! scans for older ones, and one sends what `backlog.rs` holds.
 //!
 //! **Invariant**: an entry leaves only when the target has confirmed its key's state, or when a pass is owed that will
 //! send its put (rule M12).
@@ -22,16 +22,16 @@ use super::sender::SendSlots;
 use super::target::{SendError, SendResult};
 use crate::error::BackendResult;
 
-/// Writers do not notify this node, so it polls. It does so less often when it has found nothing for a while.
+/// How often the job polls for new queue entries, because writers do not notify it. An idle job polls less often.
 const POLL_EVERY: Duration = Duration::from_millis(300);
 const IDLE_POLL_EVERY: Duration = Duration::from_secs(1);
 const IDLE_AFTER_MS: u64 = 30_000;
-/// Polls overlap by this much, for entries that took a while to be written.
+/// Consecutive polls of the replication queue overlap by this much, to find entries that took a while to be written.
 const OVERLAP_MS: u64 = 1_500;
 const SCAN_EVERY: Duration = Duration::from_secs(1);
-/// A scan of the whole queue finds entries that a stand-in or a slow clock has placed far back.
+/// How often the whole queue is scanned, to find entries that a stand-in or a slow clock has placed far back.
 const WHOLE_SCAN_EVERY: Duration = Duration::from_secs(60);
-/// It walks the tombstones of the last hour, so the next one waits this multiple of its listings' duration.
+/// The pause after a whole scan, as a multiple of its listings' duration, since it walks an hour's tombstones.
 const WHOLE_SCAN_PAUSE_FACTOR: u32 = 20;
 const ROOM_POLL: Duration = Duration::from_millis(20);
 
@@ -62,8 +62,8 @@ impl QueueDrain<'_> {
         }
         entries.retain(|entry| run.backlog.lock().wants(entry, now));
         if !entries.is_empty() {
-            // This read finds every job that could have read these keys before their writes (see `lease.rs`). If it fails,
-            // the job keeps its entries for a while, and `report` shows the error in the status.
+            // Reads the progress, to find every job that could have read these keys before their writes (rule M12). If
+            // the read fails, the job keeps its entries for a while, and `report` shows the error in the status.
             run.merge_and_save(true).await.ok();
             run.backlog.lock().offer(entries, Instant::now());
             self.has_work.notify_one();
@@ -75,10 +75,10 @@ impl QueueDrain<'_> {
         loop {
             self.run.await_connection().await;
             let (begun, begun_ms) = (Instant::now(), self.run.backend.agreed_ms());
-            // The scan takes what was queued during an outage, because it waits for room.
+            // Leaves the entries of an outage to the scan, which, unlike the poll, waits for room in memory.
             from_ms = from_ms.max(begun_ms.saturating_sub(IDLE_AFTER_MS));
             let mut reader = queue.stored().read_from(from_ms.saturating_sub(OVERLAP_MS), begun_ms);
-            // The count of the queue reports a listing that fails.
+            // Ignores a listing that fails, because the count of the queue reports that.
             while let Ok(Some(page)) = reader.next_page().await {
                 self.offer(QueueEntry::all_of(page)).await;
             }
@@ -92,7 +92,7 @@ impl QueueDrain<'_> {
         let (run, mut next_whole) = (self.run, Instant::now());
         loop {
             let (is_whole, floor_ms) = (Instant::now() >= next_whole, run.progress.lock().floor_ms);
-            // The floor passes the time of the last entry only when the count has found the queue empty.
+            // `floor_ms` exceeds the time of the last entry only when a count has found the queue empty.
             let may_have_entries = floor_ms <= run.active_ms.load(Ordering::Relaxed);
             let mut listing = Duration::ZERO;
             if is_whole || may_have_entries {
@@ -113,7 +113,7 @@ impl QueueDrain<'_> {
         }
     }
 
-    /// Offers the entries from this time on, and adds the duration of its listings to `listing`.
+    /// Offers the queue entries from `from_ms` on to the backlog, and adds its listings' duration to `listing`.
     async fn scan(&self, from_ms: u64, listing: &mut Duration) -> BackendResult<()> {
         let (run, queue, begun_ms) = (self.run, self.run.queue(), self.run.backend.agreed_ms());
         let stale_before_ms = begun_ms.saturating_sub(run.backend.lifecycle_day_ms);
@@ -138,12 +138,12 @@ impl QueueDrain<'_> {
         Ok(())
     }
 
-    /// Bounds the queue of a target that is away. Other entries stay, because a pass never deletes, and does not
-    /// compare tags in every store.
+    /// Bounds the queue of an unreachable target, by replacing old entries of puts with a pass. Other entries stay,
+    /// because a pass never deletes, and does not compare tags in every store.
     async fn replace_by_pass(&self, mut entries: Vec<QueueEntry>, before_ms: u64) -> BackendResult<()> {
         entries.retain(|entry| entry.write.kind == ChangeKind::Put && entry.queued_ms < before_ms);
         if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
-            // An entry may have appeared long after its time, and after the last pass.
+            // The pass must begin after now: an entry may have appeared long after its time, and after the last pass.
             let backend = &self.run.backend;
             let until_ms = (newest_ms + lateness_ms(backend)).max(backend.agreed_ms());
             self.run.progress.lock().replace_entries(entries[0].queued_ms, until_ms);
@@ -196,9 +196,9 @@ impl QueueDrain<'_> {
         join_all(keys).await;
     }
 
-    /// Succeeds if the entries of a key that has been sent may be deleted.
+    /// Does what must precede the deletion of a sent key's queue entries. If it fails, the entries stay.
     async fn release(&self, work: &KeyWork) -> SendResult<()> {
-        // An entry that cannot be parsed may concern any key, so only a pass can take its place.
+        // An unparsable entry has an empty key, and may concern any key, so only a pass can replace it.
         if work.key.is_empty() {
             let newest_ms = work.entries.iter().map(|entry| entry.queued_ms).max().unwrap_or(0);
             if !self

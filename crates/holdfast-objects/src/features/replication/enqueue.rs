@@ -29,10 +29,10 @@ use crate::storage::queue::{DurableQueue, queue_entry, unqueued};
 
 /// A write with an unknown outcome is queued after each of these pauses. The second one outlasts the write's deadline.
 const UNKNOWN_OUTCOME_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(35)];
-/// Homes refuse the ticks of a clock that differs by more than this (rule S4).
+/// The largest tolerated clock offset. Homes refuse the ticks of a clock that differs by more (rule S4).
 pub(crate) const CLOCK_OFFSET_MAX_MS: u64 = 60_000;
-/// An acknowledged write has an entry that was stored within this time of its position. So a count of the queue need not
-/// look further back.
+/// The queue entry of an acknowledged write is stored within this time of its timestamp, so a count of the queue need
+/// not list further back.
 pub(crate) const QUEUED_WITHIN_MS: u64 = 10_000;
 const QUEUE_ATTEMPTS_MAX: usize = 2;
 
@@ -47,7 +47,7 @@ struct UnqueuedWrite {
 }
 
 impl PendingStore for UnqueuedWrite {
-    /// Queues the write unless it has certainly changed nothing.
+    /// Queues the write for replication, unless it has certainly changed nothing.
     fn end<'a>(
         mut self: Box<Self>,
         record: RecordRef<'a>,
@@ -81,7 +81,7 @@ impl Drop for UnqueuedWrite {
             for pause in UNKNOWN_OUTCOME_PAUSES {
                 tokio::time::sleep(pause).await;
                 if let Ok(Some(_)) = client.setting(&bucket_setting_name(bucket, REPLICATION.name)).await {
-                    // The client was never told of a success, and the next pass repairs what is missed here.
+                    // Ignores a failure: the write was never acknowledged, and the next pass sends what is missed here.
                     let _ = enqueue(&client, bucket, &change, begun_ms + begun.elapsed().as_millis() as u64).await;
                 }
             }
@@ -123,7 +123,7 @@ pub(crate) fn refuse_if_demoted(record: RecordRef<'_>) -> BackendResult<()> {
     Ok(())
 }
 
-/// Must be called before the value is written. Without a value, the write is the completion of an upload.
+/// Prepares a write's queue entry, and must precede the write. Without a `value`, the write completes an upload.
 pub(crate) async fn begin_write(
     record: RecordRef<'_>,
     value: Option<&PutValue>,
@@ -158,7 +158,7 @@ fn unqueued_write(record: RecordRef<'_>, kind: ChangeKind, version: &VersionName
     })
 }
 
-/// Queues a version that an earlier attempt at the same completion has stored.
+/// Queues a version that an earlier attempt to complete the same multipart upload has stored.
 pub(crate) async fn queue_completed(record: RecordRef<'_>, version: VersionId, dot: Dot) -> BackendResult<()> {
     queue_change(
         record,
@@ -203,7 +203,7 @@ async fn enqueue_in_time(record: RecordRef<'_>, change: &QueuedKey) -> BackendRe
     Err(WriteError { state, fault }.into())
 }
 
-/// The target knows an imported version by the name that it had at its source, which a removal destroys here.
+/// The id by which the target knows a version. For an imported one that is the source's id, which a removal destroys.
 async fn name_of(record: RecordRef<'_>, version: VersionId) -> BackendResult<VersionName> {
     let mut name = record.name.filter(|_| record.version == Some(version)).cloned();
     if name.is_none() && version.is_foreign() {

@@ -30,10 +30,10 @@ use crate::jobs::{Job, await_registry, is_mine};
 
 const POLL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A job that has yielded resumes after this long without another node's lease renewal. It must exceed the time for which
-/// that node delays the deletion of queue entries, or resuming would restart that delay.
+/// A job that has yielded resumes after this long without another node's announcement. It must exceed the time for
+/// which that node delays the deletion of queue entries, or resuming would restart that delay.
 const OTHER_JOB_ENDED_AFTER: Duration = LEASE_SETTLES_WITHIN.saturating_add(Duration::from_secs(10));
-/// A queue is deleted this long after its rules, when the writes that began under them have been queued.
+/// A queue is deleted this long after its replication rules, when the writes that began under them have been queued.
 const CLEAR_AFTER: Duration = Duration::from_secs(40);
 
 pub(crate) struct Replications(Arc<Backend>);
@@ -45,13 +45,13 @@ impl Replications {
     }
 }
 
-/// When any of this changes, the work on the bucket begins again.
+/// The inputs of a bucket's replication job. When any of them changes, the job restarts.
 #[derive(Clone, PartialEq)]
 pub(crate) struct ReplicationPlan {
     id: BucketId,
     since_ms: u64,
     is_demoted: bool,
-    /// `None`: the rules or the bucket are gone.
+    /// The document of the replication rules, or `None` if the rules or the bucket are gone.
     rules: Option<Arc<str>>,
 }
 
@@ -79,8 +79,8 @@ fn plans(registry: &Registry) -> impl Iterator<Item = ReplicationPlan> {
     ids.filter_map(|id| plan_of(registry, BucketId(u64::from_str_radix(id, 16).ok()?)))
 }
 
-/// Stores the passes that ended jobs have left owing, and retries until that succeeds. It runs apart from the jobs, because
-/// the bucket may have moved to another node. If this node keeps the bucket, its next job takes the pass over.
+/// Stores that passes are due, for jobs that ended before they could, and retries until that succeeds. It runs apart
+/// from the jobs, because the bucket may have moved to another node. If not, this node's next job inherits the pass.
 pub(crate) async fn store_owed_passes(backend: Arc<Backend>) {
     let activity = &FeatureState::of(&backend).replication;
     loop {
@@ -100,7 +100,7 @@ pub(crate) async fn store_owed_passes(backend: Arc<Backend>) {
     }
 }
 
-/// Adds the pass to the stored progress, where any node's job finds it.
+/// Records in the stored progress that a pass is due, so that any node's job finds it.
 async fn store_owed_pass(backend: &Backend, id: BucketId, after_ms: u64) -> BackendResult<()> {
     let plan = plan_of(&backend.client.registry(), id);
     let Some(plan) = plan.filter(|plan| plan.rules.is_some()) else {
@@ -190,7 +190,7 @@ impl Replications {
         };
         match end {
             LeaseEnd::Expired => {
-                // The HTTP client may have sent a stale request when the frozen process resumed.
+                // Schedules a pass: the HTTP client may have sent a stale request when the frozen process resumed.
                 run.owe_pass(self.0.agreed_ms() + ARRIVES_WITHIN.as_millis() as u64);
             }
             LeaseEnd::Yielded => {
@@ -201,7 +201,7 @@ impl Replications {
         Ok(())
     }
 
-    /// Polls the stored progress until no node has renewed its lease for [`OTHER_JOB_ENDED_AFTER`].
+    /// Polls the stored progress until no node has renewed its announcement for [`OTHER_JOB_ENDED_AFTER`].
     async fn await_other_jobs(&self, plan: &ReplicationPlan) {
         let (mut known, mut announced) = (Announcements::default(), Instant::now());
         while announced.elapsed() < OTHER_JOB_ENDED_AFTER {
@@ -213,7 +213,7 @@ impl Replications {
         }
     }
 
-    /// A node that is cut off may not know of new rules, so a majority must confirm that there are none.
+    /// Deletes the queue of removed rules. A majority confirms the removal, as a cut-off node may miss new rules.
     async fn clear(&self, plan: &ReplicationPlan) -> BackendResult<()> {
         let (backend, id) = (&*self.0, plan.id);
         sleep(CLEAR_AFTER).await;
@@ -228,7 +228,7 @@ impl Replications {
             {
                 return Ok(());
             }
-            // A gateway that deletes a bucket may not remove this setting.
+            // Removes a deleted bucket's rules, because a gateway that deletes a bucket may not remove that setting.
             backend.client.change_setting(&setting, |_| None).await?;
         }
         ReplicationQueue { backend, bucket: id }.clear(confirmed_ms).await?;

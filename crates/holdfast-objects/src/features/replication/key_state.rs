@@ -1,4 +1,4 @@
-//! Reads a key by whole reads, and works out what its target must get. `holdfast_core::replication` judges each entry.
+//! Reads a key by whole reads, and decides what its target must get. `holdfast_core::replication` judges each entry.
 //!
 //! **Invariant**: a deletion needs a queued deletion or an order to prune, and a read that confirms it (rules M7, M12).
 //!
@@ -33,37 +33,37 @@ use crate::features::portable::export;
 /// How many versions of one key are read at once.
 const READS_AT_ONCE: usize = 8;
 
-/// One key that must be sent, and why.
+/// One key that must be sent to the replication target, and why.
 #[derive(Default, Debug)]
 pub(super) struct KeyWork {
     pub(super) key: String,
-    /// Empty in a pass, which sends all versions.
+    /// The key's queue entries. Empty in a pass, which sends all versions.
     pub(super) entries: Vec<QueueEntry>,
-    /// A pass has found nothing of the key at the target.
+    /// Whether a pass has found nothing of the key at the target.
     pub(super) is_missing: bool,
     /// The date of the null version that a pass has found in a replica.
     pub(super) held_null_ms: Option<u64>,
     /// The ids of the versions that a pass wants to prune. If there are any, no version is sent.
     pub(super) surplus: Vec<String>,
-    /// A pass only wants to know whether the target serves something else.
+    /// Whether to send nothing, and only check if the target serves something else for the key.
     pub(super) is_check: bool,
 }
 
 #[derive(Default, Debug)]
 pub(super) struct KeyState {
-    /// Oldest first. A store that is no replica gets at most the current one.
+    /// The versions to send, oldest first. A store that is no replica gets at most the current one.
     pub(super) versions: Vec<PortableVersion>,
     pub(super) deletions: TargetDeletions,
     /// The target probably lacks the versions from this tick on.
     pub(super) missing_from: u64,
-    /// No client's write has asked for this state, so it must not replace a newer object.
+    /// Whether a pass sends the key, and no client's write. The key must then not replace a newer object at the target.
     pub(super) is_of_pass: bool,
     /// The versions whose legal hold a client has lifted, and that are gone since.
     pub(super) lifted_holds: BTreeSet<String>,
-    /// The target may serve something else even after it has got this state.
+    /// Whether the target may serve something else for the key even after it has received these versions.
     pub(super) may_differ: bool,
-    /// The id that a replica must report as current afterwards. It is empty if the key has no version. `None`: no other
-    /// version can hide ours there.
+    /// The version id that a replica must report as current afterwards, which is empty if the key has no version.
+    /// `None` if no other version can hide ours there.
     pub(super) current_id: Option<String>,
 }
 
@@ -71,23 +71,23 @@ pub(super) struct KeyState {
 pub(super) struct KeyReader {
     pub(super) backend: Arc<Backend>,
     pub(super) bucket: Arc<Bucket>,
-    /// When the bucket got its target.
+    /// When the bucket got its replication target, in Unix milliseconds.
     pub(super) since_ms: u64,
 }
 
-/// The records of the versions that a key's entries name, each with the gap of its read.
+/// The records of the versions that a key's queue entries name, each with the gap of its read.
 type NamedRecords = BTreeMap<VersionId, (Record, ReadGap)>;
 
 pub(super) fn tick_of(version: &PortableVersion) -> u64 {
     parse_dot(&version.stamp).map_or(0, |dot| dot.tick.0)
 }
 
-/// Whether this is the shown value of a null version.
+/// Whether the version is the shown value of a null version, and not a hidden sibling.
 pub(super) fn is_null(version: &PortableVersion) -> bool {
     !version.is_hidden_sibling && VersionName::parse(&version.id).is_ok_and(|name| name.is_null())
 }
 
-/// The target's object may be the only copy of a write that this cluster has lost (rule M12).
+/// The refusal to overwrite a newer object at the target, which may be the only copy of a lost write (rule M12).
 pub(super) fn newer_at_target() -> SendError {
     let why = "the target has a newer object, which this cluster may have lost; copy it back, or write the key again";
     SendError::Refused(why.into())
@@ -110,15 +110,15 @@ fn step_of(entry: &QueueEntry, records: &NamedRecords, now_ms: u64) -> SendStep 
             ChangeKind::Amendment => QueuedChange::Amendment,
         },
         dot,
-        // A write with an unknown outcome is queued again after its deadline, so its entry need not wait for it.
+        // A write with an unknown outcome is queued again after its deadline, so its first entry need not wait.
         queued_ms: dot.map_or(0, |_| entry.queued_ms),
     };
     let (record, gap) = &records[&version];
     write.next_step(record, gap, now_ms)
 }
 
-/// Whether the entry proves that its version, which is gone, had no legal hold in the end. A removal that has left no
-/// tombstone proves nothing, because this cluster may have lost a version that was held.
+/// Whether a queue entry proves that its version, which is gone, had no legal hold in the end. A removal that has left
+/// no tombstone proves nothing, because this cluster may have lost a version that was held.
 fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool) -> bool {
     match entry.write.kind {
         ChangeKind::Amendment if entry.write.lifts_hold && entry.write.dot.is_some() => record.shown().is_none(),
@@ -128,7 +128,7 @@ fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool)
     }
 }
 
-/// Rebuilds an acknowledged marker from its entry, unless the key has since got an object or a later marker.
+/// Rebuilds an acknowledged delete marker from its queue entry, unless the key now has an object or a later marker.
 fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Option<PortableVersion> {
     let write = &entry.write;
     let is_last = current.is_none_or(|current| current.is_marker && tick_of(current) < write.tick);
@@ -136,7 +136,7 @@ fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Opt
         stamp: (write.dot.clone()).filter(|_| write.kind == ChangeKind::Marker && is_last)?,
         key: write.key.clone(),
         id: write.version.clone(),
-        // Its predecessor is gone too, so only the date ranks it above that version at the replica.
+        // The marker's predecessor is gone too, so only its date ranks it above that version at the replica.
         date_ms: entry.queued_ms.max(Tick(write.tick).millis() + 1),
         is_marker: true,
         ..PortableVersion::default()
@@ -148,18 +148,18 @@ impl KeyReader {
         self.backend.client.is_planted(fault)
     }
 
-    /// Whether the rule covers a version that no entry names.
+    /// Whether the replication rule covers a version that no queue entry names.
     pub(super) const fn is_covered(&self, rule: &ReplicationRule, version: &PortableVersion) -> bool {
         (rule.sends_markers || !version.is_marker) && (rule.sends_existing || version.date_ms >= self.since_ms)
     }
 
-    /// Whether the entry is that of an expiry which a failback has overtaken. Clients may have retagged or undeleted the
+    /// Whether a queue entry is of an expiry from before the last failback. Clients may have retagged or undeleted the
     /// version at the promoted replica, so that expiry must not reach it (rule M14).
     fn is_overtaken(&self, entry: &QueueEntry) -> bool {
         entry.write.may_be_expiry() && Some(entry.queued_ms) < last_demotion_ms(&self.backend, self.bucket.settings.id)
     }
 
-    /// `None`: the current version.
+    /// Reads a version by a whole read, or the current version if `version` is `None`.
     async fn read(&self, key: &str, version: Option<VersionId>) -> SendResult<(Record, ReadGap)> {
         let record = RecordRef::new(&self.backend, &self.bucket, key).at(version);
         if self.is_planted(Planted::EntryDroppedUnread) {
@@ -175,7 +175,7 @@ impl KeyReader {
         reads.boxed().try_collect().await
     }
 
-    /// Newest first: the shown version, and then its hidden siblings.
+    /// Describes a record's siblings, newest first: the shown version, and then its hidden siblings.
     async fn describe(&self, key: &str, record: Record) -> SendResult<Vec<PortableVersion>> {
         Ok(export::describe_all(&self.backend, &self.bucket, vec![(key.to_owned(), record)]).await?)
     }
@@ -228,7 +228,7 @@ impl KeyReader {
                 new_from.unwrap_or(u64::MAX)
             };
             state.versions = self.chain(&work.key, records, listed_from).await?;
-            // A write that has come since our read must stay above the marker, and then makes it superfluous.
+            // Drops the marker if a write has come since our read, which ranks above it and makes it superfluous.
             let top = state.versions.last().map(tick_of);
             state
                 .versions
@@ -254,7 +254,7 @@ impl KeyReader {
         Ok(state)
     }
 
-    /// Adds what follows from the entries whose versions are gone. Returns the marker that must hide the key at a replica.
+    /// Handles queue entries whose versions are gone. Returns the delete marker that must hide the key at a replica.
     async fn follow_vanished(
         &self,
         work: &KeyWork,
@@ -287,18 +287,18 @@ impl KeyReader {
         Ok(marker)
     }
 
-    /// The current object or marker.
+    /// The key's current object or delete marker.
     pub(super) async fn current(&self, key: &str) -> SendResult<Option<PortableVersion>> {
         Ok(self.current_siblings(key).await?.into_iter().next())
     }
 
-    /// The current object or marker, and then its hidden siblings.
+    /// The key's current object or delete marker, and then its hidden siblings.
     pub(super) async fn current_siblings(&self, key: &str) -> SendResult<Vec<PortableVersion>> {
         let (record, _) = self.read_current(key).await?;
         self.describe(key, record).await
     }
 
-    /// The named versions, and all versions from the predecessor of this tick on, oldest first.
+    /// The versions that queue entries name, and all versions from the predecessor of tick `from` on, oldest first.
     async fn chain(&self, key: &str, mut named: NamedRecords, from: u64) -> SendResult<Vec<PortableVersion>> {
         let has_versions = self.bucket.settings.versioning.has_versions();
         if !has_versions && named.is_empty() {
@@ -317,14 +317,14 @@ impl KeyReader {
                 has_predecessor |= !version.is_hidden_sibling && tick_of(&version) < from;
                 by_id.entry(version_id(&version.id)).or_default().push(version);
             }
-            // An incomplete listing may show an older null version, which would replace a newer one at the target.
+            // A listing with gaps may show an older null version, which would replace a newer one at the target.
             if !page.gaps.is_empty() && by_id.contains_key(&VersionId::NULL) && !named.contains_key(&VersionId::NULL) {
                 return Err(unsettled());
             }
             next = next.filter(|_| !has_predecessor);
         }
         for (id, (record, _)) in named {
-            // The listing is the later read, but only that of a named null version has been judged.
+            // Prefers the listing, which is the later read, except for a named null version, whose own read was judged.
             if id.is_null() || !by_id.contains_key(&id) {
                 by_id.insert(id, self.describe(key, record).await?);
             }
@@ -345,7 +345,7 @@ impl KeyReader {
         }
     }
 
-    /// Reduces the state to what a store that is no replica gets (rule M13).
+    /// Reduces a key's state to its current object or deletion, for a store that is no replica (rule M13).
     async fn keep_current(
         &self,
         work: &KeyWork,
@@ -369,7 +369,7 @@ impl KeyReader {
             .entries
             .iter()
             .filter(|entry| entry.write.kind == ChangeKind::Marker);
-        // A marker that has been removed since has still deleted the object.
+        // A delete marker that has been removed since has still deleted the object, so its deletion is sent.
         let has_existed = |entry: &&QueueEntry| {
             let read = named.get(&version_id(&entry.write.version));
             is_hidden || entry.write.dot.is_some() || read.is_some_and(|(record, _)| record.is_tombstone())
@@ -384,7 +384,7 @@ impl KeyReader {
         Ok(())
     }
 
-    /// Only a confirmed read proves that a version is gone here (rule J1).
+    /// The deletions for those of the target's versions that a confirmed read proves to be gone here (rule J1).
     pub(super) async fn confirmed_surplus(
         &self,
         key: &str,
@@ -393,7 +393,7 @@ impl KeyReader {
     ) -> SendResult<KeyState> {
         let mut state = KeyState::default();
         if !self.bucket.settings.versioning.has_versions() && ids.iter().any(|name| !version_id(name).is_null()) {
-            // By outdated settings, every version with an id would seem to be gone.
+            // Confirms that versioning is off, as under outdated settings every version with an id would seem gone.
             let bucket = self.backend.client.read_bucket(&self.bucket.name).await;
             if !matches!(bucket, Ok(Some(bucket)) if !bucket.settings.versioning.has_versions()) {
                 return Err(unsettled());
@@ -416,7 +416,7 @@ impl KeyReader {
         Ok(state)
     }
 
-    /// The version and its body. If a put has replaced the null version meanwhile, the frames are those of that put.
+    /// Streams a version and its body. If a put has replaced the null version meanwhile, streams that put's instead.
     pub(super) fn body(
         &self,
         version: PortableVersion,
@@ -428,7 +428,7 @@ impl KeyReader {
         };
         let frames = export::bodies(Arc::clone(&self.backend), Arc::clone(&self.bucket), vec![wanted]);
         let check = move |frame: VersionFrame| match frame {
-            // The body is not read by a whole read, so its tags may be older than those that we have.
+            // Keeps our description of the version, because the body's read is no whole read, and may show older tags.
             VersionFrame::Version(found) if found.stamp == version.stamp => {
                 Ok(VersionFrame::Version(Box::new(version.clone())))
             }

@@ -10,9 +10,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 pub(super) const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
-/// The duration of the lease under which a replication job sends requests to the target (see `lease.rs`).
+/// How long an announcement permits a replication job to send requests to the target (rule M12).
 pub(super) const LEASE: Duration = Duration::from_secs(10);
-/// The time from the start of a lease until its last request has reached the target.
+/// The time from a job's announcement until the last request that it permits has reached the target.
 pub(super) const LEASE_SETTLES_WITHIN: Duration = LEASE.saturating_add(ARRIVES_WITHIN);
 
 #[derive(Default)]
@@ -23,17 +23,17 @@ pub(super) struct LateRequests {
 }
 
 impl LateRequests {
-    /// The node that has run the job before may have been sending any key.
+    /// Records a takeover of the job. The node that ran it before may have had a request under way for any key.
     pub(super) fn note_takeover(&mut self, now: Instant) {
         self.all_until = Some(now + ARRIVES_WITHIN);
     }
 
-    /// Records that another node may hold a lease for this bucket, so its requests can overwrite ours at the target.
+    /// Records that another node may be replicating this bucket, so its requests can overwrite ours at the target.
     pub(super) fn note_other_job(&mut self, now: Instant) {
         self.other_job_until = Some(now + LEASE_SETTLES_WITHIN);
     }
 
-    /// `None`: no other job can undo what is sent from `now` on.
+    /// Until when another node's job can undo what is sent from `now` on. `None` if none can.
     pub(super) fn other_job_until(&self, now: Instant) -> Option<Instant> {
         self.other_job_until.filter(|until| now < *until)
     }
@@ -43,7 +43,7 @@ impl LateRequests {
         self.until.insert(key.to_owned(), now + ARRIVES_WITHIN);
     }
 
-    /// `None`: no abandoned write can undo what is sent from `now` on.
+    /// Until when an abandoned request can undo what is sent for `key` from `now` on. `None` if none can.
     pub(super) fn possible_until(&self, key: &str, now: Instant) -> Option<Instant> {
         self.until
             .get(key)

@@ -25,24 +25,24 @@ use super::run::ReplicationRun;
 use super::state::{ReplicationOrders, ReplicationProgress};
 use crate::jobs::priority;
 
-/// A renewal begins early, so that it can be slow without the lease expiring.
+/// The age at which a job renews its announcement: early, so that a slow renewal ends before the announcement expires.
 const RENEW_AFTER: Duration = Duration::from_secs(3);
-/// A whole read can wait for a silent member as long as a lease lasts. So after this timeout, a renewal skips the read.
+/// After this timeout, a renewal skips its whole read, which can wait for a silent member until the announcement ends.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// While keys are being sent, the job checks this often whether a renewal is due. A failed one is retried as often.
+/// How often a sending job checks whether its announcement needs renewal, and retries a renewal that has failed.
 const RENEWAL_POLL: Duration = Duration::from_secs(1);
 
 /// The reason for which a replication job must stop at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LeaseEnd {
-    /// The node was frozen or cut off, so what it has read may be outdated.
+    /// The announcement has expired: the node was frozen or cut off, so what it has read may be outdated.
     Expired,
     /// A node with a higher priority for this bucket is replicating it, too.
     Yielded,
 }
 
 impl ReplicationRun {
-    /// Waits until the job has a lease. Must precede the reads of the keys that are sent.
+    /// Waits until the job has a valid announcement. Must precede the reads of the keys that are sent.
     pub(super) async fn renew_lease(&self) {
         let _turn = self.renewals.lock().await;
         if self.lease.lock().renewed.is_some_and(|at| at.elapsed() < RENEW_AFTER) {
@@ -57,7 +57,7 @@ impl ReplicationRun {
         }
     }
 
-    /// Returns when the new lease has begun, or `None` if this node may be cut off.
+    /// Stores a new announcement. Returns its start, or `None` if this node may be cut off.
     async fn announce(&self) -> Option<Instant> {
         let (backend, node) = (&*self.backend, self.backend.server.view().node);
         let renew = || {
@@ -68,7 +68,7 @@ impl ReplicationRun {
         let stored = if let Ok(saved) = timeout(SAVE_TIMEOUT, self.save()).await {
             saved
         } else {
-            // Without a context this write becomes a sibling, which the next save merges.
+            // Writes the progress without a context, so it becomes a sibling, which the next save merges.
             announced = renew();
             let progress = self.progress.lock().clone();
             progress.write(backend, self.id, Context::new()).await
@@ -82,7 +82,7 @@ impl ReplicationRun {
         gap.is_empty().then_some(announced)
     }
 
-    /// Renews the lease during long transfers.
+    /// Renews the job's announcement during long transfers.
     pub(super) async fn keep_lease(&self) {
         loop {
             sleep(RENEWAL_POLL).await;
@@ -92,8 +92,8 @@ impl ReplicationRun {
         }
     }
 
-    /// Must be polled before the loops of the job, in the same task, so that none of them runs once the lease has ended.
-    /// This future registers no waker. It relies on the timers of those loops to wake the task.
+    /// Resolves when the job must stop. Poll it before the job's loops, in the same task, so that none of them runs
+    /// afterwards. This future registers no waker, and relies on the timers of those loops to wake the task.
     pub(super) async fn lease_end(&self) -> LeaseEnd {
         let end = poll_fn(|_| {
             let lease = self.lease.lock();

@@ -25,7 +25,7 @@ use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_v
 use crate::storage::queue::item_of;
 
 pub struct LedgerEntry {
-    /// Empty if the entry cannot be parsed.
+    /// The written key. Empty if the queue entry cannot be parsed.
     pub key: String,
     pub kind: &'static str,
     pub version: String,
@@ -33,7 +33,7 @@ pub struct LedgerEntry {
     pub date_ms: u64,
 }
 
-/// A page of the queue, and what the job had achieved after that page was read.
+/// A page of the replication queue, and the job's progress as read after that page.
 pub struct LedgerPage {
     pub rules: Arc<str>,
     pub since_ms: u64,
@@ -44,8 +44,8 @@ pub struct LedgerPage {
     pub next: Option<String>,
 }
 
-/// `None`: the bucket is not replicated. `target_id` names the bucket about which the caller asks. Nothing is known to
-/// have reached it unless it is the one that the job fills.
+/// A page of the unconfirmed writes, or `None` if the bucket is not replicated. `target_id` names the target that the
+/// caller asks about. Nothing is known to have reached it unless it is the one that the job fills.
 pub async fn page(
     backend: &Backend,
     _: Operator,
@@ -91,7 +91,7 @@ pub async fn page(
             },
         }
     }));
-    // The progress is read last, because the job notes that it owes a pass before it drops entries unsent.
+    // Reads the progress after the queue, because the job stores that a pass is due before it drops unsent entries.
     let since_ms = ReplicationOrders::read(backend, id).await?.unwrap_or_default().since_ms;
     let key = ReplicationProgress::key(id);
     let read = RecordRef::new(backend, &queues, &key)
@@ -107,7 +107,7 @@ pub async fn page(
     } else {
         Some(0)
     };
-    // A version is older than its entry by the duration of its write, and by the offset between two clocks.
+    // A version is older than its queue entry by the duration of its write, and by the offset between two clocks.
     let margin_ms = lateness_ms(backend) + CLOCK_OFFSET_MAX_MS;
     Ok(Some(LedgerPage {
         rules,

@@ -54,5 +54,5 @@ mod to_replica;
 mod to_store;
 pub(crate) mod unsent;
 
-/// Targets of replication lag, fail or refuse keys. The condition counts their buckets.
+/// The condition raised while replication targets lag, fail or refuse keys. It counts their buckets.
 pub const REPLICATION_BEHIND: &str = "replication_behind";

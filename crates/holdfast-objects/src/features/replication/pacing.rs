@@ -1,9 +1,9 @@
 //! Keeps the bodies that replication sends within the limit on the zone's uplink (rule Z4).
 //!
-//! **Invariant**: a wait of any length comes only before a request, where no timeout runs and the lease is still renewed.
+//! **Invariant**: a long wait comes only before a request, where no timeout runs and the announcement is still renewed.
 //!
-//! **Weak**: another store gets each part at full speed after the wait, so the limit holds only on average. Every target
-//! counts as outside the zone.
+//! **Weak**: another store gets each part at full speed after the wait, so the limit holds only on average. Every
+//! target counts as outside the zone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,15 @@ use tokio::time::{sleep_until, timeout};
 use super::target::SendResult;
 use crate::backend::Backend;
 
-/// A stream pauses after this many bytes, which take half a second at the lowest limit.
+/// A throttled body pauses after this many bytes, which take half a second at the lowest uplink limit.
 const SLICE_BYTES: usize = 32 << 10;
-/// Repairs may have booked the uplink for minutes, but both ends give a silent request up. The slice stays booked, so
-/// the next request waits for the rest.
+/// The longest pause within a request, because both ends time out a silent one, and repairs may have booked the uplink
+/// for minutes. The slice stays booked, so the next request waits for the rest.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 type BodyStream = BoxStream<'static, SendResult<Bytes>>;
 
-/// The same body, slowed down if there is a limit.
+/// Throttles a body to the limit on the zone's uplink, if there is one.
 pub(super) fn paced(backend: &Arc<Backend>, body: BodyStream) -> BodyStream {
     let limit = backend
         .server

@@ -35,7 +35,7 @@ use crate::features::portable::export;
 const DUE_POLL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 const KEY_ATTEMPTS_MAX: usize = 3;
-/// A pass that left keys behind is repeated after this fraction of a day, which is ten minutes.
+/// How many times a day a pass that has left keys unsent is repeated, which is every ten minutes.
 const REPEATS_PER_DAY: u64 = 144;
 /// A pass whose listings may have missed writes (rule M11) is retried after this fraction of a day, which is one minute.
 /// The status can report a replication lag until a pass with complete listings has ended.
@@ -44,7 +44,7 @@ const GAP_REPEATS_PER_DAY: u64 = 1_440;
 /// would make the job scan a large bucket continuously.
 const REPEAT_PAUSE_FACTOR: u64 = 10;
 
-/// The pass to run now: the one under way if it still counts, or a new one.
+/// The replication pass to run now, if any: the one under way if it is still valid, or a new one that is due.
 fn due_pass(
     progress: &ReplicationProgress,
     orders: ReplicationOrders,
@@ -74,7 +74,7 @@ fn due_pass(
     (now_ms >= next_ms && now_ms > progress.unqueued_until_ms).then(|| PassProgress {
         order: orders.order,
         began_ms: now_ms,
-        // An order's limit holds for all attempts at it together.
+        // The prune limit of an operator's order holds for all attempts at its pass together.
         prune_max: replaced.map_or(if is_ordered { orders.prune_max } else { 0 }, |pass| pass.prune_max),
         pruned: replaced.map_or(0, |pass| pass.pruned),
         ..PassProgress::default()
@@ -89,7 +89,7 @@ impl ReplicationRun {
         if pass.after.is_empty() {
             progress.differing.begin_pass();
         }
-        // An operator who orders a pass has probably removed the cause of failures, and waits for the result.
+        // Forgets failures: an operator who orders a pass has probably removed their cause, and awaits the result.
         if pass.order > progress.last_pass.as_ref().map_or(0, |last| last.order) {
             progress.problems = KeyList::default();
             self.backlog.lock().forget_failures();
@@ -144,9 +144,9 @@ impl ReplicationRun {
 /// The keys of one listing that are not compared yet.
 #[derive(Default)]
 struct ListedKeys {
-    /// Each has its versions, newest first, and the position of the page on which it begins.
+    /// For each key, its versions, newest first, and the position of the page on which it begins.
     keys: VecDeque<(Vec<PortableVersion>, String)>,
-    /// The position of the next page. `None`: the listing has ended.
+    /// The position of the next page, or `None` if the listing has ended.
     next: Option<String>,
 }
 
@@ -158,7 +158,7 @@ impl ListedKeys {
         }
     }
 
-    /// The position to list, if no key is whole. The last key may continue on the next page.
+    /// The position to list next, if no key is complete yet. The last listed key may continue on the next page.
     fn wanted_page(&self) -> Option<String> {
         self.next.clone().filter(|_| self.keys.len() <= 1)
     }
@@ -186,8 +186,8 @@ impl ListedKeys {
     }
 }
 
-/// Whether the key must be sent, and the ids that only the target has. The oldest comes first, so that a prune uncovers
-/// no version that it deletes later.
+/// Compares a key's listings. Returns whether it must be sent, and the ids that only the target has: oldest first, so
+/// that a prune uncovers no version that it deletes later.
 fn compare(
     (ours, theirs): (&[PortableVersion], &[PortableVersion]),
     is_covered: impl Fn(&PortableVersion) -> bool,
@@ -200,7 +200,7 @@ fn compare(
                 Vec::from_iter(theirs.first().map(|_| VersionName::NULL.to_string())),
             );
         };
-        // The ETag differs for an upload in parts, and no listing shows encryption. The sender then asks for the metadata.
+        // Multipart ETags differ, and listings do not show encryption. The sender then compares the object's metadata.
         let has_it = (theirs.first()).is_some_and(|held| {
             (&held.etag, held.size) == (&current.etag, current.size) && held.date_ms >= current.date_ms
         });
@@ -245,7 +245,7 @@ struct Comparison<'a> {
     pass: PassProgress,
     ours: ListedKeys,
     theirs: ListedKeys,
-    /// The listing of a store that is no replica.
+    /// The state of the target's listing, if the target is no Holdfast replica.
     walk: RemoteWalk,
     slots: SendSlots,
 }
@@ -434,7 +434,7 @@ impl<'a> Comparison<'a> {
         if works.is_empty() || self.run.backend.agreed_ms() > self.run.orders().prune_until_ms {
             return;
         }
-        // The count is stored first, so that a node that takes over cannot exceed the limit.
+        // Stores the count of deletions before pruning, so that a node that takes over cannot exceed the limit.
         if let Some(stored) = &mut self.run.progress.lock().pass {
             stored.pruned = reserved;
         }
@@ -445,12 +445,12 @@ impl<'a> Comparison<'a> {
         let deleted = self.send_all(works).await.versions;
         self.pass.pruned += deleted;
         if self.pass.problems.count > failed_before {
-            // A request that has failed may still have deleted its versions.
+            // Failed deletions count against the prune limit, because they may still have taken effect.
             self.pass.prune_max -= reserved.saturating_sub(self.pass.pruned);
         }
     }
 
-    /// Keys that keep failing become problems. An outage of the target only delays them.
+    /// Sends keys with retries, and reports those that keep failing as problems. A target's outage only delays them.
     async fn send_all(&mut self, mut works: Vec<KeyWork>) -> Amount {
         let mut sent = Amount::default();
         for attempt in 1..=KEY_ATTEMPTS_MAX {

@@ -11,16 +11,16 @@ use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::key_listing;
 use crate::storage::queue::{DurableQueue, StoredEntry, entries_in};
 
-/// A count lists at most this many pages, so that it stays quick behind a backlog of any size.
+/// A count of the queue lists at most this many pages, so that it stays quick behind a backlog of any size.
 const COUNTED_PAGES_MAX: usize = 10;
-/// Enough to share disk syncs, but too few to crowd out clients.
+/// How many queue entries are deleted concurrently: enough to share disk syncs, too few to crowd out clients.
 pub(super) const DELETIONS_AT_ONCE: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct QueueEntry {
-    /// The entry's own key. Names sort by `queued_ms`.
+    /// The entry's own key in the queue. Names sort by `queued_ms`.
     pub(crate) name: String,
-    /// By the clock of the server that queued it.
+    /// When the entry was queued, by the clock of the server that queued it.
     pub(crate) queued_ms: u64,
     pub(crate) write: QueuedKey,
 }
@@ -34,21 +34,21 @@ pub(crate) struct ReplicationQueue<'a> {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct QueueCount {
     pub waiting: u64,
-    /// The count has not reached the end of the queue.
+    /// Whether the count has stopped before the end of the queue.
     pub has_more: bool,
-    /// Silent members may hold further entries (rule M11).
+    /// Whether silent members may hold further queue entries (rule M11).
     pub(super) has_gap: bool,
     /// The time of the oldest entry, or the time up to which an incomplete count has found none.
     pub(super) oldest_ms: Option<u64>,
-    /// The same without the entries of the excepted keys.
+    /// Like `oldest_ms`, but ignoring the entries of the keys that the count was told to except.
     pub(super) oldest_other_ms: Option<u64>,
 }
 
-/// By how much an entry may appear later than its time says: the duration of a write, and the offsets of the clocks.
+/// How much later than its timestamp a queue entry may appear: the duration of a write, plus the clock offsets.
 pub(super) fn lateness_ms(backend: &Backend) -> u64 {
     let members = backend.server.view().members;
     let offsets = members.iter().filter_map(|member| member.clock_ahead_ms);
-    // A member whose clock is further off goes by the others (rule S4).
+    // The offset is capped, because a member whose clock is further off uses the other members' time (rule S4).
     QUEUED_WITHIN_MS
         + 2 * offsets
             .map(i64::unsigned_abs)
@@ -62,7 +62,7 @@ fn time_of(name: &str) -> Option<u64> {
 }
 
 impl QueueEntry {
-    /// An entry that cannot be parsed gets an empty key. `drain.rs` keeps it until a pass has taken its place.
+    /// Converts stored queue entries. An unparsable one gets an empty key, and stays until a pass has replaced it.
     pub(super) fn all_of(stored: Vec<StoredEntry<QueuedKey>>) -> Vec<Self> {
         let entries = stored.into_iter().map(|entry| Self {
             queued_ms: time_of(&entry.key).unwrap_or(entry.modified_ms),
@@ -78,7 +78,7 @@ impl<'a> ReplicationQueue<'a> {
         DurableQueue::new(&self.backend.client, self.bucket)
     }
 
-    /// Counts the entries, of which none was older than `floor_ms` at an earlier count.
+    /// Counts the queue's entries, of which none was older than `floor_ms` at an earlier count.
     pub(super) async fn count(self, floor_ms: u64, excepted: &[(String, String)]) -> BackendResult<QueueCount> {
         let (client, queue) = (&self.backend.client, self.stored());
         let mut after = queue.position(floor_ms.saturating_sub(lateness_ms(self.backend)));
@@ -95,7 +95,7 @@ impl<'a> ReplicationQueue<'a> {
             let Some(next) = next else { return Ok(count) };
             after = next;
             if count.oldest_ms.is_none() && time_of(&after) < Some(floor_ms) {
-                // Under load, the tombstones before the floor could use up all pages of every count.
+                // Skips to `floor_ms`, as under load the tombstones before it could use up all pages of every count.
                 after = queue.position(floor_ms);
             }
         }
@@ -119,7 +119,7 @@ impl<'a> ReplicationQueue<'a> {
             .await
     }
 
-    /// Deletes the entries that were queued before this time.
+    /// Deletes the entries that were queued before `before_ms`.
     pub(crate) async fn clear(self, before_ms: u64) -> BackendResult<()> {
         let mut reader = self.stored().read(String::new(), before_ms);
         while let Some(page) = reader.next_page().await? {

@@ -10,16 +10,16 @@ use crate::storage::queue::QueueItem;
 /// A write that waits to be replicated.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct QueuedKey {
-    /// Empty if the entry cannot be parsed.
+    /// The written key. Empty if the queue entry cannot be parsed.
     pub(crate) key: String,
     pub(crate) kind: ChangeKind,
     /// The version id as clients see it. It is `null` for a new version if the outcome of the write is unknown.
     pub(crate) version: String,
-    /// `None`: the outcome of the write is unknown.
+    /// The dot of the write, or `None` if its outcome is unknown.
     pub(crate) dot: Option<String>,
     /// The tick of the write, or a lower one if its outcome is unknown.
     pub(crate) tick: u64,
-    /// The write has lifted a legal hold, which no read shows once the version is removed.
+    /// Whether the write has lifted a legal hold, which no read shows once the version is removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) lifts_hold: bool,
     /// Whether a lifecycle rule has caused this marker, deletion or removal. Release 0.4.0 did not record that.
@@ -28,7 +28,7 @@ pub(crate) struct QueuedKey {
 }
 
 impl QueuedKey {
-    /// A write of unknown cause counts as an expiry if it destroys a version, so that a failback asks about it.
+    /// Whether the write may be an expiry. A destructive one of unknown cause counts, so that a failback asks about it.
     pub(super) fn may_be_expiry(&self) -> bool {
         let destroys = matches!(self.kind, ChangeKind::Deletion | ChangeKind::Removal);
         self.is_expiry.unwrap_or(destroys)
@@ -45,7 +45,7 @@ pub(crate) enum ChangeKind {
     Deletion,
     /// The removal of a version by its id.
     Removal,
-    /// Tags, ACL or lock have changed.
+    /// A change of a version's tags, ACL or lock.
     Amendment,
 }
 

@@ -1,6 +1,6 @@
 //! The steps that must first ask a replica what it has of a key, because the versions concerned are gone here.
 //!
-//! **Invariant**: none of them destroys an object, so they do not depend on the rule for removals (rule M12).
+//! **Invariant**: no step destroys an object, so none depends on the rule for removals (rule M12).
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -19,20 +19,20 @@ use crate::features::portable::export::position_after;
 /// How many of a key's newest versions are compared, which also limits the markers that one request removes.
 const NEWEST_VERSIONS: usize = 32;
 
-/// Why a key is compared. That decides how the replica may be corrected where versions that are gone here hide ours.
-/// Without any of these reasons, such a version may be a write that this cluster has lost, and must stay current.
+/// Why a key is compared with the replica, which decides how far versions that are gone here but hide ours there are
+/// corrected. Without any such cause, a version may be a write that this cluster has lost, and must stay current.
 #[derive(Clone, Copy)]
 pub(super) struct ReconcileCause<'a> {
-    /// A client has removed a version of the key.
+    /// Whether a client has removed a version of the key.
     pub(super) follows_removal: bool,
-    /// A queued write has made this version, and the replica has stored it only now. So the replica's other versions were
-    /// written earlier or concurrently.
+    /// The id of a version that a queued write has made, and that the replica has only just stored. The replica's other
+    /// versions were thus written earlier or concurrently.
     pub(super) stored_id: Option<&'a str>,
-    /// An operator has ordered the deletion of the replica's surplus, and a lock has prevented it.
+    /// Whether an operator has ordered the deletion of the replica's surplus, and a lock has prevented it.
     pub(super) follows_prune: bool,
 }
 
-/// The result of comparing a key's current versions.
+/// The result of comparing a key's current version with the replica's.
 #[derive(Default)]
 pub(super) struct Reconciled {
     pub(super) difference: Option<KeyDifference>,
@@ -40,7 +40,7 @@ pub(super) struct Reconciled {
     pub(super) removed: BTreeSet<String>,
 }
 
-/// A text that sorts closely before the key. A replica of release 0.3 ignores the prefix, and lists from there.
+/// A listing position just before `key`. A replica of release 0.3 ignores the prefix, and lists from the position.
 fn shortly_before(key: &str) -> String {
     let mut before = key.to_owned();
     if let Some(lower) = before.pop().and_then(|last| ('\0'..last).next_back()) {
@@ -80,7 +80,7 @@ impl ReplicaWrites<'_> {
         Ok(newest)
     }
 
-    /// Offers the replica its own description of these versions, without their legal holds.
+    /// Lifts the legal holds of versions at the replica, by sending back its own descriptions without the holds.
     pub(super) async fn lift_holds(&self, key: &str, mut ids: BTreeSet<String>) -> SendResult<()> {
         let mut versions = Vec::new();
         let lift = |mut version: PortableVersion| {
@@ -109,7 +109,7 @@ impl ReplicaWrites<'_> {
         self.send_alone(key, state).await.0.map(drop)
     }
 
-    /// Corrects the replica as far as the cause allows, and compares the current versions.
+    /// Corrects a key at the replica as far as `cause` allows, and compares the current versions.
     pub(super) async fn reconcile(&self, key: &str, cause: ReconcileCause<'_>) -> SendResult<Reconciled> {
         let (ours, mut found) = (self.reader.current_siblings(key).await?, Reconciled::default());
         let mut theirs = self.newest(key).await?;
@@ -133,8 +133,8 @@ impl ReplicaWrites<'_> {
         Ok(found)
     }
 
-    /// Moves our current version above the replica's, if that is gone here. A replica ranks by dates and by the offered
-    /// chain, which lacks such a version. Returns whether anything was sent.
+    /// Moves our current version above the replica's current one, if that is gone here. A replica ranks by dates and by
+    /// the offered chain, which lacks such a version. Returns whether anything was sent.
     async fn outrank_surplus(
         &self,
         key: &str,

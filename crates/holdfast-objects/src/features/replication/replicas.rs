@@ -39,7 +39,7 @@ use crate::features::portable::receive::{ReceiveOptions, ReceivedStream, receive
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// Each server stores the time of the last contact at most this often, so that a busy origin causes few extra writes.
+/// Each server stores a replica's last contact at most this often, so that a busy origin causes few extra writes.
 const CONTACT_INTERVAL_MS: u64 = 10_000;
 const READS_AT_ONCE: usize = 16;
 /// An origin's id and bucket name are stored in the registry, so their length is limited.
@@ -48,7 +48,7 @@ const ORIGIN_TEXT_BYTES_MAX: usize = 255;
 #[derive(Debug)]
 pub struct ReplicaReport {
     pub bucket: String,
-    /// The name of the bucket that fills it. `None` until that one has made contact.
+    /// The name of the replica's origin bucket, or `None` until an origin has made contact.
     pub origin: Option<String>,
     pub last_contact_ms: Option<u64>,
     pub is_promoted: bool,
@@ -58,13 +58,13 @@ pub struct ReplicaReport {
 pub struct OriginBinding {
     pub id: String,
     bucket: String,
-    /// When the bucket was last demoted. `None`: it has been a replica since its creation.
+    /// When the bucket was last demoted, or `None` if it has been a replica since its creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub demoted_ms: Option<u64>,
     /// The `demoted_ms` of the last finished failback. The origin has all that clients wrote here before that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned_ms: Option<u64>,
-    /// The bucket was no replica before its demotion, so its promotion makes it an ordinary bucket again.
+    /// Whether the bucket was no replica before its demotion, so that a promotion makes it an ordinary bucket again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     was_ordinary: bool,
 }
@@ -90,7 +90,7 @@ impl OriginBinding {
         serde_json::to_string(self).unwrap_or_default().into()
     }
 
-    /// Stores this binding if the bucket still has `former`, and returns the one that it has afterwards.
+    /// Stores this origin binding if the bucket still has `former`, and returns the binding that it has afterwards.
     async fn replace(self, backend: &Backend, bucket: BucketId, former: Option<&Self>) -> BackendResult<Self> {
         let (name, former, new) = (
             bucket_setting_name(bucket, ORIGIN_SETTING),
@@ -124,7 +124,7 @@ fn contact_key(bucket: BucketId) -> String {
     format!("{bucket}/contact")
 }
 
-/// Creates a bucket that only another cluster can write to. Repeating it changes nothing.
+/// Creates a replica, which is a bucket that only another cluster can write to. Idempotent.
 pub async fn create(
     backend: &Backend,
     _: Operator,
@@ -193,7 +193,7 @@ pub async fn promote(backend: &Backend, _: Operator, name: &str) -> RequestResul
     if !last.is_promoted {
         info!(bucket = name, origin = last.origin, "a replica has been promoted");
     }
-    // The promotion holds without this cleanup, so a cluster that has just lost members must not report a failure.
+    // A failed cleanup is only logged: the promotion holds without it, and the cluster may have just lost members.
     if let Err(error) = forget_import(backend, bucket.settings.id).await {
         warn!(bucket = name, %error, "notes of a replica's unfinished parts remain; promote it again to delete them");
     }
@@ -203,12 +203,12 @@ pub async fn promote(backend: &Backend, _: Operator, name: &str) -> RequestResul
     })
 }
 
-/// One end of a replication.
+/// A bucket as one end of a replication, with what a failback must know about it.
 pub struct ReplicationSite {
     pub bucket: Arc<Bucket>,
     pub origin: Option<OriginBinding>,
     pub now_ms: u64,
-    /// False while any server runs an older release, which would rank received versions below those of clients.
+    /// Whether all servers support demotion. An older release would rank received versions below those of clients.
     pub can_demote: bool,
 }
 
@@ -226,7 +226,7 @@ pub async fn site(backend: &Backend, _: Operator, name: &str) -> RequestResult<R
     })
 }
 
-/// Makes a bucket a replica of this origin. It keeps its objects and settings. Repeating it changes nothing.
+/// Demotes a bucket to a replica of the given origin. It keeps its objects and settings. Idempotent.
 pub async fn demote(
     backend: &Backend,
     operator: Operator,
@@ -292,7 +292,7 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ReplicaRepo
     let origin = OriginBinding::read(backend, id).await?.map(|origin| origin.bucket);
     let mut last_contact_ms = None;
     if origin.is_some() && !is_promoted {
-        // An unreadable time must not keep an operator from promoting the replica.
+        // Ignores a failed read of the last contact, which must not keep an operator from promoting the replica.
         let read = read_document(
             backend,
             &*HiddenBucket::Imports.open(&backend.client).await?,
@@ -318,7 +318,7 @@ pub struct ReplicaAccess<'a> {
 }
 
 impl<'a> ReplicaAccess<'a> {
-    /// The client needs `ReplicateObject` for `BUCKET/*`, so that it is judged before its request's body is read.
+    /// Opens a replica. The client needs `ReplicateObject` for `BUCKET/*`, which is checked before any body is read.
     pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
         let bucket = match access::unjudged_bucket(backend, caller, name).await? {
             Some(bucket) if is_or_was_replica(&bucket) => {
@@ -338,7 +338,7 @@ impl<'a> ReplicaAccess<'a> {
         })
     }
 
-    /// For an operator's failback, which writes in the name of the origin.
+    /// Marks the access as that of an operator's failback, which writes in the name of the origin.
     #[must_use]
     pub fn for_failback(self, _: Operator) -> Self {
         Self {
@@ -357,7 +357,7 @@ impl<'a> ReplicaAccess<'a> {
         }
     }
 
-    /// Takes a whole stream of writes, and returns one receipt for each version and deletion.
+    /// Stores a whole stream of writes, and returns one receipt for each version and deletion.
     pub async fn write(&mut self, mut frames: FrameSource<'_>) -> BackendResult<ReceivedStream> {
         let VersionFrame::Origin(origin) = frames.next().await? else {
             return Err(InvalidRequest
@@ -370,7 +370,7 @@ impl<'a> ReplicaAccess<'a> {
             read_ms: Some(origin.read_ms),
             rights: Some(&|key, deletes| self.require_write(key, deletes)),
             tenant: self.caller.tenant(),
-            // Without versioning a key has one version, which no other can hide.
+            // Reports current versions only with versioning. Without it a key has one version, which no other can hide.
             reports_current: origin.has_versions && !self.is_failback,
         };
         let received = receive(self.backend, &self.bucket, frames, options).await;
@@ -437,7 +437,7 @@ impl<'a> ReplicaAccess<'a> {
         Ok(bound)
     }
 
-    /// Returns the origin that the replica belongs to, which is this one if it had none.
+    /// Returns the origin that the replica belongs to, and binds the replica to `origin` if it had none.
     async fn bind(&self, origin: &ReplicaOrigin) -> BackendResult<OriginBinding> {
         let id = self.bucket.settings.id;
         if let Some(bound) = OriginBinding::read(self.backend, id).await? {
@@ -448,7 +448,7 @@ impl<'a> ReplicaAccess<'a> {
             .await
     }
 
-    /// Stores the time of this contact. A failure is ignored, because the time only informs operators.
+    /// Stores the time of the origin's contact. A failure is ignored, because the time only informs operators.
     async fn note_contact(&self) {
         let (backend, id, now_ms) = (self.backend, self.bucket.settings.id, unix_ms());
         {

@@ -23,13 +23,13 @@ use crate::features::remotes;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// How long a change of the rules waits for the target to say what it is.
+/// How long a change of the replication rules waits for the target to identify itself.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
 /// An order to prune lapses after an hour, plus this multiple of the duration of the last pass.
 const PRUNE_WITHIN_PASSES: u64 = 3;
 const PRUNE_WITHIN_MS: u64 = 3_600_000;
 
-/// Stores a validated document, or removes the rules. The job then deletes their queue.
+/// Stores a bucket's validated replication rules, or removes them. After a removal, the job deletes their queue.
 pub async fn change_replication(
     backend: &Backend,
     caller: &Caller,
@@ -70,7 +70,7 @@ pub async fn change_replication(
     };
     let orders = ReplicationOrders::change(backend, id, renewed).await?;
     backend.set_configuration(bucket, REPLICATION, Some(document)).await?;
-    // If this request was very slow, the job has taken the orders for those of a removed rule, and deleted them.
+    // Restores the orders: if this request was very slow, the job has deleted them as those of a removed rule.
     if ReplicationOrders::read(backend, id).await?.is_none() {
         ReplicationOrders::change(backend, id, |old| old.or(orders)).await?;
     }
@@ -93,7 +93,7 @@ async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRul
         );
         return Err(InvalidArgument.because(message).into());
     }
-    // A target that is away is accepted. The job asks again before it sends anything.
+    // An unreachable target is accepted, because the job identifies it again before it sends anything.
     let target = timeout(PROBE_WITHIN, identify_target(backend, rules, bucket.settings.id)).await;
     if matches!(target, Ok(Ok((TargetKind::Itself, _)))) {
         let message = "A bucket cannot be replicated to itself. Name another remote, or another bucket there.";
@@ -102,7 +102,7 @@ async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRul
     Ok(())
 }
 
-/// Makes the job begin a pass, and returns the order's number.
+/// Orders a replication pass, and returns the order's number.
 pub async fn order_pass(backend: &Backend, _: Operator, name: &str, prune_max: u64) -> RequestResult<u64> {
     backend.require_node("passes of replication")?;
     let bucket = backend.client.bucket(name).await?;
@@ -139,7 +139,7 @@ pub async fn order_pass(backend: &Backend, _: Operator, name: &str, prune_max: u
     Ok(orders.ok_or_else(refusal)?.order)
 }
 
-/// Marks the bucket as replicated. A write that began earlier is refused and repeated, and then queues its key.
+/// Marks the bucket as replicated. A write that began earlier is refused and retried, and then queues its key.
 async fn fence(backend: &Backend, bucket: &Bucket) -> BackendResult<()> {
     let feature = BucketFeature::Replication;
     let raise = |row: &mut Bucket| {

@@ -1,5 +1,5 @@
-//! The state that the loops of one bucket's job share, and two of those loops: one keeps in contact with the target, and
-//! one counts the queue and publishes the progress. `drain.rs` and `pass.rs` have the others.
+//! The state that the loops of one bucket's replication job share, and two of those loops: one keeps in contact with
+//! the target, and one counts the queue and publishes the progress. The other loops are in `drain.rs` and `pass.rs`.
 //!
 //! **Invariant**: nothing is sent until the target has proved to be of the kind that it was at the first contact.
 
@@ -33,21 +33,21 @@ use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::features::FeatureState;
 
-/// Servers may use the former rules for a lease of 2 s, and then queue nothing for the keys that a change adds.
+/// The delay of a pass after a rule change. Servers may use the old rules for a 2 s lease, and not queue added keys.
 const RULES_SPREAD_MS: u64 = 3_000;
 /// An idle job checks its target this often, so that status shows a failure before a write meets it.
 const CONTACT_EVERY: Duration = Duration::from_secs(60);
-/// A target may answer the contact and still refuse all writes, so even the first pause lasts about half a second.
+/// Starts the backoff at about half a second, because a target may answer the contact and still refuse all writes.
 const SKIPPED_BACKOFF_STEPS: u32 = 2;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const IDLE_COUNT_EVERY: Duration = Duration::from_secs(15);
-/// Counts and scans walk tombstones, so the next one waits this multiple of their duration.
+/// The pause after a count or scan of the queue, as a multiple of its duration, because both walk tombstones.
 pub(super) const PAUSE_FACTOR: u32 = 5;
-/// A failure that lasts this long, or a lag of this length, is shown in the status of the cluster.
+/// A replication that fails for this long, or lags by `BEHIND_AFTER_MS`, is shown in the cluster's status.
 const FAILING_AFTER: Duration = Duration::from_secs(20);
 const BEHIND_AFTER_MS: u64 = 60_000;
 
-/// The loop that has failed. If several have, status shows the first.
+/// Which loop of a replication job has failed. If several have, the status shows the first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FailedLoop {
     Contact,
@@ -55,17 +55,17 @@ pub(super) enum FailedLoop {
     Pass,
 }
 
-/// The state of the job's lease, which `lease.rs` renews and checks.
+/// The state of the job's announcement, which permits it to send.
 #[derive(Default)]
 pub(super) struct LeaseState {
-    /// The start of the current lease. `None`: this job has not taken one yet.
+    /// When the job's current announcement was made, or `None` if it has made none yet.
     pub(super) renewed: Option<Instant>,
     pub(super) must_yield: bool,
     /// The start of the last successful read of the progress record. Callers from before that time need no further read.
     last_read: Option<Instant>,
 }
 
-/// The work on one bucket, for as long as its rules stay the same and it is assigned to this node.
+/// The replication of one bucket, for as long as its rules stay the same and it is assigned to this node.
 pub(crate) struct ReplicationRun {
     pub(super) backend: Arc<Backend>,
     pub(super) id: BucketId,
@@ -73,15 +73,15 @@ pub(crate) struct ReplicationRun {
     pub(super) sender: KeySender,
     pub(super) backlog: Mutex<ReplicationBacklog>,
     pub(super) progress: Arc<Mutex<ReplicationProgress>>,
-    /// Held while the progress is written, so that an older one cannot overwrite a newer one.
+    /// The progress as last stored. Locked during a write, so that an older progress cannot overwrite a newer one.
     saved: tokio::sync::Mutex<ReplicationProgress>,
     pub(super) lease: Mutex<LeaseState>,
-    /// Held during a renewal of the lease, so that concurrent batches share it.
+    /// Held during a renewal of the announcement, so that concurrent batches share one renewal.
     pub(super) renewals: tokio::sync::Mutex<()>,
-    /// Whether requests may be sent. A request that blames the target clears it, and the next contact sets it.
+    /// Whether requests may be sent to the target. A failure of the target clears it, and the next contact sets it.
     pub(super) is_connected: watch::Sender<bool>,
     failures: Mutex<BTreeMap<FailedLoop, (Instant, String)>>,
-    /// When a listing last returned an entry, in Unix milliseconds.
+    /// When a listing of the queue last returned an entry, in Unix milliseconds.
     pub(super) active_ms: AtomicU64,
     /// The time of the oldest entry that a scan has found since the last count.
     pub(super) scanned_ms: AtomicU64,
@@ -95,7 +95,7 @@ pub(crate) fn describe_metrics() {
         "Attempts to reach a target or to send a key that failed and will be repeated."
     );
     for name in [SENT_VERSIONS, SENT_BYTES, FAILURES] {
-        // An alert on the growth of a counter needs its first value.
+        // Starts the counter at zero, because an alert on its growth needs a first value.
         counter!(name).increment(0);
     }
 }
@@ -148,8 +148,8 @@ impl ReplicationRun {
         if let Some(after_ms) = unsaved_ms {
             run.owe_pass(after_ms);
         }
-        // Requests of the former job may still be on their way, so entries are kept for a while. That job has usually
-        // stopped, so this one does not yield to it.
+        // Requests of the former job may still be on their way, so queue entries are kept for a while. The former job
+        // has usually stopped, so the new one does not yield to it.
         run.note_other_jobs(&senders, &Announcements::default());
         Ok(run)
     }
@@ -165,7 +165,7 @@ impl ReplicationRun {
         }
     }
 
-    /// The orders as this node knows them.
+    /// The replication's orders, from this node's copy of the registry.
     pub(super) fn orders(&self) -> ReplicationOrders {
         let registry = self.backend.client.registry();
         ReplicationOrders::parse(registry.setting(&ReplicationOrders::setting_name(self.id))).unwrap_or_default()
@@ -175,7 +175,7 @@ impl ReplicationRun {
         let _ = self.is_connected.subscribe().wait_for(|is| *is).await.is_ok();
     }
 
-    /// Stops all requests until the next contact, if this error blames the target.
+    /// Stops all requests until the next successful contact, if the error concerns the whole target.
     pub(super) fn note_error(&self, error: &SendError) {
         if error.blames_target() {
             self.is_connected.send_replace(false);
@@ -195,7 +195,7 @@ impl ReplicationRun {
         }
     }
 
-    /// Makes sure that a pass begins after this time.
+    /// Makes sure that a replication pass begins after `after_ms`.
     pub(super) fn owe_pass(&self, after_ms: u64) {
         self.progress.lock().owe_pass(after_ms);
     }
@@ -204,7 +204,7 @@ impl ReplicationRun {
         self.merge_and_save(false).await
     }
 
-    /// With `always_reads`, it notices the writes of another node even if nothing has changed here.
+    /// Merges the stored progress with ours, and stores it. With `always_reads`, it reads even if ours is unchanged.
     pub(super) async fn merge_and_save(&self, always_reads: bool) -> BackendResult<()> {
         let called = Instant::now();
         let mut saved = self.saved.lock().await;
@@ -217,7 +217,7 @@ impl ReplicationRun {
         let read = ReplicationProgress::read_record(&self.backend, self.id).await;
         let has_gap = !read.as_ref().is_ok_and(|(_, gap)| gap.is_empty());
         self.progress.lock().is_isolated |= has_gap;
-        // The record that could not be read may have the announcement of another job.
+        // If the progress cannot be read, assumes that it holds the announcement of another job.
         let (read, _) = read.inspect_err(|_| self.sender.late_requests.lock().note_other_job(Instant::now()))?;
         self.lease.lock().last_read = Some(begun);
         let stored = ReplicationProgress::siblings_in(&read, saved.since_ms);
@@ -241,8 +241,8 @@ impl ReplicationRun {
         Ok(())
     }
 
-    /// Must precede the deletion of entries. After a crash, the stored progress would otherwise lack the keys that differ, or
-    /// name a former target, which a failback would then believe to have these writes.
+    /// Stores the progress before queue entries are deleted. After a crash, it would otherwise lack the keys that
+    /// differ, or name a former target, which a failback would then believe to have these writes.
     pub(super) async fn save_differences(&self) -> BackendResult<()> {
         let surplus = |progress: &ReplicationProgress| progress.last_pass.as_ref().map(|last| last.surplus);
         let is_saved = {
@@ -289,12 +289,12 @@ impl ReplicationRun {
             TargetKind::Plain => false,
             TargetKind::Replica => true,
             TargetKind::Missing => {
-                // A bucket that is made anew will be empty.
+                // Schedules a pass, because a target bucket that is created again will be empty.
                 self.owe_pass(self.backend.agreed_ms());
                 return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
             }
             TargetKind::Forbidden => {
-                // A rebuilt store does not know our key. That is the only sign of it if the target names no identity.
+                // Schedules a pass, because a 403 is the only sign of a rebuilt store if the target names no identity.
                 if self.progress.lock().target_id.is_empty() {
                     self.owe_pass(self.backend.agreed_ms());
                 }
@@ -358,12 +358,12 @@ impl ReplicationRun {
         }
     }
 
-    /// A new address may lead to another store, which must prove its kind, and may lack what the former one has.
+    /// Reconnects if the remote's address has changed. The new store must prove its kind, and may lack earlier writes.
     fn follow_address(&self) {
         let Some(address) = remote_address(&self.backend, &self.sender.target.rules) else {
             return;
         };
-        // A rebuilt replica has the address of the former one, but another key.
+        // Compares the key id too, because a rebuilt replica has the address of the former one, but another key.
         if self.progress.lock().contacted != rules_digest(&address) {
             self.is_connected.send_replace(false);
         }
@@ -378,7 +378,7 @@ impl ReplicationRun {
         }
     }
 
-    /// The stored times stop here, well after the last write, so that an idle job stores nothing.
+    /// The time, well after the last write, at which the stored timestamps stop, so that an idle job stores nothing.
     fn horizon_ms(&self) -> u64 {
         self.active_ms.load(Ordering::Relaxed) + 2 * lateness_ms(&self.backend)
     }
@@ -448,7 +448,7 @@ impl ReplicationRun {
         registry.setting(&name).is_some() && self.orders().keeps_versions != Some(false)
     }
 
-    /// Shows the bucket in this node's metrics and conditions, or no longer.
+    /// Shows the replication in this node's metrics and conditions. Without `figures`, removes it from them.
     fn show(&self, figures: Option<ReplicationFigures>) {
         let activity = &FeatureState::of(&self.backend).replication;
         let (bucket, mut running) = (&self.name, activity.running.lock());

@@ -1,4 +1,4 @@
-//! Reads keys and sends them: small ones in batches, and large ones in slots of their own, so that they delay no others.
+//! Reads keys and sends them: small ones in batches, and large ones under separate permits, so they delay no others.
 //!
 //! **Invariant**: on one node, only one request at a time reads and sends a key. Otherwise a pass could put an older
 //! object after the queue has sent a newer one.
@@ -33,21 +33,21 @@ pub(super) const SENT_VERSIONS: &str = "holdfast_replication_sent_versions_total
 pub(super) const SENT_BYTES: &str = "holdfast_replication_sent_bytes_total";
 pub(super) const FAILURES: &str = "holdfast_replication_failures_total";
 
-/// Small objects on their way to a store that takes one in each request. A replica's batch counts as several.
+/// The permits for sending small objects: one per request to another store, and several per batch to a replica.
 const SMALL_SLOTS: usize = 32;
 const SLOTS_OF_BATCH: u32 = 8;
-/// Each of these holds a part in memory, or the read-ahead of a body.
+/// The most large keys sent concurrently. Each holds a part in memory, or the read-ahead of a body.
 const LARGE_SLOTS: usize = 6;
-/// Keys about which the target is asked at once. Each costs a replica a listing.
+/// The most keys about which the target is asked concurrently. Each costs a replica a listing.
 const LOOKUP_SLOTS: usize = 16;
-/// A batch in which every key has failed keeps its slot this long, which limits the rate of hopeless requests.
+/// A batch in which every key has failed keeps its permit this long, which limits the rate of hopeless requests.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
-/// A key that is being sent already is polled at this interval.
+/// How often a sender polls for a key that another request is already sending.
 const BUSY_POLL: Duration = Duration::from_millis(100);
-/// How often a key is read again at once, if it has changed while it was sent.
+/// The most times that a key is read in a row, if it keeps changing while it is sent.
 const READS_MAX: usize = 3;
 
-/// The queue and the pass each have their own, so that neither waits for the other.
+/// The permits for sending. The queue and the pass each have their own, so that neither waits for the other.
 pub(super) struct SendSlots {
     small: Semaphore,
     large: Semaphore,
@@ -64,7 +64,7 @@ impl SendSlots {
 
 pub(super) struct KeySender {
     pub(super) target: ReplicationTarget,
-    /// Its bucket is the one that the job began with.
+    /// Reads keys with the bucket's settings as they were when the job began.
     reader: KeyReader,
     keeps_versions: AtomicBool,
     latest_read_ms: AtomicU64,
@@ -81,7 +81,7 @@ pub(super) struct KeySender {
 struct SentState {
     may_differ: bool,
     current_id: Option<String>,
-    /// A queued write has made our current version. Any other may be older than versions that this cluster has lost.
+    /// Whether a queued write has made our current version. Any other may be older than versions this cluster has lost.
     is_current_queued: bool,
     deleted: BTreeSet<String>,
 }
@@ -126,7 +126,7 @@ impl KeySender {
         self.keeps_versions.load(Ordering::Relaxed)
     }
 
-    /// Must succeed before anything is sent.
+    /// Records the target's kind, and checks that a replica accepts this origin. Must succeed before anything is sent.
     pub(super) async fn connect(&self, keeps_versions: bool) -> SendResult<()> {
         self.keeps_versions.store(keeps_versions, Ordering::Relaxed);
         if keeps_versions {
@@ -135,7 +135,7 @@ impl KeySender {
         Ok(())
     }
 
-    /// A reader with the bucket's present settings.
+    /// A key reader with the bucket's present settings.
     pub(super) fn reader(&self) -> KeyReader {
         let mut reader = self.reader.clone();
         let registry = reader.backend.client.registry();
@@ -145,7 +145,7 @@ impl KeySender {
         reader
     }
 
-    /// Must be called before the keys are read. Each call gets a higher time, also after a clock has gone back.
+    /// Begins requests to a replica, before the keys are read. Each call gets a higher time, even after a clock step.
     fn to_replica<'a>(&'a self, reader: &'a KeyReader) -> ReplicaWrites<'a> {
         self.latest_read_ms
             .fetch_max(reader.backend.agreed_ms().saturating_sub(1), Ordering::Relaxed);
@@ -167,7 +167,7 @@ impl KeySender {
         slots.small.acquire_many(count).await.ok()
     }
 
-    /// Sends a batch, and frees its slot. The future of a key that did not fit the batch then sends that key.
+    /// Sends a batch, and frees its permit. Returns a future per key, which sends the key alone if it did not fit.
     pub(super) async fn send<'a>(
         &'a self,
         slots: &'a SendSlots,
@@ -225,7 +225,7 @@ impl KeySender {
         Ok(state)
     }
 
-    /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders the objects and
+    /// Until when a late request can undo what was sent for a key from `begun` on. A replica orders the objects and
     /// deletions of one job itself, but neither amendments nor a marker that has been removed here.
     pub(super) fn undoable_until(&self, work: &KeyWork, begun: Instant) -> Option<Instant> {
         let mut kinds = work.entries.iter().map(|entry| entry.write.kind);
@@ -235,7 +235,7 @@ impl KeySender {
         (abandoned.filter(|_| is_unordered || !self.keeps_versions())).max(late.other_job_until(begun))
     }
 
-    /// Must be called while the key is still claimed.
+    /// Follows up on a sent key, and checks whether the target serves something else. The key must still be claimed.
     async fn conclude(
         &self,
         reader: &KeyReader,
@@ -243,7 +243,7 @@ impl KeySender {
         sent: SentState,
         (mut outcome, current): SentKey,
     ) -> SendResult<Amount> {
-        // A pass counts what it prunes.
+        // Counts only queued deletions, because a pass counts what it prunes itself.
         if outcome.is_ok() && work.surplus.is_empty() {
             self.note_deleted(&work.key, &sent.deleted);
         }
@@ -255,7 +255,7 @@ impl KeySender {
         let may_be_hidden = sent.current_id.is_some() && sent.current_id != current.reported_id;
         if cause.follows_prune || outcome.is_ok() && (sent.may_differ || may_be_hidden) {
             let checked = self.check(reader, &work.key, cause).boxed().await;
-            // A prune must keep its count of deletions.
+            // Keeps a prune's error over that of the check, because it carries the count of deletions.
             outcome = outcome.and_then(|amount| checked.map(|()| amount));
         }
         if matches!(outcome, Err(SendError::Unanswered(_))) {
@@ -288,7 +288,7 @@ impl KeySender {
         } else {
             self.to_store(reader, key).difference().await?
         };
-        // A rule without delete markers asks for a target that keeps deleted objects.
+        // Under a rule that sends no delete markers, an object that only the target has is no difference.
         let sends_markers = self.target.rules.rule_for(key).is_some_and(|rule| rule.sends_markers);
         let difference = difference.filter(|kind| sends_markers || *kind != KeyDifference::OnlyThere);
         self.progress
@@ -351,7 +351,7 @@ impl KeySender {
     }
 
     async fn send_alone(&self, slots: &SendSlots, work: &KeyWork) -> SendResult<Amount> {
-        // The key is claimed after the slot, so that the queue never waits behind the large objects of a pass.
+        // Claims the key only after the permit, so that the queue never waits behind the large objects of a pass.
         let _held = loop {
             let slot = slots.large.acquire().await;
             if let Some(claim) = self.claim(&work.key) {

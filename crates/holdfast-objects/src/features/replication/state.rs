@@ -25,22 +25,22 @@ use crate::error::BackendResult;
 use crate::features::imports::state::{Amount, KeyList};
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// No pass is owed this far ahead, so a later time stems from a wrong clock.
+/// No pass is scheduled this far ahead, so a later time in the progress stems from a wrong clock.
 const AHEAD_MS_MAX: u64 = 240_000;
 
-/// The setting outlives the rules and the bucket, until the job has deleted their queue.
+/// A replication's orders. Their setting outlives the rules and the bucket, until the job has deleted the queue.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReplicationOrders {
     /// When the bucket got its present target, in Unix milliseconds.
     pub(crate) since_ms: u64,
-    /// Whether the target was a Holdfast replica at the first contact. A target of the other kind gets nothing later.
+    /// Whether the target was a Holdfast replica at the first contact. If its kind changes later, it is sent nothing.
     pub(crate) keeps_versions: Option<bool>,
     /// The number of the last pass that an operator has ordered.
     pub(crate) order: u64,
-    /// How many versions that pass may delete at the target.
+    /// How many versions the ordered pass may delete at the target.
     pub(crate) prune_max: u64,
-    /// It deletes nothing after this time, because the operator has agreed only to the surplus of that day.
+    /// The ordered pass deletes nothing after this time, because the operator agreed only to the surplus of that day.
     pub(crate) prune_until_ms: u64,
 }
 
@@ -58,7 +58,7 @@ impl ReplicationOrders {
         Ok(Self::parse(stored.as_ref()))
     }
 
-    /// Returns the orders as they are afterwards.
+    /// Edits a replication's stored orders, and returns the result.
     pub(crate) async fn change(
         backend: &Backend,
         bucket: BucketId,
@@ -76,7 +76,7 @@ impl ReplicationOrders {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReplicationProgress {
-    /// [`ReplicationOrders::since_ms`] of the target that this is about.
+    /// [`ReplicationOrders::since_ms`] of the target that this progress describes.
     pub(crate) since_ms: u64,
     /// The digest of the rules that the job has last seen.
     pub(crate) rules: String,
@@ -84,36 +84,36 @@ pub struct ReplicationProgress {
     pub(crate) address: String,
     /// The digest of the remote's address and key id at the last successful contact.
     pub(super) contacted: String,
-    /// The identity of the bucket that the job fills. It is empty if the target names none.
+    /// The identity of the target bucket that the job fills. Empty if the target names none.
     pub(super) target_id: String,
     /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
     pub(crate) floor_ms: u64,
-    /// The floor when counts began to have gaps. Silent members may hold entries from then on, so the floor returns here.
+    /// `floor_ms` as it was when counts began to have gaps. It returns there, as silent members may hold later entries.
     pub(crate) gap_since_ms: Option<u64>,
     /// Like `floor_ms`, without the entries of the keys that `problems` names.
     pub(crate) confirmed_ms: u64,
-    /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0: no pass is owed.
+    /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0 if no pass is owed.
     pub(crate) unqueued_until_ms: u64,
-    /// The time of the oldest entry that the owed pass has replaced. It still counts for the lag.
+    /// The time of the oldest queue entry that was dropped in favour of the owed pass. It still counts for the lag.
     pub(crate) replaced_since_ms: Option<u64>,
-    /// Equals `unqueued_until_ms` while replaced entries are the only reason for the owed pass.
+    /// Equals `unqueued_until_ms` while dropped queue entries are the only reason for the owed pass.
     pub(crate) replaced_until_ms: u64,
-    /// Why the target gets nothing at the moment.
+    /// Why nothing is sent to the target at the moment.
     pub failure: Option<String>,
     /// Queued keys that cannot be sent.
     pub problems: KeyList,
     /// Keys for which the target serves something else, although nothing is left to send.
     pub(crate) differing: DifferingKeys,
-    /// The latest lease renewal of each node that has recently replicated the bucket.
+    /// The latest announcement of each node that has recently replicated the bucket.
     pub(super) senders: Announcements,
-    /// The last read of this record had a gap or failed, or its last write failed. Two nodes may then have replicated the
-    /// bucket without knowing of each other's leases.
+    /// Whether the last read of the progress had a gap or failed, or its last write failed. Two nodes may then have
+    /// replicated the bucket without knowing of each other's announcements.
     pub(super) is_isolated: bool,
     pub pass: Option<PassProgress>,
     pub last_pass: Option<PassProgress>,
 }
 
-/// One comparison of a bucket with its target. It counts versions, except for its problems.
+/// The progress of one pass, which compares a bucket with its target. It counts versions, except in `problems`.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PassProgress {
@@ -127,11 +127,11 @@ pub struct PassProgress {
     pub surplus: u64,
     pub pruned: u64,
     pub(crate) prune_max: u64,
-    /// A listing may have lacked writes, because too many members were silent (rule M11).
+    /// Whether a listing may have missed writes, because too many members were silent (rule M11).
     pub has_gaps: bool,
     /// The pass is done up to this key.
     pub(crate) after: String,
-    /// The position in a replica's listing from which the later keys follow.
+    /// The position in the replica's listing at which the pass resumes.
     pub(crate) target_after: String,
 }
 
@@ -150,7 +150,7 @@ impl ReplicationProgress {
             .await
     }
 
-    /// Oldest first. The progress that was stored for another target is ignored.
+    /// The siblings of the stored progress, oldest first, without those that were stored for another target.
     pub(super) fn siblings_in(got: &GetOutcome, since_ms: u64) -> Vec<Self> {
         let siblings = got.record.siblings().iter();
         let bodies = siblings.filter_map(|sibling| got.bodies.iter().find(|(dot, _)| *dot == sibling.dot));
@@ -170,13 +170,13 @@ impl ReplicationProgress {
         newest
     }
 
-    /// Adds what another node has found to differ, or to be owed.
+    /// Merges another node's progress: the keys that it found to differ, its announcements, and the pass that it owes.
     pub(super) fn merge(&mut self, other: &Self) {
         self.differing.merge(&other.differing);
         if let Some(announced_ms) = self.senders.merge(&other.senders)
             && (self.is_isolated || other.is_isolated)
         {
-            // Neither job may have known of the other, so each may have overwritten the other's newer state.
+            // Schedules a pass, as neither job may have known of the other, and each may have overwritten newer state.
             self.cover_by_pass(announced_ms + LEASE_SETTLES_WITHIN.as_millis() as u64);
         }
         self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
@@ -236,7 +236,7 @@ impl ReplicationProgress {
         }
     }
 
-    /// The age of the oldest write that the target has not confirmed, or of the need for a further pass.
+    /// The replication lag: the age of the oldest unconfirmed write, or of the need for a further pass.
     pub fn lag_ms(&self, queue: &QueueCount) -> u64 {
         let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > 0 && self.last_pass.is_some());
         let times = [
@@ -254,16 +254,16 @@ impl ReplicationProgress {
         self.differing.settled(queue.oldest_other_ms)
     }
 
-    /// Demands a new pass, which begins after this time.
+    /// Schedules a new pass, which begins after `after_ms`.
     pub(super) fn owe_pass(&mut self, after_ms: u64) {
         self.unqueued_until_ms = self.unqueued_until_ms.max(after_ms);
-        // A pass that has begun already must not count, even if a faster clock has dated it later.
+        // Backdates passes that have begun, so that they do not count even if a faster clock has dated them later.
         for pass in self.pass.iter_mut().chain(&mut self.last_pass) {
             pass.began_ms = pass.began_ms.min(after_ms);
         }
     }
 
-    /// Whether this progress describes another bucket than the one with this identity.
+    /// Whether this progress describes another target bucket than the one with the identity `id`.
     pub(super) fn is_of_other_target(&self, id: &str) -> bool {
         !self.target_id.is_empty() && self.target_id != id
     }
@@ -273,7 +273,7 @@ impl ReplicationProgress {
         !self.contacted.is_empty() && self.contacted != rules_digest(address)
     }
 
-    /// Demands a pass if the target is not known to be the bucket that the job has filled so far.
+    /// Schedules a pass if the target is not known to be the bucket that the job has filled so far.
     pub(super) fn note_target(&mut self, id: &str, now_ms: u64) {
         if self.target_id != id {
             id.clone_into(&mut self.target_id);
@@ -281,8 +281,8 @@ impl ReplicationProgress {
         }
     }
 
-    /// Demands a pass if the remote has changed. A target that was restored from a snapshot keeps its identity, so a new key
-    /// may be the only sign that it lacks writes.
+    /// Schedules a pass if the remote has changed. A target that was restored from a snapshot keeps its identity, so a
+    /// new access key may be the only sign that it lacks writes.
     pub(super) fn note_contact(&mut self, address: &str, now_ms: u64) {
         if self.is_of_other_remote(address) {
             self.distrust_target(now_ms);
@@ -306,12 +306,12 @@ impl ReplicationProgress {
         owed_ms.max(settled_ms.filter(|ms| !self.is_covered_by_pass(*ms)))
     }
 
-    /// Whether a whole pass has sent, or named as differing, whatever was queued at this time.
+    /// Whether a pass without gaps has sent, or reported as differing, whatever was queued at `queued_ms`.
     fn is_covered_by_pass(&self, queued_ms: u64) -> bool {
         (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps)
     }
 
-    /// Like [`Self::is_covered_by_pass`], but demands such a pass if there was none.
+    /// Like [`Self::is_covered_by_pass`], but schedules such a pass if there was none.
     pub(super) fn cover_by_pass(&mut self, queued_ms: u64) -> bool {
         let is_covered = self.is_covered_by_pass(queued_ms);
         if !is_covered {
@@ -328,7 +328,7 @@ impl ReplicationProgress {
         self.replaced_since_ms = Some(self.replaced_since_ms.map_or(since_ms, |earlier| earlier.min(since_ms)));
     }
 
-    /// The earliest date of a write that may be unsent without being queued or listed as a problem. `None`: there is none.
+    /// The earliest date of a write that may be unsent although it is neither queued nor listed as a problem, if any.
     pub(super) fn unqueued_since_ms(&self) -> Option<u64> {
         let is_complete =
             |last: &PassProgress| !last.has_gaps && last.problems.count <= last.problems.first.len() as u64;

@@ -1,4 +1,4 @@
-//! Tells operators how far each replication has come, and clients whether a version has reached the target.
+//! Reports to operators how far each replication has come, and to clients whether a version has reached the target.
 //!
 //! **Weak**: the status of a version derives from its date. It ignores changed tags that still wait, and a write that
 //! was never acknowledged or took more than ten seconds to be queued.
@@ -23,18 +23,18 @@ use crate::features::FeatureState;
 use crate::server::Operator;
 
 const READS_AT_ONCE: usize = 16;
-/// A server reads a bucket's progress at most this often for the headers of its objects.
+/// How long a server caches a bucket's replication progress for the `x-amz-replication-status` header.
 const COVERAGE_KEPT_FOR: Duration = Duration::from_secs(1);
-/// A get must not hang because of this header.
+/// The timeout for reading the progress, so that a get does not hang because of `x-amz-replication-status`.
 const COVERAGE_WITHIN: Duration = Duration::from_millis(500);
-/// The cache is cleared when it has this many buckets, which bounds its memory.
+/// The cache of replication progress is cleared when it has this many buckets, which bounds its memory.
 const COVERAGES_MAX: usize = 1_024;
 
 pub struct ReplicationReport {
     pub bucket: String,
     pub rules: Arc<ReplicationRules>,
     pub keeps_versions: Option<bool>,
-    /// Counted for this report, so it is right even if the job's node has died.
+    /// The queue as counted for this report, so that it is right even if the job's node has died.
     pub queue: QueueCount,
     pub progress: ReplicationProgress,
 }
@@ -67,26 +67,26 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
         queue = ReplicationQueue { backend, bucket: id }
             .count(progress.floor_ms, &progress.problems.first)
             .await?;
-        // The job stores a difference before it deletes the entry, so only a read after the count is sure to show one of them.
+        // Reads again after the count: the job stores a difference before it deletes the entry, so one of them shows.
         progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
         if let Some(last) = &mut progress.last_pass {
-            // Command lines of all releases withhold *up to date* for this flag.
+            // Reports a gap in the queue as one of the last pass, for which CLIs of all releases withhold *up to date*.
             last.has_gaps |= queue.has_gap || had_gap;
         }
         let document = backend.configuration_document(bucket, REPLICATION).await?;
         if document.is_some_and(|document| rules_digest(&document) != progress.rules) {
-            // The job has not seen these rules yet, and will owe a pass for them.
+            // Reports a pass as owed, because the job has not seen the new rules yet, and will owe one for them.
             progress.unqueued_until_ms = backend.agreed_ms();
         }
         let is_new_remote =
             remote_address(backend, &rules).is_some_and(|address| progress.is_of_other_remote(&address));
         if is_new_remote && progress.failure.is_none() && !rules.is_paused() {
-            // The changed remote may lead to another bucket, which the job has not identified yet.
+            // Reports a pass as owed: the changed remote may lead to a bucket that the job has not identified yet.
             progress.owe_pass(backend.agreed_ms());
         }
         BackendResult::Ok(())
     };
-    // One unreadable queue must not hide the other buckets.
+    // Reports an unreadable queue as the bucket's failure, so that it does not hide the other buckets.
     if let Err(error) = read.await {
         progress.failure = Some(format!("its queue cannot be read: {error}"));
         queue.has_more = true;
@@ -100,7 +100,7 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
     }))
 }
 
-/// The value of `x-amz-replication-status`. `None`: the version is not replicated.
+/// The value of `x-amz-replication-status` for a version, or `None` if the version is not replicated.
 pub async fn version_status(
     backend: &Backend,
     bucket: &Bucket,
@@ -115,7 +115,7 @@ pub async fn version_status(
     let rules = backend.parsed::<ReplicationRules>(Arc::clone(&document)).ok()?;
     let rule = rules.rule_for(key)?;
     let orders = ReplicationOrders::read(backend, bucket.settings.id).await.ok()??;
-    // Another store gets only current objects, and a request by id does not tell whether its version ever was sent.
+    // Another store gets only current objects, so it is unknown whether a version requested by id was ever sent.
     if (!rule.sends_existing && date_ms < orders.since_ms) || (!is_current && orders.keeps_versions == Some(false)) {
         return None;
     }
@@ -141,7 +141,7 @@ async fn cached_coverage(backend: &Backend, bucket: &Bucket, since_ms: u64) -> A
         }
         match cache.get_mut(&id) {
             Some((read_at, known)) if read_at.elapsed() < COVERAGE_KEPT_FOR => return Arc::clone(known),
-            // Concurrent requests use the former value, so that only this one reads.
+            // Concurrent requests keep using the cached value, so that only one request reads the progress.
             Some((read_at, _)) => *read_at = Instant::now(),
             None => {}
         }
@@ -155,7 +155,7 @@ async fn cached_coverage(backend: &Backend, bucket: &Bucket, since_ms: u64) -> A
 }
 
 pub(super) fn coverage_of(progress: &ReplicationProgress, lateness_ms: u64) -> ReplicationCoverage {
-    // If a pass could not name all keys that it left behind, any older version may be among them.
+    // If a pass could not name all keys that it left unsent, any older version may be among them.
     let incomplete = (progress.last_pass.iter()).find(|last| last.problems.count > last.problems.first.len() as u64);
     let unsure_until_ms = progress
         .unqueued_until_ms

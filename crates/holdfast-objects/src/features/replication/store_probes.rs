@@ -19,7 +19,7 @@ pub(super) fn may_be_folded(key: &str) -> bool {
     KeyOddities::of(key).is_some()
 }
 
-/// What the probes of one target have found.
+/// What probes have found out about the abilities of one replication target.
 #[derive(Default)]
 pub(super) struct StoreProbes {
     found: Mutex<HashMap<StoreAbility, bool>>,
@@ -28,7 +28,7 @@ pub(super) struct StoreProbes {
 }
 
 impl StoreProbes {
-    /// The target may have been replaced or reconfigured.
+    /// Forgets the results of the probes, because the target may have been replaced or reconfigured.
     pub(super) fn forget(&self) {
         self.found.lock().clear();
     }

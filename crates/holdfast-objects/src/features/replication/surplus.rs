@@ -6,10 +6,10 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
-/// Bounds each set to about a megabyte.
+/// The most versions in each set of surplus versions, which bounds the set to about a megabyte.
 const VERSIONS_MAX: usize = 100_000;
 
-/// Each version is a hash of its key and id.
+/// The versions that only the target has, each as a hash of its key and id.
 #[derive(Default)]
 pub(super) struct SurplusVersions {
     hasher: RandomState,
@@ -34,7 +34,7 @@ impl SurplusVersions {
         }
     }
 
-    /// Returns whether the last pass has counted this version.
+    /// Records a deletion at the target. Returns whether the last pass has counted that version as surplus.
     pub(super) fn note_deleted(&mut self, key: &str, id: &str) -> bool {
         let version = self.hasher.hash_one((key, id));
         if let Some(running) = self.running.as_mut().filter(|it| it.deleted.len() < VERSIONS_MAX) {
@@ -43,7 +43,7 @@ impl SurplusVersions {
         self.of_last_pass.remove(&version)
     }
 
-    /// Returns how many of the counted versions have been deleted meanwhile.
+    /// Ends a pass's count, and returns how many of its surplus versions have been deleted meanwhile.
     pub(super) fn end_pass(&mut self) -> u64 {
         let RunningCount { counted, deleted } = self.running.take().unwrap_or_default();
         self.of_last_pass = &counted - &deleted;

@@ -24,20 +24,20 @@ use crate::error::OperationError;
 use crate::features::imports::state::Amount;
 use crate::features::remotes;
 
-/// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
+/// The header in which a replicating bucket names itself to `HeadBucket`. That same bucket answers with [`ITSELF`].
 pub const ORIGIN_HEADER: &str = "x-holdfast-origin";
 pub const ITSELF: &str = "itself";
-/// The header in which any bucket answers such a sender with its own [`origin_id`]. Release 0.4.0 does not.
+/// The header in which a bucket answers [`ORIGIN_HEADER`] with its own [`origin_id`]. Release 0.4.0 does not.
 pub const TARGET_HEADER: &str = "x-holdfast-target";
 
-/// A message is cut to this length before it reaches logs and status.
+/// The most characters of a replication's error message in logs and in the status.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 pub(super) type SendResult<T> = Result<T, SendError>;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum SendError {
-    /// The failure probably concerns all keys.
+    /// A failure of the target that probably concerns all keys.
     #[error("{0}")]
     Target(String),
     /// Like `Target`, for a write that may still take effect.
@@ -45,13 +45,13 @@ pub(crate) enum SendError {
     Unanswered(String),
     #[error("{0}")]
     Retry(String),
-    /// No retry of this key will succeed until somebody acts.
+    /// The key is refused, and no retry will succeed until somebody acts.
     #[error("{0}")]
     Refused(String),
     /// The target has refused one version of the key. The amount counts the versions and deletions that it accepted.
     #[error("{0}")]
     PartlyRefused(String, Amount),
-    /// The key is too large for a batch, or must be read again.
+    /// The key must be sent alone, because it is too large for a batch, or must be read again.
     #[error("the key changes while it is sent")]
     Alone,
 }
@@ -91,7 +91,7 @@ impl From<RemoteError> for SendError {
             (FailureClass::Throttled | FailureClass::Unavailable | FailureClass::Misconfigured, _) | (_, 409) => {
                 Self::Target(why)
             }
-            // The upload is gone if the answer to its completion was lost.
+            // Retries the key, because a multipart upload is gone if the answer to its completion was lost.
             _ if code == "NoSuchUpload" => Self::Retry(why),
             (FailureClass::Transient, _) | (_, 200) => Self::Retry(why),
             _ => Self::Refused(why),
@@ -103,12 +103,12 @@ pub(super) fn shortened(message: &str) -> String {
     message.trim_end_matches('.').chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
-/// The name of a bucket among those of all clusters.
+/// A bucket's globally unique id, which consists of its cluster's id and its own.
 pub fn origin_id(backend: &Backend, bucket: BucketId) -> String {
     format!("{:.32}/{bucket}", backend.cluster_id())
 }
 
-/// What `HeadBucket` says of the target.
+/// The kind of a replication target, according to its answer to `HeadBucket`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TargetKind {
     Missing,
@@ -122,12 +122,12 @@ pub(super) enum TargetKind {
 #[derive(Default)]
 pub(super) struct TargetCall<'a> {
     pub(super) method: Method,
-    /// Empty for the bucket itself.
+    /// The object's key, or empty for a request to the bucket itself.
     pub(super) key: &'a str,
     pub(super) query: Vec<(&'static str, String)>,
     pub(super) headers: Vec<(String, String)>,
     pub(super) body: Option<BoxStream<'static, SendResult<Bytes>>>,
-    /// A body that is in memory, in place of `body`.
+    /// A request body that is in memory, as an alternative to the stream in `body`.
     pub(super) pieces: Vec<Bytes>,
 }
 
@@ -159,7 +159,7 @@ pub(super) struct ReplicationTarget {
 }
 
 impl ReplicationTarget {
-    /// Returns the answer whatever its status. If the body fails, the request is aborted and its error returned.
+    /// Sends a request, and returns the answer whatever its status. A failing body aborts the request with its error.
     pub(super) async fn send(&self, call: TargetCall<'_>) -> SendResult<TargetAnswer> {
         exchange(&self.backend, &self.rules, call).await
     }
@@ -204,7 +204,7 @@ pub(super) async fn identify_target(
     Ok((kind, headers::value(&answered, TARGET_HEADER).map(|id| shortened(&id))))
 }
 
-/// The stored address of the remote, with the id of its key.
+/// The stored address of the rules' remote, with the id of its access key.
 pub(super) fn remote_address(backend: &Backend, rules: &ReplicationRules) -> Option<Arc<str>> {
     let name = [REMOTE_ADDRESSES, &rules.remote].concat();
     backend.client.registry().setting(&name).cloned()
@@ -215,7 +215,7 @@ async fn client(backend: &Backend, rules: &ReplicationRules) -> SendResult<Remot
     client.ok_or_else(|| SendError::Target(format!("the remote {} is gone; set it again", rules.remote)))
 }
 
-/// A proxy answers 502 or 504 when it has lost the store's answer.
+/// Whether a failed write may still take effect. A proxy answers 502 or 504 when it has lost the store's answer.
 fn may_take_effect(error: &RemoteError) -> bool {
     match error {
         RemoteError::Unsendable => false,
@@ -264,7 +264,7 @@ async fn exchange(backend: &Backend, rules: &ReplicationRules, call: TargetCall<
                 region,
                 ..
             } = *refusal;
-            // Only the client knows whether the region that the store names differs from ours.
+            // Keeps the region header only if the remote client has found that it names another region than ours.
             if region.is_none() {
                 headers.remove("x-amz-bucket-region");
             }

@@ -1,7 +1,7 @@
 //! Sends versions and deletions to a Holdfast replica, as the frames of `holdfast_s3::portable`.
 //!
-//! A key is offered in rounds. The first has bodies only for the small versions that the replica probably lacks. Each
-//! later round repeats the chain from the first unconfirmed version on, with the bodies that the replica has asked for.
+//! A key is offered in several requests. The first has bodies only for the small versions that the replica probably
+//! lacks. Each later one repeats the chain from the first unconfirmed version on, with the bodies that were asked for.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,23 +25,23 @@ use super::target::{ReplicationTarget, SendError, SendResult, TargetCall, origin
 use crate::features::imports::state::Amount;
 
 pub(super) const BATCH_KEYS: usize = 64;
-/// A batch holds the bodies of its keys in memory. A key with more bytes is streamed in a request of its own.
+/// The most body bytes of a key in a batch, which holds them in memory. A larger key is streamed in its own request.
 pub(super) const BATCHED_BYTES_MAX: u64 = 256 << 10;
 const BATCHED_OFFERS_MAX: usize = VERSIONS_PER_REQUEST_MAX / BATCH_KEYS;
-/// The offers in one request of a single key. It leaves room for a predecessor and for hidden siblings.
+/// The most versions that one request offers of a single key, leaving room for a predecessor and hidden siblings.
 const WINDOW_OFFERS: usize = VERSIONS_PER_REQUEST_MAX / 2;
-/// A key fails after this many rounds that confirm nothing.
+/// A key fails after this many requests to the replica in a row that confirm nothing.
 const IDLE_ROUNDS_MAX: u32 = 3;
 
 type FrameStream = BoxStream<'static, SendResult<VersionFrame>>;
 
-/// A version or a deletion on its way.
+/// A version or a deletion that is offered to a replica.
 #[derive(Debug)]
 struct Offer {
-    /// A deletion has only a key and an id.
+    /// The offered version. For a deletion, only its key and id are set.
     version: PortableVersion,
     is_deletion: bool,
-    /// The next round has the body, without this many parts.
+    /// If set, the next request includes the body, without this many leading parts.
     body_from: Option<u16>,
     is_answered: bool,
 }
@@ -49,9 +49,9 @@ struct Offer {
 /// What a replica's answers say about the current version of a key.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct ReplicaCurrent {
-    /// The id of its current version after the last request. `None`: it has not reported one.
+    /// The id of the replica's current version after the last request, or `None` if it has not reported one.
     pub(super) reported_id: Option<String>,
-    /// The id of our newest version, if the replica has stored it only now.
+    /// The id of our newest version, if the replica did not have it before and has just stored it.
     pub(super) stored_id: Option<String>,
 }
 
@@ -64,7 +64,7 @@ struct KeyOffers {
     offers: Vec<Offer>,
     sent: Amount,
     idle_rounds: u32,
-    /// One refused version does not keep the others of its key from being sent.
+    /// Why the replica has refused a version. The key's other versions are still sent.
     refusal: Option<String>,
     failure: Option<SendError>,
     current: ReplicaCurrent,
@@ -98,7 +98,7 @@ impl KeyOffers {
         }
     }
 
-    /// The offers of the next round. Hidden siblings stay together with their null version.
+    /// The offers for the next request. Hidden siblings stay together with their null version.
     fn window(&self) -> Option<Range<usize>> {
         let first = self.offers.iter().position(|offer| !offer.is_answered);
         let first = first.filter(|_| self.failure.is_none())?;
@@ -152,11 +152,11 @@ impl KeyOffers {
             if offer.version.is_hidden_sibling {
                 follows_held_sibling |= receipt == VersionReceipt::Present;
             } else if std::mem::take(&mut follows_held_sibling) && receipt == VersionReceipt::Stored {
-                // The hidden siblings that the replica had may have given way to this version (rule M2).
+                // Sends the key again, because this version may have replaced the replica's hidden siblings (rule M2).
                 self.failure = Some(SendError::Alone);
             }
             let had_body = offer.body_from.take().is_some();
-            // A version above a missing one is offered again, because it may have to move above that one.
+            // A version above a missing one is offered again, because it may have to move above the missing one.
             offer.is_answered = !is_chain_broken;
             match receipt {
                 VersionReceipt::Stored => {
@@ -201,15 +201,15 @@ impl KeyOffers {
     }
 }
 
-/// The requests for keys that were read after one moment.
+/// The requests to a replica for keys that were all read after `read_ms`.
 pub(super) struct ReplicaWrites<'a> {
     pub(super) target: &'a ReplicationTarget,
     pub(super) reader: &'a KeyReader,
-    /// Taken before the keys were read.
+    /// A Unix millisecond from before the keys were read, by which the replica orders null versions.
     pub(super) read_ms: u64,
     /// The highest `read_ms` that this job has used, or that the replica has reported.
     pub(super) latest_read_ms: &'a AtomicU64,
-    /// Learns from each answer which replica has given it.
+    /// The job's progress, which records from each answer which replica has given it.
     pub(super) progress: &'a Mutex<ReplicationProgress>,
 }
 
@@ -234,7 +234,7 @@ impl ReplicaWrites<'_> {
         keys.into_iter().map(KeyOffers::outcome).collect()
     }
 
-    /// Returns false if there was nothing to send.
+    /// Sends one request with the next offers of all keys. Returns false if there was nothing to send.
     async fn batch_round(&self, keys: &mut [KeyOffers]) -> bool {
         let (mut windows, mut reads) = (Vec::new(), Vec::new());
         for (index, key) in keys.iter_mut().enumerate() {
@@ -295,7 +295,7 @@ impl ReplicaWrites<'_> {
     }
 
     async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<(Vec<VersionReceipt>, StreamEnd)> {
-        // This waits for what earlier requests have booked beyond their pauses (rule Z4).
+        // Waits for the uplink time that earlier requests have booked beyond their pauses (rule Z4).
         self.target.backend.client.await_uplink(0).await;
         let (frames, end) = post_frames(self.target, &self.reader.bucket, self.read_ms, frames).await?;
         if let Some(id) = &end.replica {
@@ -313,7 +313,7 @@ impl ReplicaWrites<'_> {
     }
 }
 
-/// Sends no version. It proves that the replica is not promoted, and accepts this origin and its key.
+/// Sends an empty stream, which proves that the replica is not promoted, and accepts this origin and its access key.
 pub(super) async fn greet_replica(target: &ReplicationTarget, bucket: &Bucket) -> SendResult<()> {
     let (read_ms, frames) = (target.backend.agreed_ms(), stream::empty().boxed());
     post_frames(target, bucket, read_ms, frames).await.map(drop)

@@ -1,7 +1,7 @@
 //! Sends current objects to a store that is no Holdfast replica, by plain puts and deletes (rule M13).
 //!
-//! **Invariants.** No request names a version id. An encrypted object is only sent to a store that encrypts.
-//! What the target has is skipped, so retries add no versions there, and two buckets that feed each other come to rest.
+//! **Invariants.** No request names a version id. An encrypted object is only sent to a store that encrypts. What the
+//! target has is skipped, so retries add no versions there, and two buckets that replicate to each other converge.
 //!
 //! **Weak**: if the node dies during an upload in parts, that upload stays open at the target. A copy whose metadata
 //! leaves no room for ours has no original date, so a pass replaces it even if it is newer.
@@ -31,7 +31,7 @@ use crate::features::imports::state::Amount;
 
 /// The metadata of a copy: our version id, its date, and a digest of our ETag, size and metadata, with spaces between.
 const VERSION_METADATA: &str = "x-amz-meta-holdfast-version";
-/// A part is held in memory, because its MD5 precedes it. Objects above 78 GiB need longer parts.
+/// The part size at the target. A part is held in memory, as its MD5 precedes it. Objects above 78 GiB need more.
 const PART_BYTES: u64 = 8 << 20;
 const PARTS_MAX: u64 = 10_000;
 
@@ -42,7 +42,7 @@ pub(super) struct StoreWrites<'a> {
     pub(super) key: &'a str,
 }
 
-/// Stores and proxies that resolve such paths would write or delete another key, or the bucket itself.
+/// Whether a key is safe in a URL. Stores and proxies that resolve `.` and `..` would hit another key, or the bucket.
 fn is_safe_path(key: &str) -> bool {
     let segments = || key.split(['/', '\\']);
     segments().all(|segment| !matches!(segment, "." | "..")) && segments().any(|segment| !segment.is_empty())
@@ -91,7 +91,7 @@ fn is_copy_of(version: &PortableVersion, held: &HeaderMap, is_of_pass: bool) -> 
         object_headers::from_request(held).unwrap_or_default(),
     );
     theirs.retain(|(name, _)| name != "content-type" || object_headers::get(&ours, name).is_some());
-    // Parts and encryption change the ETag. A pass then goes by the date, or it would send the object every day.
+    // Parts and encryption change the ETag, so a pass compares dates instead, or it would send the object every day.
     let has_own_etag = version.etag.contains('-') || version.size > PART_BYTES || held.contains_key(SSE_HEADER);
     let is_later = parse_http_date(&value("last-modified")).is_some_and(|date_s| date_s > version.date_ms / 1_000);
     ours == theirs
@@ -99,7 +99,7 @@ fn is_copy_of(version: &PortableVersion, held: &HeaderMap, is_of_pass: bool) -> 
         && (value("etag").trim_matches('"') == version.etag || is_of_pass && has_own_etag && is_later)
 }
 
-/// The date that a copy has at its origin.
+/// The date that the target's copy of an object has at its origin, from the copy's metadata.
 fn original_date_ms(held: &TargetAnswer) -> Option<u64> {
     headers::value(&held.headers, VERSION_METADATA)?
         .rsplit(' ')
@@ -168,8 +168,8 @@ impl StoreWrites<'_> {
         Ok(is_safe_path(self.key) && self.probes.keeps_apart(self.target, self.key).await?)
     }
 
-    /// The target's object under exactly this key. It must precede a deletion: SeaweedFS answers 404 for `a/`, but would
-    /// delete `a`.
+    /// Asks for the target's object under exactly this key. Must precede a deletion: SeaweedFS answers 404 for `a/`,
+    /// but would delete `a`.
     async fn head(&self) -> SendResult<Option<TargetAnswer>> {
         if !is_safe_path(self.key) {
             return Ok(None);
@@ -189,13 +189,13 @@ impl StoreWrites<'_> {
             return Ok(None);
         };
         let Some(ours) = self.reader.current(self.key).await?.filter(|ours| !ours.is_marker) else {
-            // SeaweedFS answers for every folder that has objects.
+            // A key that ends in a slash needs our metadata, as SeaweedFS answers for every folder with objects.
             let is_object = !self.key.ends_with('/') || held.contains_key(VERSION_METADATA);
             return Ok(is_object.then_some(KeyDifference::OnlyThere));
         };
         let mut theirs = lock_of(ObjectLock::from_headers(&held).unwrap_or_default());
         if let Some(retention) = &mut theirs.retention {
-            // A store may show the date in whole seconds.
+            // Rounds the retention date up, because a store may show it in whole seconds.
             retention.until_ms = retention.until_ms.saturating_add(999);
         }
         Ok(
@@ -222,7 +222,7 @@ impl StoreWrites<'_> {
         }
     }
 
-    /// Sends the pieces with their MD5.
+    /// Sends a request whose body is in memory, with its `Content-MD5`.
     async fn send_body(&self, mut call: TargetCall<'_>, pieces: Vec<Bytes>) -> SendResult<TargetAnswer> {
         let mut md5 = Md5::default();
         for piece in &pieces {
@@ -231,7 +231,7 @@ impl StoreWrites<'_> {
         }
         call.headers
             .push(("content-md5".into(), binary::base64(&md5.finalize())));
-        // The wait precedes the request, so that no timeout runs meanwhile (rule Z4).
+        // Waits for the uplink before the request, so that no timeout runs meanwhile (rule Z4).
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
         self.target.backend.client.await_uplink(bytes).await;
         call.pieces = pieces;
@@ -254,7 +254,7 @@ impl StoreWrites<'_> {
     }
 
     async fn put(&self, version: PortableVersion) -> SendResult<Amount> {
-        // This refuses an object before its body is read.
+        // Refuses an object that cannot be sent, before its body is read.
         put_headers(&version)?;
         let mut frames = self.reader.body(version, 0);
         let Some(VersionFrame::Version(version)) = frames.try_next().await? else {
@@ -317,7 +317,7 @@ impl StoreWrites<'_> {
         document += "</CompleteMultipartUpload>";
         let call = self.call(Method::POST, vec![("uploadId", id)]);
         let completed = self.send_body(call, vec![document.into()]).await?;
-        // S3 reports a late failure of this request under the status 200.
+        // Parses the answer, because S3 reports a late failure of a completion under the status 200.
         if xml::parse(&completed.body, "CompleteMultipartUploadResult").is_err() {
             return Err(completed.error());
         }
@@ -326,7 +326,7 @@ impl StoreWrites<'_> {
     }
 }
 
-/// Aborts the upload of this key and id at the target if it fails or is cancelled.
+/// A guard that aborts a multipart upload at the target if the sending fails or is cancelled.
 struct OpenUpload(Option<(ReplicationTarget, String, String)>);
 
 impl Drop for OpenUpload {
@@ -348,7 +348,7 @@ impl Drop for OpenUpload {
     }
 }
 
-/// Cuts a body into parts of equal length, whatever parts it has here.
+/// Cuts a body into parts of equal length for the target, whatever parts it has in this cluster.
 struct BodyParts {
     frames: BoxStream<'static, SendResult<VersionFrame>>,
     piece: Bytes,

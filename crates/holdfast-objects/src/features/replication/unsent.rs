@@ -1,5 +1,5 @@
-//! Tells lifecycle which versions the target may still lack. Those do not expire, and neither does any
-//! replicated key while a replica may have been promoted (rule J3).
+//! Reports to expiry which versions the target may still lack. Those do not expire, and neither does any replicated key
+//! while a replica may have been promoted (rule J3).
 //!
 //! The job's progress covers what passes send. Its count of the queue comes from ordinary listings, which may miss an
 //! entry, so the queue is listed again by confirmed reads.
@@ -34,11 +34,11 @@ use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
 use crate::storage::queue::{DurableQueue, item_of};
 
-/// Bounds the memory. Behind so many keys, every later version counts as unsent.
+/// The most queued keys that expiry holds in memory. Beyond them, every later version counts as unsent.
 const QUEUED_KEYS_MAX: usize = 10_000;
 /// How long a replica's answer permits expiries. A failback undoes those that were written after a promotion (rule M14).
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(1);
-/// A target that takes longer counts as unreachable.
+/// A target that takes longer to confirm its origin counts as unreachable.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// What the target has answered to the question whether this bucket is still its origin.
@@ -46,21 +46,21 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 enum OriginRole {
     Unasked,
     Confirmed(Instant),
-    /// This lasts for the rest of the lifecycle pass, so that the pass waits for at most one timeout.
+    /// The target has not confirmed. This lasts for the lifecycle pass, so that it waits for at most one timeout.
     Doubtful,
 }
 
-/// What the target of a bucket may have lacked when this was read.
+/// A snapshot of the versions that a bucket's replication target may lack.
 pub(crate) struct UnsentVersions {
     pub(crate) document: Arc<str>,
     rules: Arc<ReplicationRules>,
     orders: ReplicationOrders,
     coverage: ReplicationCoverage,
-    /// For each queued key, the earliest date of a version that may wait.
+    /// For each queued key, the earliest date of a version that may be unsent.
     queued: HashMap<String, u64>,
     progress: ReplicationProgress,
     role: OriginRole,
-    /// Why this node cannot reach the replica, although the job reports no failure. That job may run on another node.
+    /// Why this node cannot reach the replica, if the replication job, which may run elsewhere, reports no failure.
     pub(crate) unreported_failure: Option<String>,
 }
 
@@ -73,7 +73,7 @@ impl UnsentVersions {
         backend.configuration_document(bucket, REPLICATION).await
     }
 
-    /// Versions from `until_ms` on count as unsent.
+    /// Reads the replication's queue and progress. Versions dated `until_ms` or later count as unsent.
     pub(crate) async fn read(
         backend: &Backend,
         bucket: &Bucket,
@@ -96,7 +96,7 @@ impl UnsentVersions {
             for entry in page.versions() {
                 let write: QueuedKey = item_of(entry.key, &entry.content).unwrap_or_default();
                 let from_ms = Tick(write.tick).millis().min(entry.modified_ms).saturating_sub(late_ms);
-                // An entry that cannot be parsed has an empty key, and may be about any.
+                // A queue entry that cannot be parsed has an empty key, and may concern any key.
                 let is_unparsed = write.key.is_empty();
                 let earliest_ms = queued.entry(write.key).or_insert(from_ms);
                 *earliest_ms = from_ms.min(*earliest_ms);
@@ -108,7 +108,7 @@ impl UnsentVersions {
                 .next
                 .filter(|next| next.key < end && queued.len() < QUEUED_KEYS_MAX);
         }
-        // The progress is read last, because the job notes that it owes a pass before it drops entries unsent.
+        // Reads the progress after the queue, because the job stores that a pass is due before it drops unsent entries.
         let orders = ReplicationOrders::read(backend, id).await?.unwrap_or_default();
         let key = ReplicationProgress::key(id);
         let read = RecordRef::new(backend, &queues, &key)
@@ -135,10 +135,10 @@ impl UnsentVersions {
         self.rules.rule_for(key).is_some()
     }
 
-    /// Whether clients may be working at a promoted replica, where they can retag or undelete what is due here.
+    /// Whether the replica may have been promoted, so that clients can retag or undelete there what would expire here.
     pub(crate) async fn may_be_replaced(&mut self, backend: &Arc<Backend>, bucket: &Bucket) -> bool {
         match self.role {
-            // Only a replica can be promoted.
+            // The target is no Holdfast replica, so it cannot be promoted.
             _ if self.orders.keeps_versions == Some(false) => return false,
             OriginRole::Confirmed(at) if at.elapsed() < ANSWER_VALID_FOR => return false,
             OriginRole::Doubtful => return true,
@@ -163,7 +163,7 @@ impl UnsentVersions {
         true
     }
 
-    /// Asks the target whether it is the replica that the job fills, and still takes this bucket's writes.
+    /// Asks the target whether it is the replica that the job fills, and still accepts this bucket's writes.
     async fn is_origin(&self, backend: &Arc<Backend>, bucket: &Bucket) -> SendResult<bool> {
         let (kind, id) = identify_target(backend, &self.rules, bucket.settings.id).await?;
         let is_new_remote =
@@ -175,11 +175,11 @@ impl UnsentVersions {
             backend: Arc::clone(backend),
             rules: Arc::clone(&self.rules),
         };
-        // After a failback to another cluster, the replica is open again, but refuses this origin.
+        // Greets the replica too: after a failback to another cluster it is open again, but refuses this origin.
         greet_replica(&target, bucket).await.map(|()| true)
     }
 
-    /// Whether the target is to get this version, and may not have it yet.
+    /// Whether the replication target must get the version, and may not have it yet.
     pub(crate) fn holds(&self, key: &str, date_ms: u64, is_marker: bool, is_current: bool) -> bool {
         let Self { orders, coverage, .. } = self;
         let is_wanted = self.rules.rule_for(key).is_some_and(|rule| {

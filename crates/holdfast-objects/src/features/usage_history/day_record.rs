@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::server::load::{LoadCounts, OTHER_BUCKETS};
 
-/// A step is five minutes.
+/// The usage history divides a day into steps of five minutes.
 pub(super) const STEPS_PER_DAY: u64 = 288;
 pub(super) const STEPS_PER_HOUR: u64 = 12;
-/// Bounds the memory and the time to encode a record. About as many fit into one.
+/// The most buckets in a day's record, which bounds its memory and encoding time. About as many fit into a row.
 const BUCKETS_MAX: usize = 100;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct DayRecord {
-    /// The load of all buckets, by the step of the day.
+    /// The total load of all buckets in each five-minute step of the day.
     pub(super) steps: BTreeMap<u64, LoadCounts>,
     /// The load of the busiest buckets, by the hour of the day.
     buckets: BTreeMap<String, BTreeMap<u64, LoadCounts>>,
@@ -33,7 +33,7 @@ impl DayRecord {
                 hours.entry(step_of_day / STEPS_PER_HOUR).or_default().add(counts);
             }
         }
-        // A record must fit into a row. The steps alone always do.
+        // Drops the least busy buckets until the record fits into a row. The steps alone always fit.
         let weight = |hours: &BTreeMap<u64, LoadCounts>| {
             hours
                 .values()
@@ -57,9 +57,9 @@ impl DayRecord {
 /// The load of the whole cluster in the last 24 hours.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LastDay {
-    /// The number of the first step, counted from 1970.
+    /// The number of the first five-minute step, counted from 1970.
     pub first_step: u64,
-    /// The last step is the current one.
+    /// The load in each five-minute step, ending with the current one.
     pub steps: Vec<LoadCounts>,
     /// The load of the busiest buckets in the current hour and the 23 before it.
     pub buckets: BTreeMap<String, LoadCounts>,
@@ -74,7 +74,7 @@ impl LastDay {
         }
     }
 
-    /// Adds the record of a day, which is counted from 1970.
+    /// Adds one server's record of `day`, which is counted from 1970.
     pub(super) fn add(&mut self, day: u64, record: DayRecord) {
         let begin = day * STEPS_PER_DAY;
         for (step, counts) in record.steps {

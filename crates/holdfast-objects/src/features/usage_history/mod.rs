@@ -36,22 +36,22 @@ pub use day_record::LastDay;
 pub use stored_bytes::{StoredBytes, StoredGrowth};
 
 const LOAD_PREFIX: &str = "load/";
-/// The checkpoints of expiry share the bucket, as `expiry/BUCKET/SHARD`. Every release since 0.3.0 hides it from clients.
+/// The key prefix of expiry's checkpoints, `expiry/BUCKET/SHARD`, in the usage bucket, which is hidden since 0.3.0.
 pub(crate) const CHECKPOINT_PREFIX: &str = "expiry/";
 const STORED_KEY: &str = "stored";
 /// Unless somebody asks for the history, its bucket is created only this many steps after the first request. So a
 /// cluster that is started for a test stores nothing but what the test writes.
 const CREATED_AFTER_STEPS: u32 = 3;
 const READS_AT_ONCE: usize = 16;
-/// Two hours. Each member sends them in datagrams, of which the receiver keeps only a few hundred.
+/// The most unsaved steps that a member reports: two hours. The receiver keeps only a few hundred datagrams.
 const UNSAVED_STEPS_MAX: usize = 24;
 const STEPS_PER_DATAGRAM: usize = 8;
 
-/// Some steps of a server's records that it could not write.
+/// The load in some five-minute steps that a server could not store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnsavedLoad {
     writer: String,
-    /// Each has its day, its step of that day, and its whole load.
+    /// For each unsaved step: its day, its number within that day, and its whole load.
     steps: Vec<(u64, u64, LoadCounts)>,
 }
 
@@ -91,7 +91,7 @@ impl UsageHistory {
     /// Saves the load after each step in which this server had requests. It never returns.
     pub async fn record(&self) {
         let step = Duration::from_millis(self.step_ms());
-        // Servers write at different times, so that only the first one counts the buckets.
+        // Staggers the servers' writes, so that only the first server counts the buckets.
         let offset = Duration::from_millis((self.writer % u128::from(self.step_ms().div_ceil(2))) as u64);
         let hour = step * STEPS_PER_HOUR as u32;
         let (mut first_request, mut sampled) = (None, None::<Instant>);
@@ -114,7 +114,7 @@ impl UsageHistory {
                 sampled = Some(Instant::now());
                 self.sample(&bucket).await;
             }
-            // Without a sample after the last write, the forecast would count that write as recent growth for ever.
+            // Samples once more when the load stops, or the forecast would count the last write as growth for ever.
             if tokio::time::timeout(hour, has_load()).await.is_err() {
                 self.sample(&bucket).await;
                 has_load().await;
@@ -158,7 +158,7 @@ impl UsageHistory {
         days.retain(|day, _| day.abs_diff(today) <= 1);
     }
 
-    /// Returns the bucket. `None`: it does not exist, so nothing was written.
+    /// Writes the changed day records, and returns the usage bucket, or `None` if it does not exist to write to.
     async fn write_changed(
         &self,
         days: &mut BTreeMap<u64, (DayRecord, bool)>,
@@ -178,14 +178,14 @@ impl UsageHistory {
     }
 
     async fn bucket(&self) -> BackendResult<Option<Arc<Bucket>>> {
-        // A node knows all buckets, so it need not ask a majority whether this one exists.
+        // A node knows all buckets, so it need not ask a majority whether the usage bucket exists.
         Ok(match self.backend.server.node() {
             Some(_) => HiddenBucket::Usage.cached(&self.backend.client),
             None => HiddenBucket::Usage.find(&self.backend.client).await?,
         })
     }
 
-    /// Whether the bucket must not be created yet, because an older release would list it among those of clients.
+    /// Whether the usage bucket must not be created yet, because an older release would show it to clients.
     pub fn awaits_upgrade(&self) -> bool {
         awaits_upgrade(&self.backend)
     }
@@ -217,7 +217,7 @@ impl UsageHistory {
         let buckets = client.buckets().await?;
         let hour = Duration::from_secs(3_600);
         let sizes = count_buckets(&self.backend, &buckets, hour).await;
-        // A sum that lacks a bucket would look like shrinking.
+        // Stores a sample only if all buckets were counted, because a partial sum would look like shrinking.
         if sizes.uncounted == 0 {
             stored.add(now_ms, sizes.total().bytes, self.day_ms());
             write_document(&self.backend, bucket, STORED_KEY, &stored).await?;
@@ -243,7 +243,7 @@ impl UsageHistory {
         }
     }
 
-    /// The latest steps that this server could not save, as on a full disk, when operators need the graphs most.
+    /// The latest load that this server could not save, as on a full disk, when operators need the graphs most.
     pub async fn unsaved(&self) -> Vec<UnsavedLoad> {
         let days = self.days.lock().await;
         let changed = days.iter().filter(|(_, (_, has_changed))| *has_changed);
@@ -257,7 +257,7 @@ impl UsageHistory {
         latest.chunks(STEPS_PER_DATAGRAM).map(part).collect()
     }
 
-    /// What all servers have saved, and have reported as unsaved.
+    /// Reads the usage history of all servers: what they have saved, plus what they have reported as `unsaved`.
     pub async fn read(&self, unsaved: &[UnsavedLoad]) -> BackendResult<(LastDay, StoredBytes)> {
         let step = unix_ms() / self.step_ms();
         let (mut last_day, mut stored) = (LastDay::until(step), None);
@@ -277,7 +277,7 @@ impl UsageHistory {
                 });
                 let mut records = reads.buffer_unordered(READS_AT_ONCE).boxed();
                 while let Some((record, key)) = records.try_next().await? {
-                    // A reported step includes what its server has saved of it.
+                    // A step reported as unsaved replaces the saved one, because the report includes what was saved.
                     let mut record = record.unwrap_or_default();
                     record
                         .steps

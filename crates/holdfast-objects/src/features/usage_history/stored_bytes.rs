@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 const KEPT_DAYS: u64 = 42;
-/// Samples of an earlier day than yesterday are thinned out to this many a day.
+/// Samples of the stored bytes that are older than two days are thinned out to this many a day.
 const OLD_SAMPLES_PER_DAY: u64 = 4;
 /// The growth is measured over a week, so that the weekday does not matter.
 const GROWTH_OVER_DAYS: u64 = 7;
@@ -17,7 +17,7 @@ pub struct StoredBytes {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct StoredGrowth {
-    /// Negative if the stored bytes have shrunk.
+    /// The growth in bytes per day, which is negative if the stored bytes have shrunk.
     pub bytes_per_day: f64,
     pub over_days: f64,
 }
@@ -26,7 +26,7 @@ impl StoredBytes {
     pub(super) fn add(&mut self, now_ms: u64, bytes: u64, day_ms: u64) {
         let mut last_period = None;
         self.samples.retain(|(at_ms, _)| {
-            // A sample from the future is of a wrong clock, and would stay the newest one.
+            // Drops a sample from the future, which a wrong clock has dated, and which would stay the newest one.
             let Some(age_ms) = now_ms.checked_sub(*at_ms) else {
                 return false;
             };
@@ -42,7 +42,7 @@ impl StoredBytes {
     pub fn growth(&self, now_ms: u64, bytes: u64, day_ms: u64) -> Option<StoredGrowth> {
         let is_old = |(at_ms, _): &&(u64, u64)| now_ms.saturating_sub(*at_ms) >= GROWTH_OVER_DAYS * day_ms;
         let (then_ms, then_bytes) = self.samples.iter().rfind(is_old).or(self.samples.first())?;
-        // No sample followed this one for a while, so the size was still the same a week ago.
+        // Caps the span at a week: no later sample is that old, so the size was still the same a week ago.
         let over_ms = now_ms.saturating_sub(*then_ms).min(GROWTH_OVER_DAYS * day_ms);
         let over_days = over_ms as f64 / day_ms as f64;
         (over_days >= 1.0).then(|| StoredGrowth {

@@ -1,6 +1,6 @@
 //! Remembers how far expiry has come in each index shard, so that a restart or another member continues there.
 //!
-//! **Invariant**: a checkpoint only says where and when to look. No deletion is judged by it, and none waits for it: a
+//! **Invariant**: a checkpoint only says where and when to list. No deletion is judged by it, and none waits for it: a
 //! full disk may refuse a checkpoint, but needs the deletions.
 
 use std::collections::{BTreeSet, HashMap};
@@ -17,21 +17,21 @@ use crate::error::BackendResult;
 use crate::features::usage_history::{self, CHECKPOINT_PREFIX};
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// A walk with failures, or with versions that wait, is retried this many times a day, so hourly.
+/// How many times a day (hourly) expiry retries a shard that had failures, or versions awaiting replication.
 const RETRIES_PER_DAY: u64 = 24;
 
-/// One walk through one shard. The order of the fields makes the later of two checkpoints the greater one.
+/// The progress of expiry's walk through one index shard. The field order makes later checkpoints compare greater.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(super) struct ShardCheckpoint {
-    /// Identifies the rules and the settings of the bucket. A walk under other ones does not count.
+    /// Identifies the bucket's lifecycle rules and settings. A checkpoint made under different ones is ignored.
     pub(super) rules: String,
     pub(super) began_ms: u64,
     pub(super) has_ended: bool,
-    /// The prefixes of the rules that are listed to their end.
+    /// How many key prefixes of the lifecycle rules have been listed to their end.
     pub(super) prefixes_done: usize,
-    /// The keys of the next prefix are done up to this one.
+    /// The last finished key within the prefix that is being listed.
     pub(super) after: String,
-    /// Something that is due has failed, or waits for its replication.
+    /// Whether an expiry that is due has failed, or waits for its version to be replicated.
     pub(super) needs_retry: bool,
 }
 
@@ -49,7 +49,7 @@ impl ShardCheckpoint {
         }
     }
 
-    /// When the walk after this one is due.
+    /// When the shard's next expiry walk is due.
     pub(super) const fn next_walk_ms(&self, day_ms: u64) -> u64 {
         if self.needs_retry {
             retry_ms(self.began_ms, day_ms)
@@ -58,9 +58,9 @@ impl ShardCheckpoint {
         }
     }
 
-    /// Prefers the latest known walk to this new one, if that is unfinished or no other is due yet.
+    /// The latest known walk if it is unfinished or no new walk is due yet, or else the new walk `self`.
     fn or_latest_of(self, known: impl Iterator<Item = Self>, day_ms: u64) -> Self {
-        // A walk from the future was dated by a wrong clock, and would suspend expiry until then.
+        // Ignores walks that a wrong clock has dated in the future, which would suspend expiry until that date.
         let latest_ms = self.began_ms + day_ms / RETRIES_PER_DAY;
         let latest = known
             .filter(|other| other.rules == self.rules && other.began_ms <= latest_ms)
@@ -80,7 +80,7 @@ fn key_of(bucket: BucketId, shard: u16) -> String {
 }
 
 impl ExpiryCheckpoints {
-    /// The walk that is under way or still valid, or else `new`. A checkpoint that cannot be read counts as absent.
+    /// The checkpoint of the shard's unfinished or still valid walk, or else `new`. Unreadable ones count as absent.
     pub(super) async fn resume(
         &self,
         backend: &Backend,

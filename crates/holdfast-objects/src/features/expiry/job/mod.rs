@@ -40,13 +40,13 @@ use crate::operations::ObjectRef;
 use crate::storage::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_shard, page_of_uploads};
 use checkpoints::{ExpiryCheckpoints, ShardCheckpoint, retry_ms};
 
-/// How often we check which passes are due. Gossip notices a wrong clock sooner (rule S4).
+/// How often we check which lifecycle passes are due. Gossip notices a wrong clock sooner (rule S4).
 const POLL_MS: u64 = 30_000;
 /// How often a pass stores its checkpoints. A restart repeats this much work, and the page that was under way.
 const SAVE_EVERY_MS: u64 = 20_000;
-/// A pass that has examined fewer versions stores no checkpoint, however long it has waited for its turns.
+/// A lifecycle pass stores checkpoints only after examining this many versions, however long it has been running.
 const SAVED_FROM_VERSIONS: usize = 100;
-/// A step begins no further listing after this time.
+/// After this time, one step of a lifecycle pass begins no further listing.
 const LISTINGS_FOR: Duration = Duration::from_secs(1);
 /// This many deletions run concurrently, so that they share disk syncs.
 const AT_ONCE: usize = 16;
@@ -63,7 +63,7 @@ pub(crate) struct Lifecycle {
     checkpoints: ExpiryCheckpoints,
 }
 
-/// A bucket, the document of its rules, and this node's share of it.
+/// A bucket, the document of its lifecycle rules, and the index shards that this node expires.
 #[derive(Clone)]
 pub(crate) struct BucketRules {
     bucket: Arc<Bucket>,
@@ -71,7 +71,7 @@ pub(crate) struct BucketRules {
     shards: Vec<u16>,
 }
 
-/// Other changes of the bucket's row are no reason for a new pass.
+/// Compares only the bucket's id, rules and shards, so that other changes of its row start no new pass.
 impl PartialEq for BucketRules {
     fn eq(&self, other: &Self) -> bool {
         self.bucket.settings.id == other.bucket.settings.id
@@ -80,17 +80,17 @@ impl PartialEq for BucketRules {
     }
 }
 
-/// The versions of a key that a listing has shown to be due, from old to new.
+/// The versions of a key that a listing has shown to be due for expiry, oldest first.
 struct DueKey {
     key: String,
-    /// The current version has no successor.
+    /// Each due version with its successor, which is `None` for the current version.
     versions: VecDeque<(VersionRank, Option<Successor>)>,
 }
 
 /// One pass through this node's shards of one bucket.
 pub(crate) struct Pass {
     plan: BucketRules,
-    /// What has expired by this time is removed.
+    /// The time by which the pass judges whether a version has expired.
     at_ms: u64,
     begun: Instant,
     confirmed: Option<Instant>,
@@ -99,22 +99,22 @@ pub(crate) struct Pass {
     shard: Option<u16>,
     checkpoint: ShardCheckpoint,
     walk: VersionWalk,
-    /// `None` when all uploads are listed.
+    /// Where the next page of multipart uploads begins, or `None` when all are listed.
     after_upload: Option<UploadPosition>,
-    /// What the last page has shown to be due.
+    /// The keys that the last listed page has shown to be due for expiry.
     due_keys: VecDeque<DueKey>,
     due_uploads: VecDeque<UploadInfo>,
     /// The shards whose checkpoints have changed since they were stored.
     unsaved: BTreeSet<u16>,
-    /// When the pass last stored or continued a checkpoint. `None`: its end need not be stored.
+    /// When the pass last stored or resumed a checkpoint. If `None`, the pass stores no checkpoint at its end.
     saved: Option<Instant>,
-    /// When the first of the visited shards is due again.
+    /// The earliest time at which one of the visited shards is due for expiry again.
     next_ms: u64,
-    /// Whether no shard was left before its end.
+    /// Whether the pass has walked each of its shards to the end.
     is_whole: bool,
-    /// `None`: the bucket is not replicated.
+    /// The versions that the replication target still lacks, or `None` if the bucket is not replicated.
     unsent: Option<UnsentVersions>,
-    /// Versions that are due, but wait for their replication.
+    /// How many versions are due for expiry, but wait to be replicated first.
     waiting: u64,
     examined: usize,
     expired: u64,
@@ -150,7 +150,7 @@ impl Lifecycle {
         pass.saved = Some(Instant::now());
     }
 
-    /// Shows in the status whether this pass has held keys because this node could not reach their replica (rule J3).
+    /// Reports in the status whether the pass has postponed expiries because the replica was unreachable (rule J3).
     fn report_held_keys(&self, pass: &Pass) {
         let bucket = &pass.plan.bucket.name;
         let cause = pass.unsent.as_ref().and_then(|it| it.unreported_failure.as_deref());
@@ -242,7 +242,7 @@ impl Job for Lifecycle {
         if pass.examined >= SAVED_FROM_VERSIONS && pass.saved.unwrap_or(pass.begun).elapsed() >= save_every {
             self.save(pass).await;
         }
-        // The shards of a small bucket are listed in one turn, so that it does not wait for one turn for each.
+        // One step lists several shards of a small bucket, so that the bucket need not wait for a turn per shard.
         let (begun, examined_max) = (Instant::now(), pass.examined + PAGE_ENTRIES_MAX as usize);
         loop {
             let has_deleted = pass.has_deletions();
@@ -291,7 +291,7 @@ pub(crate) fn setting_of(bucket: &Bucket) -> String {
     bucket_setting_name(bucket.settings.id, LIFECYCLE.name)
 }
 
-/// Rules rest while a bucket has a source, until an operator has seen what they will expire (rule M9).
+/// The buckets with lifecycle rules, except those with a source, whose expiries an operator reviews first (rule M9).
 fn with_rules(registry: &Registry) -> impl Iterator<Item = (Arc<Bucket>, Arc<str>)> {
     registry
         .buckets()
@@ -300,19 +300,19 @@ fn with_rules(registry: &Registry) -> impl Iterator<Item = (Arc<Bucket>, Arc<str
 }
 
 impl Pass {
-    /// Returns `Break` when the pass has finished its last shard, or the bucket's lifecycle rules have changed.
+    /// Advances the pass. Returns `Break` after its last shard, or if the bucket's lifecycle rules have changed.
     async fn advance(&mut self, job: &Lifecycle) -> BackendResult<ControlFlow<()>> {
         let (backend, day_ms) = (&*job.backend, job.backend.lifecycle_day_ms);
         let Some(shard) = self.shard else {
             return Ok(self.open_next_shard(job).await);
         };
         if !own_shards(backend, &self.plan.bucket).contains(&shard) {
-            // Its member has returned, and a late checkpoint from here would overwrite that member's.
+            // The shard's own member has returned. We drop our checkpoint, which would overwrite that member's.
             self.unsaved.remove(&shard);
             (self.shard, self.is_whole) = (None, false);
             return Ok(ControlFlow::Continue(()));
         }
-        // The target may be slow, so it is asked before the rules are confirmed.
+        // The replication target may be slow, so we ask it before we confirm the lifecycle rules.
         self.hold_if_replaced(&job.backend).await;
         let rules = backend.parsed::<LifecycleRules>(self.plan.document.clone())?;
         if !self.confirm_rules(backend).await? || !self.follow_replication(backend).await? {
@@ -324,7 +324,7 @@ impl Pass {
             // A page that keeps failing must not stop the expiry of the keys before it for longer than a day.
             self.checkpoint.has_ended = self.at_ms >= self.checkpoint.began_ms + day_ms;
         }
-        // The walk is ahead of the keys that are still due, and a checkpoint must not skip them.
+        // Checkpoints only when no due keys remain, because the walk is ahead of them, and a restart would skip them.
         if self.due_keys.is_empty() {
             self.walk.after_key().clone_into(&mut self.checkpoint.after);
             job.checkpoints
@@ -349,7 +349,7 @@ impl Pass {
             self.saved.get_or_insert(self.begun);
         }
         (self.shard, self.walk) = (Some(shard), VersionWalk::after(self.checkpoint.after.clone()));
-        // Uploads can only be listed for a whole bucket, so they go with its first shard.
+        // Multipart uploads can only be listed for a whole bucket, so the walk of shard 0 handles them.
         self.after_upload = (shard == 0).then(UploadPosition::default);
         (self.due_keys, self.due_uploads) = Default::default();
         self.close_shard_if_ended(job.backend.lifecycle_day_ms);
@@ -373,7 +373,7 @@ impl Pass {
         } else if let Some(prefix) = rules.prefixes(has_versions).get(self.checkpoint.prefixes_done) {
             self.list_keys(backend, rules, shard, prefix).await?;
         } else if let Some(upload) = self.due_uploads.pop_front() {
-            // One outdated home may show an upload as open that a client has completed.
+            // Aborts on a majority, because one outdated home may show a completed upload as still open.
             let mut on_majority = Bucket::clone(&self.plan.bucket);
             on_majority.settings = on_majority.settings.on_majority();
             let aborted = ObjectRef::unchecked(backend, &on_majority, &upload.key)
@@ -496,10 +496,10 @@ impl Pass {
         Ok(())
     }
 
-    /// Returns whether the rules still hold.
+    /// Whether the bucket's lifecycle rules, features and versioning are still those with which the pass began.
     async fn confirm_rules(&mut self, backend: &Backend) -> BackendResult<bool> {
         let (client, BucketRules { bucket, document, .. }) = (&backend.client, &self.plan);
-        // Every step checks the leased rows, because a change may be answered at once. Only deletions need a majority.
+        // Every step checks the cached rules, as a change may be acknowledged at once. Only deletions need a majority.
         let current = if !self.has_deletions() || self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
             client.setting(&setting_of(bucket)).await?
         } else {
@@ -513,8 +513,8 @@ impl Pass {
         Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
     }
 
-    /// Reads what the bucket's target lacks, once in a pass. Returns false if the keys that are due were chosen by other
-    /// rules of replication than the present ones.
+    /// Reads which versions the replication target lacks, once per pass. Returns false if the replication rules have
+    /// changed since the due keys were chosen.
     async fn follow_replication(&mut self, backend: &Backend) -> BackendResult<bool> {
         let bucket = &self.plan.bucket;
         let document = UnsentVersions::document_of(backend, bucket).await?;
