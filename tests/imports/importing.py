@@ -6,6 +6,17 @@ from fixtures.site import Site, wait_for_status
 class Imports(Site):
     """The imports of one cluster, from the remote `old`."""
 
+    def s3(self, endpoint=None):
+        """Retries `SlowDown`, which an import answers if a request has waited 15 s for the copy of its key."""
+        client = super().s3(endpoint)
+
+        def delay_s(response, attempts, **_):
+            is_slow_down = response and response[1].get("Error", {}).get("Code") == "SlowDown"
+            return 0.5 if is_slow_down and attempts < 10 else None
+
+        client.meta.events.register("needs-retry.s3", delay_s)
+        return client
+
     def connect(self, store, url=None):
         self.holdfast("remote", "set", "old", *store.remote_arguments(url))
 
