@@ -320,6 +320,8 @@ def main():
     signal.signal(signal.SIGALRM, time_out)
     signal.alarm(int(60 * options.minutes * OVERTIME_FACTOR) + ENDING_S_MAX)
     print(f"seed {options.seed}; a failed run leaves its disks, logs and history.log in {directory}", flush=True)
+    if not options.old:
+        print("LEFT OUT: the upgrade, because no program of the last release was given with --from", flush=True)
     with given.cleanup:
         run = Run(options, directory, given)
         run.play()

@@ -26,8 +26,9 @@ PATIENCE_S = 240
 POLL_S = 1
 # This share of the requests may go to an impaired machine, as behind a load balancer with slow health checks.
 CARELESS_SHARE = 0.2
-# What the status says while a member is absent on purpose. All of it must be gone once that has returned.
-ABSENCE_FINDINGS = ("node_down", "disk_failed", "copies_missing", "fragments_missing", "writes_waiting", "garbage_backlog", "space_held")
+# The findings that an absent member causes (docs/operate/away.md). They must all disappear after its return.
+# `garbage_backlog` is not among them, because the status reports garbage that waits for the member as `space_held`, which is green.
+ABSENCE_FINDINGS = ("node_down", "disk_failed", "copies_missing", "fragments_missing", "writes_waiting")
 
 
 def patiently(what, attempt, timeout_s=PATIENCE_S):
@@ -48,6 +49,11 @@ def wait_for(what, obstacles):
             raise Unknown(found)
 
     patiently(what, attempt)
+
+
+def state_of(member):
+    """Returns "down", the soundness that the member has reported, or "unreported"."""
+    return (member["facts"] or {}).get("soundness", "unreported") if member["up"] else "down"
 
 
 class Server(Machine):
@@ -147,15 +153,16 @@ class Deployment:
                 raise Violation(f"{server.host} has ended by itself with {server.launcher.returncode}:\n{server.logged()[-1500:]}")
         for server in self.servers:
             status = server.status()
-            found = [finding for finding in status["findings"] if finding["level"] != "good" and finding["kind"] not in tolerated]
-            soundness = [member["up"] and (member["facts"] or {}).get("soundness") for member in status["members"]]
-            wanted = [member["name"] != self.absent and "sound" for member in status["members"]]
-            if soundness != wanted or len(wanted) != self.disk_count():
-                found.append(f"the members are {soundness}")
+            found = [str(finding) for finding in status["findings"] if finding["level"] != "good" and finding["kind"] not in tolerated]
+            states = [state_of(member) for member in status["members"]]
+            wanted = ["down" if member["name"] == self.absent else "sound" for member in status["members"]]
+            if states != wanted or len(wanted) != self.disk_count():
+                found.append(f"the members are {states}")
             if not found:
                 layout = server.get("/v1/layout/status")
                 found += [f"{member['name']} is {member['role']}" for member in layout["members"] if member["role"] != "serving"]
-                found += [layout["progress"]] * (layout["progress"]["phase"] != "idle")
+                if layout["progress"]["phase"] != "idle":
+                    found.append(f"data are moving: {layout['progress']}")
             if found:
                 self.tally.record(f"{server.host} is not settled: {found}")
                 return found
