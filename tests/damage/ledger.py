@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cache, partial
 
-from plain_s3 import ask
+from fixtures.plain_s3 import ask
 
 MARK_LENGTH = 12
 # A small body lies in a table, a medium one in a blob file, and the others in segments. With 4+2 only a large one is coded.

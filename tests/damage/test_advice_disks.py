@@ -10,21 +10,17 @@ import random
 import re
 import shutil
 import subprocess
-import sys
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
-from pathlib import Path
 
 import advice
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
+from faults import loop_disks
+from faults.loop_disks import sh
 from fixtures.cluster import until
 from fixtures.site import HTTP, PROGRESS_S_MAX
-
-sys.path.append(str(Path(__file__).parents[1] / "faults"))
-import loop_disks
-from loop_disks import sh
 
 BUCKET = "kept"
 # Objects of the second size are erasure-coded.

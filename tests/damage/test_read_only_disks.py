@@ -8,20 +8,16 @@ import json
 import os
 import random
 import signal
-import sys
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
+from faults import loop_disks
 from fixtures.cluster import until
 from fixtures.machine import contents, is_running
 from fixtures.pieces import pieces_in
 from fixtures.rack import Rack, Shape
 from fixtures.undo import undone_by_process
-
-sys.path.append(str(Path(__file__).parents[1] / "faults"))
-import loop_disks
 
 pytestmark = [pytest.mark.soak, pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")]
 

@@ -14,6 +14,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 NODES = 5
@@ -175,3 +176,11 @@ def sweep_leftovers(dir):
         print(f"taking down what run {made['pid']} left", flush=True)
         take_down(made)
         record.unlink(missing_ok=True)
+
+
+if __name__ == "__main__":
+    try:
+        require()
+    except Impossible as reason:
+        print(f"the faults cannot run here: {reason}", file=sys.stderr)
+        sys.exit(2)

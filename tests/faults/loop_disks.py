@@ -11,6 +11,7 @@ import errno
 import fcntl
 import os
 import re
+import shutil
 import struct
 import subprocess
 import tempfile
@@ -38,14 +39,18 @@ def sh(*words, check=True):
     return subprocess.run(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=check)
 
 
-def why_unavailable():
+def why_no_devices():
     if os.geteuid() != 0:
         return "loop devices need root, and this is not root"
     if sh("losetup", "--find", check=False).returncode != 0:
         return "this machine has no free loop device"
+    return None
+
+
+def why_unavailable():
     if MOUNT_POINTS_PARENT.stat().st_dev != Path("/").stat().st_dev:
         return f"{MOUNT_POINTS_PARENT} is not on the root file system"
-    return None
+    return why_no_devices()
 
 
 @contextmanager
@@ -142,6 +147,12 @@ class LoopDisk:
     @contextmanager
     def frozen(self):
         with self.opened(), undone_by_process("fsfreeze --freeze .", "fsfreeze --unfreeze .", self.path):
+            yield
+
+    @contextmanager
+    def nearly_full(self, free_bytes):
+        with self.opened(), tempfile.TemporaryFile(dir=self.path) as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(self.path).free - free_bytes)
             yield
 
     @contextmanager

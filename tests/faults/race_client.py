@@ -13,9 +13,10 @@ import uuid
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 
-from client import S3, S3_PORT
-from race_history import History, Outcome, Read, Write
+from faults.race_history import History, Outcome, Read, Write
+from fixtures.plain_s3 import ROOT_KEY, signed
 
+S3_PORT = 9000
 ATTEMPT_S_MAX = 2.0
 SETTLE_S_MAX = 90
 HANG_UP_SHARE = 0.05
@@ -46,8 +47,8 @@ def value_of(body: bytes) -> str:
 
 
 class RaceClient:
-    def __init__(self, s3: S3, addresses: list[str]) -> None:
-        self.s3, self.addresses = s3, addresses
+    def __init__(self, addresses: list[str]) -> None:
+        self.addresses = addresses
         self.idle: dict[str, list[Connection]] = defaultdict(list)
         self.histories: dict[str, History] = defaultdict(History)
         self.statuses: Counter[int] = Counter()
@@ -58,10 +59,9 @@ class RaceClient:
         self, node: int, method: str, path: str, headers: dict[str, str], body: bytes, wait_s: float
     ) -> Response:
         address = self.addresses[node % len(self.addresses)]
-        headers = {**headers, "host": f"{address}:{S3_PORT}", "content-length": str(len(body))}
+        headers = {**headers, "content-length": str(len(body))}
         headers["x-amz-content-sha256"] = hashlib.sha256(body).hexdigest()
-        headers["x-amz-date"] = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        headers["authorization"] = self.s3.signature(method, path, "", headers)
+        headers = signed(method, f"{address}:{S3_PORT}", path, ROOT_KEY, headers)
         lines = [f"{method} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
         writer = None
         try:

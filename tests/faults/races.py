@@ -12,17 +12,16 @@ import random
 import re
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING
 
-import settle
-from faults import Fault, Kill, OneWay, Partition, Pause, Triangle
-from hosts import NODES
-from race_client import SETTLE_S_MAX, RaceClient
-from race_history import violations
+from faults.hosts import NODES
+from faults.race_client import SETTLE_S_MAX, RaceClient
+from faults.race_history import violations
 
 if TYPE_CHECKING:
-    from run import Run
+    from gauntlet.availability import AvailabilityRun as Run
 
 # The buckets are named after their modes.
 AVAILABLE, STRICT = MODES = "available", "strict"
@@ -51,7 +50,7 @@ FULL = Length(races=200, increments={AVAILABLE: 10_000, STRICT: 2_000}, first_fa
 class Races:
     def __init__(self, run: "Run", length: Length) -> None:
         self.run, self.length = run, length
-        self.client = RaceClient(run.s3, run.addresses)
+        self.client = RaceClient([server.address for server in run.servers])
         self.random = random.Random(run.options.seed)
         self.race_began = asyncio.Event()
         self.races = self.faults = 0
@@ -97,35 +96,36 @@ class Races:
             # Without a pause, each increment would cost fifteen refusals.
             await asyncio.sleep(random.uniform(0, 0.5))
 
-    def drawn_faults(self) -> Iterator[list[Fault]]:
+    def drawn_faults(self) -> Iterator[list[tuple]]:
         """The faults of one list overlap."""
-        draw = self.random
+        draw, servers = self.random, self.run.servers
         while True:
             # The first home of a key runs its rounds.
-            yield [Kill(draw, self.homes[f"/{draw.choice(MODES)}/counter"][0])]
-            yield [Pause(draw, self.homes[f"/{draw.choice(MODES)}/counter"][0])]
-            yield [Partition(draw, 2)]
-            yield [Kill(draw, node) for node in draw.sample(range(NODES), draw.choice([2, 2, NODES]))]
-            yield [Triangle(draw), Pause(draw)]
-            yield [Partition(draw, 1)]
-            yield [OneWay(draw), Kill(draw)]
+            yield [("kill_node", servers[self.homes[f"/{draw.choice(MODES)}/counter"][0]])]
+            yield [("pause_node", servers[self.homes[f"/{draw.choice(MODES)}/counter"][0]])]
+            yield [("partition", *draw.sample(servers, 2))]
+            yield [("kill_node", server) for server in draw.sample(servers, draw.choice([2, 2, NODES]))]
+            yield [("cut_pair", draw.choice(servers)), ("pause_node", draw.choice(servers))]
+            yield [("cut_node", draw.choice(servers))]
+            yield [("cut_link", draw.choice(servers)), ("kill_node", draw.choice(servers))]
 
     async def disturb(self, load: asyncio.Future[list[None]]) -> None:
         for faults in itertools.takewhile(lambda _: not load.done(), self.drawn_faults()):
             self.race_began.clear()
             await asyncio.wait([asyncio.create_task(self.race_began.wait())], timeout=2)
             await asyncio.sleep(self.random.uniform(0, 0.03))
+            outages = ExitStack()
             for fault in faults:
-                await asyncio.to_thread(self.run.begin, fault)
-            if isinstance(faults[0], Partition) and self.faults < SHORT.first_faults:
-                await self.ask_both_sides(*faults[0].sides)
+                await asyncio.to_thread(outages.enter_context, self.run.nemesis.outage(*fault))
+            if faults[0][0] == "partition" and self.faults < SHORT.first_faults:
+                side = sorted(server.slot for server in faults[0][1:])
+                await self.ask_both_sides(side, [node for node in range(NODES) if node not in side])
             else:
                 await asyncio.sleep(self.random.uniform(1, self.length.fault_s_max))
-            for fault in faults:
-                await asyncio.to_thread(self.run.lift, fault)
+            await asyncio.to_thread(outages.close)
             self.faults += 1
-            self.run.say(f"so far {self.races} races, and increments {self.increments} of {self.length.increments}")
-            await asyncio.to_thread(self.run.run_actions)
+            self.run.tally.say(f"so far {self.races} races, and increments {self.increments} of {self.length.increments}")
+            await asyncio.to_thread(self.run.nemesis.await_recovery)
             if not self.goes_on(self.races, self.length.races) and not any(
                 self.goes_on(self.increments[bucket], self.length.increments[bucket]) for bucket in MODES
             ):
@@ -134,8 +134,8 @@ class Races:
 
     def locate(self, path: str) -> list[int]:
         _, bucket, key = path.split("/", 2)
-        found = json.loads(self.run.rest.send(self.run.addresses[0], "GET", "/v1/locate", f"bucket={bucket}&key={key}")[2])
-        return [int(node["name"].removeprefix("node-")) for node in found["preference_list"][: found["homes"]]]
+        found = self.run.servers[0].get(f"/v1/locate?bucket={bucket}&key={key}")
+        return [int(node["name"].removeprefix("host")) for node in found["preference_list"][: found["homes"]]]
 
     async def ask_both_sides(self, one: list[int], other: list[int]) -> None:
         """Only the side with most homes of a key may decide anything about it."""
@@ -144,7 +144,7 @@ class Races:
             response = await self.client.send(node, method, path, headers, b"", ANSWER_S_MAX)
             has_reason = re.search(rb"<Message>[^<]*(\d of \d|majority)", response.body)
             if response.status != status or (status == 503 and not has_reason):
-                self.run.broken.append(f"{method} {path} {headers} through node {node}: wanted {status}, got {response}")
+                self.run.tally.violation(f"{method} {path} {headers} through node {node}: wanted {status}, got {response}")
 
         requests = []
         for bucket in MODES:
@@ -161,34 +161,32 @@ class Races:
 
     async def read_everywhere(self, path: str) -> None:
         values = await asyncio.gather(*(self.client.read(node, path, True, ANSWER_S_MAX) for node in range(NODES)))
-        self.run.broken += [f"node {node} does not return {path}" for node, value in enumerate(values) if value is None]
+        self.run.tally.report(f"node {node} does not return {path}" for node, value in enumerate(values) if value is None)
 
     async def play(self) -> None:
         run = self.run
         for mode in MODES:
-            run.rest.send(run.addresses[0], "POST", "/v1/buckets", body=json.dumps({"name": mode, "mode": mode}).encode())
-            run.s3.put(run.addresses[0], mode, "sides", b"", None)
+            run.servers[0].rest("POST", "/v1/buckets", {"name": mode, "mode": mode})
+            run.stores[0].send("PUT", f"{mode}/sides")
             await self.client.write(0, f"/{mode}/counter", None, "0")
         self.homes = {path: self.locate(path) for mode in MODES for path in (f"/{mode}/counter", f"/{mode}/sides")}
         counting = [self.count_on(bucket, index) for bucket in MODES for index in range(COUNTING_CLIENTS)]
         load = asyncio.gather(self.race_on(), *counting)
         await self.disturb(load)
         await load
-        run.look()
-        run.broken += settle.wait(run.rest, run.addresses)[1]
+        run.settle()
         for path in self.client.histories:
             await self.read_everywhere(path)
 
 
-def play(run: "Run") -> tuple[str, bool]:
-    """Returns the last line, and whether every promise was kept."""
+def play(run: "Run") -> dict[str, object]:
+    """Returns the figures of the last line."""
     races = Races(run, SHORT if run.options.smoke else FULL)
     asyncio.run(races.play())
     client = races.client
-    (run.dir / "races.json").write_text(json.dumps(dict(client.histories), default=asdict))
-    broken = [*client.unexpected, *run.broken, *run.panics()]
-    broken += [f"{path}: {line}" for path, history in client.histories.items() for line in violations(history)]
-    run.say(f"attempts by status (0: no answer): {dict(client.statuses)}; settled by a retry: {dict(client.settled_by_retry)}")
-    run.show("BROKEN", broken)
+    (run.work.parent / "races.json").write_text(json.dumps(dict(client.histories), default=asdict))
+    run.tally.say(f"attempts by status (0: no answer): {dict(client.statuses)}; settled by a retry: {dict(client.settled_by_retry)}")
+    run.tally.report(client.unexpected)
+    run.tally.report(f"{path}: {line}" for path, history in client.histories.items() for line in violations(history))
     increments = "+".join(map(str, races.increments.values()))
-    return f"races={races.races} increments={increments} faults={races.faults} violations={len(broken)}", not broken
+    return {"races": races.races, "increments": increments, "faults": races.faults}

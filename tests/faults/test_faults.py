@@ -1,22 +1,23 @@
-"""Five real nodes keep every promise under real faults: the short runs of `run.py`. `cargo xtask faults` has the long ones."""
+"""Five real nodes keep every promise under real faults: short runs of `gauntlet/availability.py`. `cargo xtask faults` has long ones."""
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
+from fixtures.programs import ROOT
 
-RUN = Path(__file__).with_name("run.py")
+TESTS = ROOT / "tests"
 # The seed is fixed, so that a failure is there again when the test is repeated.
 SHORT = ["--smoke", "--seed", "1"]
 
 
 @pytest.fixture
 def play(binary, work, run_python):
-    probe = subprocess.run([sys.executable, RUN, "--can-it-run"], capture_output=True, text=True)
+    probe = subprocess.run([sys.executable, TESTS / "faults/hosts.py"], capture_output=True, text=True)
     if probe.returncode == 2:
         pytest.skip(probe.stderr.strip())
-    return lambda *arguments: run_python(RUN, "--binary", binary, "--dir", work, *arguments)
+    command = [TESTS / "gauntlet/__main__.py", "--availability", "--binary", binary, "--dir", work]
+    return lambda *arguments: run_python(*command, *arguments, environment={"PYTHONPATH": f"{TESTS}:{ROOT / 'bench'}"})
 
 
 def test_drawn_faults_lose_no_write(play, pytestconfig):

@@ -8,7 +8,7 @@ import threading
 import time
 from itertools import combinations
 
-from hosts import NODES
+from faults.hosts import NODES
 
 
 class World:

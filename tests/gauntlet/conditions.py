@@ -48,13 +48,13 @@ def takes_direct_io(directory):
 
 
 class Conditions:
-    def __init__(self, options):
-        self.file_system, self.sector_bytes = options.file_system, options.sector_bytes
+    def __init__(self, options, disk_bytes=loop_disks.DISK_BYTES):
+        self.file_system, self.sector_bytes, self.disk_bytes = options.file_system, options.sector_bytes, disk_bytes
         self.is_without_root, self.memory_mib = options.without_root, options.memory_mib
         self.is_on_loop_devices = self.file_system in loop_disks.FILE_SYSTEMS
         self.has_holes = self.file_system != "ramfs"
         self.limits, self.cleanup = {}, ExitStack()
-        if reason := (self.is_on_loop_devices and loop_disks.why_unavailable()) or (self.memory_mib and memory_limit.why_unavailable()):
+        if reason := (self.is_on_loop_devices and loop_disks.why_no_devices()) or (self.memory_mib and memory_limit.why_unavailable()):
             raise Impossible(reason)
 
     def equip(self, server):
@@ -63,7 +63,8 @@ class Conditions:
         if self.file_system:
             server.hosts.mounted(server.root)
         if self.is_on_loop_devices:
-            LoopDisk(server.root.with_suffix(".img"), self.file_system, self.sector_bytes).mount(server.root)
+            image = server.root.with_suffix(".img")
+            server.device = LoopDisk(image, self.file_system, self.sector_bytes, self.disk_bytes).mount(server.root)
         elif self.file_system:
             sh("mount", "-t", self.file_system, server.host, server.root)
         if self.memory_mib:

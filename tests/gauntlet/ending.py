@@ -5,12 +5,13 @@ import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import count
 
 from fixtures.pieces import allocated_bytes, pieces_in
 
 from gauntlet.clients import BUCKETS, WITH_LIFECYCLE
-from gauntlet.oracle import Violation, current
-from gauntlet.s3 import Unknown, customer_headers
+from gauntlet.oracle import Unreadable, Violation, current
+from gauntlet.s3 import Unavailable, Unknown, customer_headers, digest, rest_path
 from gauntlet.sites import PATIENCE_S, patiently, wait_for
 
 REQUESTS_AT_ONCE = 6
@@ -18,6 +19,8 @@ REQUESTS_AT_ONCE = 6
 EMPTY_SEGMENT_BYTES_MAX = 64 << 10
 # A write with an unknown outcome is queued up to 36 s later, and its entry then waits three minutes for it to appear (rule M12).
 QUEUE_WAIT_S = 36 + 180
+READ_ATTEMPTS, HOMES = 3, 3
+READ_REPAIR_S_MAX, REPAIR_S_MAX = 30, 300
 
 
 def in_parallel(function, items):
@@ -103,10 +106,86 @@ def compare(name, site, oracle, bucket_suffix=""):
     found = {(bucket.removesuffix(bucket_suffix), key): state for (bucket, key), state in found.items()}
     problems = oracle.differences(name, found)
     problems += [f"{name} has the deleted bucket {bucket}" for bucket in patiently("buckets", site.store.buckets) & oracle.deleted_buckets]
-    for problem in problems:
-        site.tally.violation(problem)
+    site.tally.report(problems)
     site.tally.say(f"{name} has {sum(map(len, found.values()))} versions, and {len(problems)} differences from the oracle")
     return found
+
+
+def final_read(store, key):
+    """Only a 503 is retried, so that no retry hides a broken connection or an internal error."""
+    for attempt in range(1, READ_ATTEMPTS + 1):
+        try:
+            return store.read(key)
+        except (Unknown, Violation) as error:
+            if not isinstance(error, Unavailable) or attempt == READ_ATTEMPTS:
+                return Unreadable(str(error))
+        time.sleep(0.5 * (attempt - 1))
+
+
+def compare_nodes(tally, stores, keys):
+    """Reads the keys of one bucket through each node, and compares the node's listing with what it has returned."""
+    reads = in_parallel(lambda key: {node: final_read(store, key) for node, store in enumerate(stores)}, keys)
+    for key, seen in zip(keys, reads, strict=True):
+        for kind, problem in key.judge_reads(seen).items():
+            tally.violation(problem, kind)
+    for node, store in enumerate(stores):
+        returned = {key.name for key, seen in zip(keys, reads, strict=True) if isinstance(seen[node], str)}
+        if (names := store.names(keys[0].bucket)) != returned:
+            tally.violation(f"the listing of node {node} adds {sorted(names - returned)[:5]}, and omits {sorted(returned - names)[:5]}")
+    tally.say(f"{len(keys)} keys were read through every node")
+
+
+def compare_homes(tally, stores, keys, excused=()):
+    """All homes must have the same clock when first asked, except for the excused keys. The read repairs, so then those must agree too."""
+
+    def check(key):
+        deadline = time.monotonic() + READ_REPAIR_S_MAX
+        for attempt in count():
+            try:
+                reply = stores[attempt % len(stores)].send("GET", rest_path(key, "meta"), ok=(200, 404), is_rest=True, r=HOMES)
+                clocks = [home["clock"] for home in json.loads(reply.body)["clocks"]]
+            except Unknown as error:
+                clocks = [str(error)]
+            if len(clocks) == HOMES and all(clock == clocks[0] for clock in clocks):
+                return attempt > 0
+            if attempt == 0 and key not in excused:
+                tally.violation(f"{key}: its homes have not caught up by themselves: {clocks}")
+            if time.monotonic() > deadline:
+                tally.violation(f"{key}: its homes still differ after read repair: {clocks}")
+                return True
+            time.sleep(1)
+
+    tally.say(f"the homes of {sum(in_parallel(check, keys))} of {len(keys)} keys differed when first asked")
+
+
+def repair_twice(tally, servers):
+    """The first repair may find what the faults have left, and must heal it. The second must find nothing."""
+
+    def repair():
+        def reports():
+            return {server.host: server.rest("GET", "/v1/repair")["repair"] for server in servers}
+
+        for server in servers:
+            server.rest("POST", "/v1/repair")
+        wait_for("the repair", lambda: [host for host, one in reports().items() if one["running"]], timeout_s=REPAIR_S_MAX, poll_s=0.2)
+        found = reports()
+        tally.report(f"{host} leaves damage: {one}" for host, one in found.items() if one["unhealed"]["count"] or one["left_out"])
+        return found
+
+    first = repair().values()
+    tally.say("the repair has found " + " ".join(f"{what}={sum(one[what] for one in first)}" for what in ("damaged", "differences")))
+    tally.report(f"the second repair of {host} finds more: {one}" for host, one in repair().items() if one["damaged"] or one["differences"])
+
+
+def merge_siblings(tally, stores, key, written):
+    """Each node must return exactly the siblings with these digests. A put with their context must then replace them all."""
+    for node, store in enumerate(stores):
+        found, context = store.siblings(key)
+        if found != sorted(written):
+            tally.violation(f"{key}: both sides of a partition have acknowledged {written}, but node {node} returns {found}")
+    stores[0].put_by_rest(key, b"merged", {"holdfast-context": context})
+    if (found := stores[-1].siblings(key)[0]) != [digest(b"merged")]:
+        tally.violation(f"{key}: after a put with the context of both siblings, the versions are {found}")
 
 
 def delete_everything(store):

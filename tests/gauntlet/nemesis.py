@@ -4,6 +4,9 @@ Both are dealt from shuffled decks, so every kind comes up before any is repeate
 
 **Invariants**: only one machine loses disks between two green statuses (P1, K6), and at most two machines are impaired at once.
 A damaged file counts as the loss of its disk.
+
+`OUTAGES` leaves out partitions, clock jumps, full disks and flipped bits. After those, a read may be outdated, or damage may stay
+unnoticed until the next loss. `partitions.py` plays them, for clients that allow that.
 """
 
 import os
@@ -11,22 +14,29 @@ import random
 import shutil
 import signal
 import time
+from collections import Counter
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import product
 
 from damage import files
+from fixtures.pieces import pieces_in
 
 from gauntlet.sites import FOUNDERS, wait_for
 
 DAMAGES = ("damage_journal", "damage_table", "damage_segment")
 CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert", *DAMAGES)
 NODE_OUTAGES = ("kill_node", "pause_node", "cut_node")
-OUTAGES = (*NODE_OUTAGES, "kill_disk", "pause_disk", "cut_link", "kill_replica")
+OUTAGES = (*NODE_OUTAGES, "kill_disk", "pause_disk", "cut_link", "cut_pair", "lose_packets", "kill_replica")
 LOSSES = ("wipe_node", "wipe_disk", "swap_disk", *DAMAGES)
 DRAINS = ("drain_node", "drain_disk")
 CODES, MEMBERS_MIN = ("2+2", "3+2", "off"), 5
 # The shortest outage ends before gossip declares a member down, and the longest after it.
 OUTAGE_S = (2, 8)
+# Clocks may differ by a minute.
+CLOCK_SHIFTS_S = (*range(-45, -4), *range(5, 46))
+# A full disk is below the server's reserve, but still has room for its journal.
+FULL_DISK_FREE_BYTES = 64 << 20
+FLIPPED_PIECES = 8
 AT_ONCE = ("--yes", "--no-wait")
 
 
@@ -36,12 +46,18 @@ def signal_all(pids, number):
             os.kill(pid, number)
 
 
+def both_ways(one, other):
+    return [(one, other), (other, one)]
+
+
 class Nemesis:
     def __init__(self, seed, cluster, replica, new_server):
         self.cluster, self.replica, self.new_server = cluster, replica, new_server
         self.random, self.tally, self.hosts = random.Random(seed), cluster.tally, cluster.servers[0].hosts
         self.changes, self.outages, self.code = [], [], CODES[0]
-        self.cut_links, self.slots = set(), range(replica.servers[0].slot)
+        # For each (sender, receiver, filter), the number of outages that currently drop its packets.
+        self.cut_links = Counter()
+        self.slots = range(replica.servers[0].slot if replica else len(cluster.servers))
 
     def upgrade(self, binary):
         """Follows docs/operate/upgrade.md, except that one machine is killed, and one is cut off while the releases are mixed."""
@@ -160,24 +176,61 @@ class Nemesis:
         yield
         signal_all(pids, signal.SIGCONT)
 
-    def cut_node(self, server):
-        others = [slot for slot in self.slots if slot != server.slot]
-        return self.cut([link for slot in others for link in ((slot, server.slot), (server.slot, slot))])
+    def partition(self, *side):
+        """Separates these machines from all others."""
+        inside = [server.slot for server in side]
+        return self.cut([link for one in inside for other in self.slots if other not in inside for link in both_ways(one, other)])
+
+    cut_node = partition
+
+    def link_to(self, server):
+        return self.random.choice([other.slot for other in self.cluster.servers if other is not server]), server.slot
 
     def cut_link(self, server):
         """Drops the packets from one other machine to this one. All other links keep working."""
-        return self.cut([(self.random.choice([other.slot for other in self.cluster.servers if other is not server]), server.slot)])
+        return self.cut([self.link_to(server)])
+
+    def cut_pair(self, server):
+        """Two machines cannot reach each other, while all others reach both."""
+        return self.cut(both_ways(*self.link_to(server)))
+
+    def lose_packets(self, server):
+        """Drops a fifth of the packets between two machines."""
+        return self.cut(both_ways(*self.link_to(server)), "lossy")
 
     @contextmanager
-    def cut(self, links):
-        links = set(links) - self.cut_links
-        self.cut_links |= links
-        for link in links:
-            self.hosts.drop(*link)
+    def cut(self, links, packet_filter="cut"):
+        rules = [(*link, packet_filter) for link in links]
+        for rule in rules:
+            if not self.cut_links[rule]:
+                self.hosts.drop(*rule)
+        self.cut_links.update(rules)
         yield
-        for link in links:
-            self.hosts.pass_again(*link)
-        self.cut_links -= links
+        self.cut_links -= Counter(rules)
+        for rule in rules:
+            if not self.cut_links[rule]:
+                self.hosts.pass_again(*rule)
+
+    @contextmanager
+    def shift_clock(self, server):
+        server.clock.set(f"{self.random.choice(CLOCK_SHIFTS_S):+d}")
+        yield
+        server.clock.set("+0")
+
+    def fill_disk(self, server):
+        return server.device.nearly_full(FULL_DISK_FREE_BYTES)
+
+    @contextmanager
+    def flip_bits(self, server):
+        """Damages the bodies of some chunks, whether the machine runs or not."""
+        # The number of pieces depends on the clients, and must not change the later draws.
+        draw = random.Random(self.random.random())
+        pieces = [piece for piece in pieces_in(server.root) if 0 < piece.body_bytes <= piece.segment.stat().st_size - piece.body_at]
+        for piece in draw.sample(pieces, min(FLIPPED_PIECES, len(pieces))):
+            piece.flip_a_bit(draw.random())
+            self.tally.record(f"a bit of {piece.key} is flipped in {piece.segment}")
+            self.tally.count(self.tally.faults, "flipped_bit")
+        yield
 
     @contextmanager
     def add_node(self, slot):

@@ -4,7 +4,8 @@ A *state* is the tuple of a key's versions, oldest first. A key has one writer, 
 answered. A write with an unknown outcome may take effect at any later time. Its key therefore keeps both states and is *retired*:
 clients go on reading it, but write other keys. So doubts never accumulate, and never excuse the loss of an acknowledged write.
 
-**Weak**: no key is overwritten after an unknown outcome, except by the retry of a conditional write. `tests/faults` covers that case.
+**Weak**: `clients.py` overwrites no key after an unknown outcome, except by the retry of a conditional write. `plain_writers.py` does,
+once the doubtful request can no longer take effect.
 """
 
 from typing import NamedTuple
@@ -15,6 +16,12 @@ EXPIRING_TAG = "expire"
 
 class Violation(Exception):
     """The product has broken a promise."""
+
+
+class Unreadable(NamedTuple):
+    """Stands for the digest that a failed read has not returned."""
+
+    error: str
 
 
 class Version(NamedTuple):
@@ -38,6 +45,10 @@ def current(state):
     return state[-1] if state and state[-1].digest else None
 
 
+def digest_of(state):
+    return state[-1].digest if state else None
+
+
 def by_id(state, version_id):
     return next((version for version in state if version.id is not ANY and version.id == version_id), None)
 
@@ -53,6 +64,8 @@ class Key:
         self.bucket, self.name, self.has_versions = bucket, name, has_versions
         self.states = [()]
         self.is_retired = False
+        # The digests of all bodies that were ever current, or may have been.
+        self.digests = set()
         self.imported_ids = []
         # The version that a lifecycle rule may select, and whether the tag that selects it was acknowledged.
         self.expiring, self.must_expire = None, False
@@ -81,9 +94,11 @@ class Key:
 
     def acknowledge(self, state):
         self.states = [state]
+        self.digests |= {digest_of(state)} - {None}
 
     def doubt(self, *states):
         self.states, self.is_retired = [*self.states, *states], True
+        self.digests |= set(map(digest_of, states)) - {None}
 
     def expire(self, version):
         """Allows the states of an expiry: a delete marker above the version if it is current, and then the version's removal."""
@@ -97,6 +112,21 @@ class Key:
         allowed = [view(state) for state in self.states]
         if seen not in allowed:
             raise Violation(f"{self}: {what} shows\n    {seen}\n  instead of\n    " + "\n  or\n    ".join(map(str, allowed)))
+
+    def is_foreign(self, digest):
+        """Whether a read has returned a body that nobody has written to this key."""
+        return isinstance(digest, str) and digest not in self.digests
+
+    def judge_reads(self, seen):
+        """Judges the digest that each node has returned. Returns at most one problem of each kind: lost, corrupt and broken."""
+        allowed = list(map(digest_of, self.states))
+        kinds = {"corrupt" if self.is_foreign(digest) else "lost" for digest in seen.values() if digest not in allowed}
+        problems = {kind: f"{self} is {kind}: the nodes return {seen} instead of one of {allowed}" for kind in kinds}
+        if not seen:
+            problems["lost"] = f"{self} was read through no node"
+        if len(set(seen.values())) > 1:
+            problems["broken"] = f"{self}: the nodes differ: {seen}"
+        return problems
 
 
 class Oracle:

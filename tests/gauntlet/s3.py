@@ -3,21 +3,22 @@
 import base64
 import hashlib
 import http.client
+import json
 import re
 import time
+import uuid
 import zlib
 from datetime import datetime
 from typing import NamedTuple
 from urllib.parse import quote, urlencode
 from xml.etree import ElementTree
 
-from faults.client import S3, ask
-from fixtures.machine import ACCESS_KEY, ADMIN_TOKEN, SECRET_KEY
+from fixtures.machine import ADMIN_TOKEN
+from fixtures.plain_s3 import ROOT_KEY, exchange, signed
 
 from gauntlet.oracle import MARKER, Version, Violation
 
 TIMEOUT_S = 15
-SIGNER = S3(ACCESS_KEY, SECRET_KEY)
 # These errors are retryable, although their status is below 500.
 TRANSIENT = (b"ConditionalRequestConflict", b"OperationAborted", b"RequestTimeout")
 NAMED_KEY, CUSTOMER_KEY = "gauntlet", bytes(range(32))
@@ -51,6 +52,18 @@ class Unknown(Exception):
     """A request has failed in a way that a fault explains. A write may have happened, or may still happen."""
 
 
+class Unavailable(Unknown):
+    """A server has answered 503, which asks for a retry."""
+
+
+class InternalError(Violation):
+    """A server has answered 500."""
+
+
+class UnexpectedStatus(Violation):
+    """A server has answered with a status that the caller has not allowed."""
+
+
 class Reply(NamedTuple):
     status: int
     headers: http.client.HTTPMessage
@@ -69,6 +82,10 @@ def digest(body):
 
 def timestamp(unix_s):
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(unix_s))
+
+
+def rest_path(key, collection="objects"):
+    return f"v1/buckets/{key.bucket}/{collection}/{key.name}"
 
 
 def customer_headers(key):
@@ -91,8 +108,8 @@ def headers_of(version):
 class Store:
     """A site as clients see it. `machines` returns the machines to try, in order."""
 
-    def __init__(self, tally, machines, signer=SIGNER, timeout_s=TIMEOUT_S):
-        self.tally, self.machines, self.signer, self.timeout_s = tally, machines, signer, timeout_s
+    def __init__(self, tally, machines, access_key=ROOT_KEY, timeout_s=TIMEOUT_S):
+        self.tally, self.machines, self.access_key, self.timeout_s = tally, machines, access_key, timeout_s
         # While a machine runs the last release, an internal error only counts as an unknown outcome.
         self.is_upgraded = True
         self.early_ticks_until = 0.0
@@ -104,18 +121,16 @@ class Store:
     def send(self, method, path, body=b"", headers=None, ok=(200, 204), is_rest=False, **parameters):
         query = urlencode({name: value for name, value in parameters.items() if value is not None}, quote_via=quote)
         path, body = quote(str(path)), body.encode() if isinstance(body, str) else body
+        target = f"/{path}?{query}" if query else f"/{path}"
         for machine in self.machines():
-            port, began, is_upgraded = machine.port + is_rest, time.monotonic(), self.is_upgraded
+            host, began, is_upgraded = f"{machine.address}:{machine.port + is_rest}", time.monotonic(), self.is_upgraded
             request = f"{machine.host} {method} {path}?{query}"
-            sent = {"host": f"{machine.address}:{port}", **(headers or {})}
             if is_rest:
-                sent |= {"authorization": f"Bearer {ADMIN_TOKEN}", "content-type": "application/json"}
+                sent = {"authorization": f"Bearer {ADMIN_TOKEN}", "content-type": "application/json", **(headers or {})}
             else:
-                sent |= {"x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
-                sent |= {"content-md5": md5(body)} if body else {}
-                sent["authorization"] = self.signer.signature(method, f"/{path}", query, sent)
+                sent = signed(method, host, target, self.access_key, (headers or {}) | ({"content-md5": md5(body)} if body else {}))
             try:
-                reply = Reply(*ask(machine.address, port, method, f"/{path}", query, sent, body, self.timeout_s))
+                reply = Reply(*exchange(host, method, target, body, sent, self.timeout_s))
             except ConnectionRefusedError:
                 continue
             except (OSError, http.client.HTTPException) as error:
@@ -126,13 +141,13 @@ class Store:
             error = reply.body if reply.status >= 300 or has_failed_late else b""
             answer = f"{reply.status} {error[:600] or reply.version_id()}"
             self.tally.record(f"{request} {headers or ''} -> {answer} after {time.monotonic() - began:.2f} s")
-            # No fault of the gauntlet damages data beyond repair, so none explains an internal error.
+            # No fault damages data beyond repair, so none explains an internal error.
             if is_upgraded and (reply.status == 500 or b"<Code>InternalError<" in error):
-                raise Violation(f"{request} is answered with {answer}")
+                raise InternalError(f"{request} is answered with {answer}")
             if reply.status >= 500 or has_failed_late or any(code in error for code in TRANSIENT):
-                raise Unknown(f"{request}: {answer}")
+                raise (Unavailable if reply.status == 503 else Unknown)(f"{request}: {answer}")
             if reply.status not in ok:
-                raise Violation(f"{request} is answered with {answer} instead of {ok}")
+                raise UnexpectedStatus(f"{request} is answered with {answer} instead of {ok}")
             return reply
         raise Unknown("no machine takes a connection")
 
@@ -152,6 +167,30 @@ class Store:
             is_held=header("x-amz-object-lock-legal-hold") == "ON",
             retention=mode and (mode, int(datetime.fromisoformat(until).timestamp())),
         )
+
+    def read(self, key, is_rest=False):
+        """Returns the digest of the current body, or None if the bucket has no such key."""
+        reply = self.send("GET", rest_path(key) if is_rest else key, ok=(200, 404), is_rest=is_rest)
+        if reply.status == 404 and (b"no_such_bucket" in reply.body if is_rest else b"<Code>NoSuchKey<" not in reply.body):
+            raise UnexpectedStatus(f"a get of {key} is answered with {reply.body}")
+        return digest(reply.body) if reply.status == 200 else None
+
+    def siblings(self, key):
+        """Returns the digests of all siblings, and the context that covers them."""
+        reply = self.send("GET", rest_path(key), ok=(200, 300, 404), is_rest=True)
+        bodies = [reply.body] if reply.status == 200 else []
+        if reply.status == 300:
+            dots = [version["dot"] for version in json.loads(reply.body)["versions"]]
+            bodies = [self.send("GET", rest_path(key), is_rest=True, sibling=dot).body for dot in dots]
+        return sorted(map(digest, bodies)), reply.headers["holdfast-context"]
+
+    def put_by_rest(self, key, body, headers=None):
+        headers = {"holdfast-request-id": str(uuid.uuid4()), "content-type": "application/octet-stream", **(headers or {})}
+        self.send("PUT", rest_path(key), body, headers, ok=(200, 201, 204), is_rest=True)
+
+    def names(self, bucket, prefix=""):
+        """Returns the keys on the first page of a listing."""
+        return {name.text for name in self.send("GET", bucket, prefix=prefix, **{"list-type": 2}).xml().iter("Key")}
 
     def tag(self, key, version_id):
         return self.send("GET", key, ok=(200, 404), tagging="", versionId=version_id).xml().findtext(".//Value")

@@ -6,10 +6,13 @@ import random
 import re
 import subprocess
 import time
+from contextlib import suppress
 from itertools import count
 
 from faults.hosts import NODES
+from fixtures.clocks import MovableClock
 from fixtures.machine import Machine
+from fixtures.plain_s3 import exchange
 
 from gauntlet.oracle import Violation
 from gauntlet.s3 import Store, Unknown
@@ -31,7 +34,7 @@ CARELESS_SHARE = 0.2
 ABSENCE_FINDINGS = ("node_down", "disk_failed", "copies_missing", "fragments_missing", "writes_waiting")
 
 
-def patiently(what, attempt, timeout_s=PATIENCE_S):
+def patiently(what, attempt, timeout_s=PATIENCE_S, poll_s=POLL_S):
     """Retries after unknown outcomes and connection errors, and returns the first result. A timeout is a violation."""
     deadline = time.monotonic() + timeout_s
     while True:
@@ -40,15 +43,15 @@ def patiently(what, attempt, timeout_s=PATIENCE_S):
         except (Unknown, OSError, http.client.HTTPException) as error:
             if time.monotonic() > deadline:
                 raise Violation(f"waited {timeout_s} s for {what}: {error}") from None
-        time.sleep(POLL_S)
+        time.sleep(poll_s)
 
 
-def wait_for(what, obstacles):
+def wait_for(what, obstacles, **timing):
     def attempt():
         if found := obstacles():
             raise Unknown(found)
 
-    patiently(what, attempt)
+    patiently(what, attempt, **timing)
 
 
 def state_of(member):
@@ -62,6 +65,9 @@ class Server(Machine):
         self.hosts, self.slot, self.zone, self.disk_numbers = hosts, slot, zone, count(1)
         self.disks, self.flags, self.is_away, self.killed_workers = [], [], False, 0
         self.day_s, self.conditions, self.root = SHORT_DAY_S, conditions, work.parent / name
+        self.timing += SETTINGS
+        # The loop device below the disks and the movable wall clock, if the machine has them.
+        self.device, self.clock = None, None
         conditions.equip(self)
         for _ in range(disk_count):
             self.mount_disk()
@@ -73,9 +79,19 @@ class Server(Machine):
     def power_on(self, *flags):
         self.conditions.hand_over(self.home, *self.disks)
         flags += (f"--zone={self.zone}",) if self.zone else ()
-        self.launch(self.disks, "--allow-shared-disk", *SETTINGS, f"--unsafe-lifecycle-day-s={self.day_s}", *self.flags, *flags)
+        self.launch(self.disks, "--allow-shared-disk", f"--unsafe-lifecycle-day-s={self.day_s}", *self.flags, *flags)
         self.hosts.started(self.launcher.pid)
         self.killed_workers = 0
+
+    def fake_clock(self):
+        """Makes the wall clock movable from the next start on. The monotonic clock stays right, as it does when NTP steps the time."""
+        self.clock = MovableClock(self.work / f"{self.host}-clock", is_cached=True)
+        self.variables |= self.clock.environment | {"DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+
+    def is_ready(self):
+        with suppress(OSError, http.client.HTTPException):
+            return exchange(f"{self.address}:{self.port + 1}", "GET", "/health/ready", b"", {}, timeout_s=1)[0] == 200
+        return False
 
     def panics(self):
         return re.findall(r".*panicked.*\n?.*", self.log.read_text(errors="replace"))
@@ -103,6 +119,15 @@ class Deployment:
         for server in self.servers:
             server.flags = [f"--cluster-of={self.disk_count()}", f"--join={seeds}", f"--cluster-secret-file={secret}"]
             server.power_on()
+
+    def found_by_token(self):
+        """The first machine founds the cluster, and the others join with the token that it writes."""
+        founder, *others = self.servers
+        founder.power_on(f"--found={len(self.servers)}")
+        file = founder.disks[0] / "join-token"
+        wait_for("the founder's join token", lambda: not file.read_text().strip(), timeout_s=60, poll_s=0.05)
+        for server in others:
+            server.power_on(f"--join={founder.node_address}", f"--token={file.read_text().strip()}")
 
     def restart(self, day_s):
         """Cuts the power of all machines at once, and starts them with another length of the day."""
@@ -167,6 +192,21 @@ class Deployment:
                 self.tally.record(f"{server.host} is not settled: {found}")
                 return found
         return []
+
+    def await_handoff(self, timeout_s):
+        """Waits until each machine sees all members up and owes no hint. Unlike `settle`, it does not wait for damage to be healed."""
+
+        def obstacles():
+            found = []
+            for server in self.servers:
+                up = [member["name"] for member in server.status()["members"] if member["up"] and member["state"] == "up"]
+                if len(up) != self.disk_count():
+                    found.append(f"{server.host} sees only {up} up")
+                if owed := sum(count for series, count in server.metrics().items() if series.startswith("holdfast_hints_owed{")):
+                    found.append(f"{server.host} owes {owed:.0f} hints")
+            return found
+
+        wait_for("all members to be up, and all hints to be delivered", obstacles, timeout_s=timeout_s, poll_s=0.3)
 
     def settle(self, tolerated=("replication_behind",)):
         """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""

@@ -85,8 +85,10 @@ class SiteHosts(Hosts):
             route = f"route add default via {wan.address(site)} congctl cubic"
             for command in ("link set lo up", "link set eth0 up", f"address add {self.address(slot)}/24 dev eth0", route):
                 sh("ip", "-n", name, *command.split())
-            self.nft(slot, "add table inet faults { set cut { type ipv4_addr; }; chain arriving { type filter hook input priority 0; }; }")
+            self.nft(slot, "add table inet faults { set cut { type ipv4_addr; }; set lossy { type ipv4_addr; }; }")
+            self.nft(slot, "add chain inet faults arriving { type filter hook input priority 0; }")
             self.nft(slot, "add rule inet faults arriving ip saddr @cut drop")
+            self.nft(slot, "add rule inet faults arriving ip saddr @lossy numgen random mod 100 < 20 drop")
 
     def down(self) -> None:
         self.cleanup.close()

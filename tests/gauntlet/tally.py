@@ -19,7 +19,7 @@ class Tally:
     def __init__(self, directory):
         self.history, self.began, self.lock = directory / "history.log", time.monotonic(), threading.Lock()
         self.acknowledged, self.unknown, self.faults = Counter(), Counter(), Counter()
-        self.violations = []
+        self.violations, self.violation_kinds = [], Counter()
 
     def seconds(self):
         return time.monotonic() - self.began
@@ -41,9 +41,14 @@ class Tally:
         self.count(self.faults, kind)
         self.say(f"{kind}: {target}")
 
-    def violation(self, problem):
+    def violation(self, problem, kind="broken"):
         self.violations.append(problem)
+        self.count(self.violation_kinds, kind)
         self.say(f"VIOLATION {problem}")
+
+    def report(self, problems):
+        for problem in problems:
+            self.violation(problem)
 
     @contextmanager
     def catching(self):

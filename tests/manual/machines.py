@@ -7,17 +7,13 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
+from faults import hosts
 from fixtures.cluster import until
 from fixtures.manual import Shell
-from fixtures.programs import ROOT
-
-sys.path.append(str(ROOT / "tests/faults"))
-import hosts  # noqa: E402
 
 DOMAIN = "example.org"
 # The directories into which the pages write.

@@ -2,21 +2,24 @@
 //! load, while links are cut, processes killed and paused, clocks moved, disks filled and bits
 //! flipped; then everything acknowledged is looked for.
 //!
-//! The work is done in `tests/faults`, by Python without any package; its header comments say what
-//! is promised and how it is judged. It needs Linux and root. Where hosts cannot be made, the
-//! command ends with status 2. `ci` has short runs of the same program: `tests/faults/test_faults.py`.
+//! This is the gauntlet's run for availability, `tests/gauntlet/availability.py`. It needs Linux and root. Where
+//! hosts cannot be made, the command ends with status 2. `ci` has a short run: `tests/faults/test_faults.py`.
 
 use crate::build::{self, CHECKED};
 use crate::process::{self, command, option_value};
 use crate::step::{Outcome, StepFailure};
 use crate::{setup, skipped};
-use std::path::PathBuf;
 use std::process::Command;
 
 /// What the Python program ends with when this machine cannot have hosts.
 const CANNOT_RUN: u8 = 2;
-/// The scripts need no package, so the machine's own will do.
-const PYTHON: &str = "python3";
+/// The tests that plant violations into histories, to show that the checkers see them.
+const CHECKERS_TESTS: &[&str] = &[
+    "tests/gauntlet/test_oracle.py",
+    "tests/gauntlet/test_availability.py",
+    "tests/faults/test_verify.py",
+    "tests/faults/test_race_history.py",
+];
 /// Options that are passed on as they are.
 const PASSED_ON: &[&str] = &["--minutes", "--seed", "--pace-s", "--scenario"];
 const FLAGS: &[&str] = &["--smoke", "--unfenced"];
@@ -35,33 +38,31 @@ pub fn require_hosts() -> Outcome {
         // Without root the step only says that it needs root, so it needs no packages.
         setup::packages()?;
     }
-    run_script(python().args(["run.py", "--can-it-run"]))
+    // The probe needs no package, so it runs before the tests' Python is installed.
+    let probe = process::workspace_root().join("tests/faults/hosts.py");
+    run_script(command("python3").arg("-B").arg(probe))
 }
 
-/// Sees that this machine can have hosts, tests the checkers, and returns the program to run.
-fn prepare(arguments: &[String]) -> Outcome<PathBuf> {
-    require_hosts()?;
-    process::run(python().args(["-m", "unittest", "test_verify", "test_race_history"]))?;
-    std::fs::create_dir_all(process::target_dir().join("faults"))
-        .map_err(StepFailure::because("cannot make a directory to work in"))?;
-    match option_value(arguments, "--binary") {
-        Some(path) => Ok(process::workspace_root().join(path)),
-        None => build::program("holdfast", CHECKED),
-    }
-}
-
-fn python() -> Command {
-    let mut python = command(PYTHON);
-    python
-        .arg("-B")
-        .current_dir(process::workspace_root().join("tests/faults"));
+/// The command that runs a module of `tests` with the tests' Python.
+pub fn python_module(module: &str) -> Command {
+    let root = process::workspace_root();
+    let mut python = command(setup::python());
+    python.current_dir(root.join("tests")).args(["-B", "-m", module]);
+    // The fixtures share their cluster starter with the benchmarks.
+    python.env("PYTHONPATH", root.join("bench"));
     python
 }
 
 pub fn run(arguments: &[String]) -> Outcome {
-    let mut faults = python();
-    faults.args(["run.py", "--binary"]).arg(prepare(arguments)?);
-    faults.arg("--dir").arg(process::target_dir().join("faults/run"));
+    require_hosts()?;
+    setup::run()?;
+    let root = process::workspace_root();
+    let mut checkers = python_module("pytest");
+    process::run(checkers.current_dir(&root).arg("-q").args(CHECKERS_TESTS))?;
+    let given = option_value(arguments, "--binary").map(|path| root.join(path));
+    let program = given.map_or_else(|| build::program("holdfast", CHECKED), Ok)?;
+    let mut faults = python_module("gauntlet");
+    faults.args(["--availability", "--binary"]).arg(program);
     for name in PASSED_ON {
         if let Some(value) = option_value(arguments, name) {
             faults.args([name, value]);

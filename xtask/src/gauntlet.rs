@@ -47,10 +47,7 @@ pub fn run(arguments: &[String]) -> Outcome {
         .then(|| given("--from").map_or_else(last_release, Ok))
         .transpose()?;
     let new = given("--binary").map_or_else(|| build::program("holdfast", CHECKED), Ok)?;
-    let mut gauntlet = command(setup::python());
-    gauntlet.current_dir(root.join("tests")).args(["-B", "-m", module]);
-    // The fixtures share their cluster starter with the benchmarks.
-    gauntlet.env("PYTHONPATH", root.join("bench"));
+    let mut gauntlet = faults::python_module(module);
     gauntlet.arg("--binary").arg(new);
     if let Some(old) = old {
         gauntlet.arg("--from").arg(old);

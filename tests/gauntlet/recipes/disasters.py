@@ -5,7 +5,6 @@ does what the text asks of the operator, and tells the model what the page promi
 import json
 import re
 
-from faults.client import S3
 from fixtures import manual
 
 from gauntlet.recipes.model import History, Rules, content, copy_of, failed_back
@@ -262,7 +261,7 @@ def credentials_were_stolen(world):
     key = json.loads(first.command("key", "create", "stolen", "--rights", "read,write", "--json").stdout)
     then, before = world.back_up()
     thief = world.writer()
-    thief.store = Store(world.tally, first.shuffled, S3(key["access_key_id"], key["secret_access_key"]), first.store.timeout_s)
+    thief.store = Store(world.tally, first.shuffled, (key["access_key_id"], key["secret_access_key"]), first.store.timeout_s)
     thief.write_some(share=1.5)
     [lock_out] = BLOCKS["Credentials were stolen"]
     first.run(lock_out if model.has_versions else lock_out.splitlines()[0], STOLEN_KEY_ID=key["access_key_id"], BEFORE=before)
