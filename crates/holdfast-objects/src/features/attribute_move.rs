@@ -45,7 +45,7 @@ const POLL_MS: u64 = 30_000;
 /// still arrive (rule G1).
 const MESSAGE_LIVES: u64 = 5;
 
-/// Defines an hour, for which side records outlast the move, since readers may have cached the bucket's old row. A
+/// Defines an hour: side records stay that long after the move, since readers may have cached the bucket's old row. A
 /// failed pass is also retried after an hour.
 const HOURS_PER_DAY: u64 = 24;
 
@@ -57,7 +57,7 @@ pub(crate) struct AttributeMove {
     pub(crate) message_life_ms: u64,
 }
 
-/// One run of the job, which advances one bucket to the next state of the move.
+/// One pass of the attribute move, which advances one bucket to its next state.
 pub(crate) struct Pass {
     name: String,
     from: AttributeStore,

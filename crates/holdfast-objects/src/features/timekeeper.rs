@@ -23,7 +23,7 @@ use crate::server::conditions::CLOCK_JUMPED;
 const POLL_EVERY: Duration = Duration::from_secs(10);
 /// The shorter poll interval while the stored time is missing or far off, because nothing expires meanwhile.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Gossip compares a clock with those of the other hosts within this time.
+/// How long a jump of the clock counts as recent. Within this time, gossip compares it with other hosts' clocks.
 const COMPARED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Detects a jump of the wall clock by the monotonic clock. Right after a jump, other hosts still seem to agree.
@@ -52,7 +52,7 @@ impl JumpDetector {
 
 pub(crate) async fn keep_time(backend: Arc<Backend>) {
     let mut jumps = JumpDetector::new(unix_ms(), Instant::now());
-    // Also runs if only a stored time exists: the sweep needs the time even after the last bucket has been deleted.
+    // Waits for a bucket or a stored time. The sweep needs the time even after the last bucket has been deleted.
     await_registry(&backend, |registry| {
         registry.buckets().next().is_some() || registry.setting(TIME_SETTING).is_some()
     })
@@ -62,7 +62,7 @@ pub(crate) async fn keep_time(backend: Arc<Backend>) {
         let stored = stored_ms(backend.client.registry().setting(TIME_SETTING));
         let verdict = TimeVerdict::of(stored, unix_ms());
         let is_due = verdict != TimeVerdict::Fresh;
-        // Skips a clock that other hosts contradict, which has its own finding, and members too old to store settings.
+        // Stores no time if other hosts contradict our clock, which has its own finding, or if a member is too old.
         if !is_due || !backend.is_clock_agreed() || backend.server.view().has_outdated_member() {
             report(&backend, None);
         } else if (was_due || is_mine(&backend, TIME_SETTING))
@@ -105,7 +105,7 @@ async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<O
     Ok(None)
 }
 
-/// Whether locks, lifecycle rules or audit expiry use the time. If not, a week's downtime needs no operator.
+/// Whether locks, lifecycle rules or audit expiry need the time. If not, a clock far ahead needs no operator.
 fn depends_on_time(registry: &Registry) -> bool {
     audit::jobs::setting_in(registry).keep_days > 0
         || registry.buckets().any(|bucket| {

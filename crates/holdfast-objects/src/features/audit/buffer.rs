@@ -112,7 +112,7 @@ impl AuditBuffer {
         let is_stranger = record.principal.is_empty() && (record.is_refusal() || record.bucket_id.is_empty());
         let who = match (&*record.user, &*record.principal) {
             _ if is_stranger => "clients without credentials",
-            // The visitors of a public bucket are charged to that bucket.
+            // The audit records of a public bucket's anonymous visitors are charged to that bucket.
             ("", "") => &record.bucket,
             ("", principal) => principal.trim_start_matches("role/"),
             (user, _) => user,

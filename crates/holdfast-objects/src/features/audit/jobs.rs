@@ -57,7 +57,7 @@ pub(crate) struct AuditDelivery(pub(crate) Arc<Backend>);
 
 #[derive(Default)]
 pub(crate) struct DeliveryProgress {
-    /// All batches that were queued before this time are delivered, apart from latecomers.
+    /// The time before which all queued audit batches are delivered, apart from those that were stored late.
     delivered_ms: u64,
     scanned_at: Option<Instant>,
     retry_after: Option<Duration>,

@@ -50,7 +50,7 @@ impl AuditSetting {
         Self::parse(backend.client.setting(AUDIT_SETTING).await?.as_ref())
     }
 
-    /// Edits the setting, and returns it once it holds on every server.
+    /// Edits the audit setting, and returns it once it is in force on every server.
     pub(crate) async fn change(backend: &Backend, edit: impl Fn(&mut Self) + Sync) -> BackendResult<Self> {
         let edited = |stored: Option<&Arc<str>>| {
             let mut setting = Self::parse(stored).unwrap_or_default();

@@ -74,7 +74,7 @@ impl AuditTrail for RequestTrail {
         self.state.lock().signature = signature;
     }
 
-    /// Audits a key's access. The first write to the request's own key completes its record; all else gets a new one.
+    /// Audits an object access. The first write to the request's key completes its record; all else gets a new one.
     fn touch(&self, backend: &Backend, bucket: &Bucket, outcome: AuditRecord) {
         let mut state = self.state.lock();
         let is_read = matches!(&*outcome.operation, COPY_SOURCE | "GetObject");

@@ -115,7 +115,7 @@ enum SavedOwnership {
 
 impl BucketDefinition {
     pub(super) fn of(bucket: &Bucket, values: &SettingValues, origin: &ClusterIdentity) -> Self {
-        // The ignored fields belong to one cluster's copy of the bucket, and a restored bucket gets its own.
+        // A backup ignores the fields that belong to one cluster's copy of the bucket. A restored bucket gets its own.
         let Bucket {
             name,
             settings,

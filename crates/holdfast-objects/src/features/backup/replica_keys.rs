@@ -90,7 +90,7 @@ pub(super) fn scope_of_copy(key: &AccessKey, translation: &Translation<'_>) -> O
     .ok()
 }
 
-/// Confines a key's boundary to `scope`: by a `Deny` if it has one, else by an `Allow`, which lets it list buckets.
+/// Confines a key to `scope`. An existing boundary needs a `Deny`; otherwise an `Allow` keeps buckets listable.
 fn confined(boundary: Option<&str>, id: &str, scope: &BTreeSet<String>) -> Option<String> {
     let Some(boundary) = boundary else {
         let allow = json!({"Sid": id, "Effect": "Allow", "Action": "s3:*", "Resource": scope});

@@ -19,7 +19,7 @@ use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::queue_entry;
 
-/// Bounds a stored backlog's buckets and its failure text, so that it fits the 16 KiB of an object's headers.
+/// The most buckets in a stored backlog, so that it fits 16 KiB of headers together with the failure's text.
 const BUCKETS_STORED_MAX: usize = 80;
 const FAILURE_CHARS_MAX: usize = 300;
 /// The most buckets that one webhook marks as full, because their names must fit into one setting.

@@ -36,7 +36,7 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 const OVERLAP_MS: u64 = 3_000;
 /// How often the whole event queue is scanned, to find events that came late or that another node left behind.
 const SCAN_EVERY: Duration = Duration::from_secs(15);
-/// While events are late, scans are more frequent, so that the status stays current.
+/// The shorter interval between queue scans while events are late, which keeps the status current.
 const SCAN_LATE_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a queue scan, as a multiple of its duration. A scan also reads delivered events' tombstones.
 const SCAN_PAUSE_FACTOR: u32 = 10;
@@ -159,7 +159,7 @@ struct DeliveryState {
     lanes: EventLanes,
     /// The cached webhook sender, and the text of the setting from which it was built.
     sender: Option<(Arc<str>, Arc<WebhookSender>)>,
-    /// The time and cause of the last failure.
+    /// The time and cause of the last failed delivery.
     failure: Option<(Instant, String)>,
     warned_at: Option<Instant>,
 }

@@ -21,7 +21,7 @@ const TRACK_EVENTS_MIN: usize = 16;
 const TRACK_EVENTS_MAX: usize = 512;
 const FIRST_RETRY_AFTER: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15);
-/// After this many failures in a row, a bucket's backlog is tried only one batch in `RETRY_AFTER_MAX`.
+/// After this many failed deliveries in a row, only one batch of a bucket's backlog is tried per `RETRY_AFTER_MAX`.
 const FAILURES_BEFORE_BACKOFF: u32 = 32;
 /// How long a confirmed event's key is remembered, because a listing that began earlier may still return it.
 const RELEASED_KEPT_FOR: Duration = Duration::from_secs(10);

@@ -37,7 +37,7 @@ use crate::storage::listing::{
     ListedVersion, VersionPosition, VersionQuery, confirmed_page_of_versions, page_of_shard,
 };
 
-/// No object younger than an hour expires. Its put may still be retried, and its tick may be ahead of the clocks.
+/// Defines an hour, the least age for an expiry: a younger put may still be retried, or be dated ahead of the clocks.
 const HOURS_OF_DAY: u64 = 24;
 
 /// The confirmed read by which a version was judged to have expired.

@@ -153,7 +153,7 @@ pub async fn change(backend: &Backend, _: Operator, name: &str, change: &ImportC
     let mut bucket = importing(backend, name).await?;
     let held = ImportProgress::read(backend, bucket.settings.id).await?.deletions_held;
     if change.verify {
-        // Refuses only while a member is down, as the fence must reach all. The verification awaits the rest itself.
+        // The fence must reach every member, so none may be down. The verification itself waits for data to settle.
         if backend.server.view().members.iter().any(|member| !member.up) {
             require_settled(backend)?;
         }

@@ -357,7 +357,7 @@ impl KeyCopy<'_> {
             && !self.target.backend.client.is_planted(Planted::ListingBelieved)
         {
             outcome.unlisted += 1;
-            // Release 0.3.0 copied `a` as `/a` for a client that asked for it, past any policy that denies `a`.
+            // Reports a key that release 0.3.0 may have imported from `a` as `/a`, past any policy that denies `a`.
             if self.target.key.starts_with('/') {
                 outcome.problem =
                     Some("the source reads this key as another, without the slash; delete it here".into());
@@ -378,7 +378,7 @@ impl KeyCopy<'_> {
             return Ok(());
         }
         outcome.changes += 1;
-        // If a client has locked the version meanwhile, the next pass reports that.
+        // If a client has locked the version meanwhile, it stays, and the next pass reports the lock.
         Ok(drop_copy(self.target, &read, tick).await?)
     }
 }

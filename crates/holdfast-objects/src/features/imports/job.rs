@@ -38,7 +38,7 @@ const REST_FOR_EACH_IMPORT: Duration = Duration::from_millis(250);
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// A verification gives up after this many passes that found changes.
 const UNEQUAL_PASSES_MAX: u32 = 4;
-/// For the estimate of the time left, a version costs as much as this many bytes.
+/// In the estimate of an import's remaining time, each version costs as much as this many bytes.
 const VERSION_COST_BYTES: u64 = 128 << 10;
 
 pub(crate) struct Imports(pub(crate) Arc<Backend>);
@@ -76,7 +76,7 @@ struct RunningPass {
     verifies_in: Option<u64>,
     begun: Instant,
     cost_at_start: u64,
-    /// When the rate was last measured, and the bytes read until then.
+    /// When the import's transfer rate was last measured, and how many bytes had been read by then.
     measured: (Instant, u64),
 }
 

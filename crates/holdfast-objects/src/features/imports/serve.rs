@@ -138,7 +138,7 @@ pub(crate) async fn read_beside_source(
     Ok(got)
 }
 
-/// Replaces the read record by the source's if they differ. Returns false, unchanged, if a locked copy may be current.
+/// Replaces the local record by the source's if they differ. Returns false instead if a locked copy may be current.
 async fn follow_source(target: RecordRef<'_>, got: &mut GetOutcome) -> BackendResult<bool> {
     let theirs = in_time(differing_record(target, &got.record)).await?;
     let is_confirmed = theirs.is_none() && got.record.visible().is_some();

@@ -33,7 +33,7 @@ pub(crate) enum ImportError {
     /// The source's answer is invalid. The text completes a sentence that begins with "the source".
     #[error("the source {0}")]
     BadAnswer(String),
-    /// Holdfast cannot store what the source has.
+    /// The source has something that Holdfast cannot store.
     #[error("{0}")]
     Unsupported(String),
     #[error("the bucket's source is not set, or its remote is gone; repeat `holdfast import`")]
@@ -82,7 +82,7 @@ impl ImportError {
         self.class() == Some(FailureClass::Throttled)
     }
 
-    /// Whether the request has probably not reached the store itself, or was throttled.
+    /// Whether the request has probably not reached the source's store, or was throttled, so that a retry may help.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self.class(), Some(FailureClass::Throttled | FailureClass::Unavailable))
     }

@@ -64,7 +64,7 @@ impl Source<'_> {
         };
         let page = match self.send(&bucket_call(walk.query())).await {
             Ok(response) => parsed(response, parse).await?,
-            // MinIO refuses a prefix that none of its keys can have.
+            // Treats the error as an empty page, because MinIO refuses a prefix that none of its keys can have.
             Err(error) if error.is_absence() && !walk.prefix.is_empty() => RemotePage::default(),
             Err(error) => return Err(error),
         };

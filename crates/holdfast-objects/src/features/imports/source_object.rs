@@ -61,7 +61,7 @@ pub(super) fn id_at_source(version: VersionId, content: &Content) -> String {
 /// All that the source reports about an object, apart from its bytes.
 pub(super) struct SourceObject {
     pub(super) version: SourceVersion,
-    /// Content type, user metadata and the like.
+    /// The object's content type, user metadata and similar headers.
     pub(super) metadata: StoredHeaders,
     pub(super) checksum: Option<Checksum>,
     pub(super) tags: Tags,

@@ -56,7 +56,7 @@ impl Job for MarkReview {
     }
 
     async fn step(&self, after: &mut Option<String>) -> ControlFlow<()> {
-        // After a failure the marks stay, and the status names the members that keep them from being read.
+        // If the marks cannot be read, they stay, and the status names the members that cause the failure.
         let Ok((marks, next)) = FeatureState::of(&self.0)
             .lost
             .marks_after(after.as_deref().unwrap_or_default())

@@ -227,7 +227,7 @@ impl LostObjects {
         Ok((found.collect(), page.next.clone()))
     }
 
-    /// Drops the marks of objects that are readable again or gone. A mark stays if that is unknown.
+    /// Drops the loss marks of objects that are readable again or gone. A mark stays if its check fails.
     pub(super) async fn drop_outdated(&self, marks: &[LossMark]) {
         for some in marks.chunks(MARKS_AT_ONCE) {
             let mut drops = Vec::new();

@@ -60,7 +60,7 @@ async fn take_chunk_offer(lost: &LostObjects, node: &RunningNode, chunk: ChunkOf
     };
     match lost.is_readable(&chunk.header, is_fragile || chunk.is_awaited).await {
         Ok(true) => outcome,
-        // An overload or a timeout says nothing about the members' pieces, so the old ones must not replace them.
+        // An overload or a timeout proves no damage, so the old disk's pieces must not replace the members'.
         Err(ReadFault::Overloaded | ReadFault::TimedOut { .. }) => SalvageOutcome::Undecided,
         // Other errors count as failed reads: while a member is down, damage makes a chunk unavailable instead of lost.
         Ok(false) | Err(_) => {

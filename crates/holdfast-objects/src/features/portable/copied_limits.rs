@@ -99,7 +99,7 @@ pub(crate) async fn without_copied_limits(
     }
     access.policy.take_if(|_| policy.is_some());
     access.public_access_block.take_if(|_| block.is_some());
-    // Drops a copied owner, so that no user quota applies, unless the origin's key is a user's and needs it for rights.
+    // Drops a copied owner, so that no user quota applies, unless a user's key needs the owner for its rights.
     access.ownership.user.take_if(|_| owner.is_some() && user.is_none());
     Ok(bucket)
 }

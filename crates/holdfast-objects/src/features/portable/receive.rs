@@ -45,7 +45,7 @@ pub struct ReceiveOptions<'a> {
     pub reports_current: bool,
 }
 
-/// The answer to a stream of writes.
+/// The receipts for a received stream of versions.
 #[derive(Default, Debug)]
 pub struct ReceivedStream {
     /// One receipt for each received version and deletion, in order.

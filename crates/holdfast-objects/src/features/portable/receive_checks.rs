@@ -30,7 +30,7 @@ use crate::features::imports::writes::can_lock;
 const STAMP_BYTES_MAX: usize = 256;
 /// The longest checksum that is accepted: SHA-512 in base64 has 88 bytes, and a count of parts may follow.
 const CHECKSUM_BYTES_MAX: usize = 96;
-/// The last millisecond of the year 9999. HTTP has no form for a later date.
+/// The latest accepted date of a version: the end of the year 9999, because HTTP has no form for a later one.
 const DATE_MS_MAX: u64 = 253_402_300_799_999;
 
 /// A received version that has passed validation, and may be stored.

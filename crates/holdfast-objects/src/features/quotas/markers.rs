@@ -136,7 +136,7 @@ impl WriteQuotas<'_> {
             }
             scan.buckets.pop_if(|_| page.next.is_none());
             scan.after = page.next.unwrap_or_default();
-            // Stops at a failed listing, so that one deletion does not wait for several timeouts.
+            // Stops counting at a failed listing, so that one deletion does not wait for several timeouts.
             if has_failed {
                 return;
             }

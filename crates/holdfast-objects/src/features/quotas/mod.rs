@@ -240,7 +240,7 @@ impl WriteQuotas<'_> {
     }
 
     async fn replaced_by(self, demand: WriteDemand<'_>) -> BackendResult<ReplacedData> {
-        // A new version replaces nothing. In other buckets a write replaces the null version, current or not.
+        // With versioning enabled, a write replaces nothing. Without, it replaces the null version, current or not.
         let record = if self.0.bucket.settings.versioning.is_enabled() {
             Record::default()
         } else {

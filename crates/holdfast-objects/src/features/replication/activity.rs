@@ -40,7 +40,7 @@ pub struct ReplicationFigures {
 pub(crate) struct ReplicationCoverage {
     /// The digest of the replication rules for which the coverage is valid.
     pub(crate) rules: String,
-    /// The target has the versions with these dates, in Unix milliseconds, unless their key has failed.
+    /// The dates, in Unix milliseconds, of the versions that the target has, unless their key has failed.
     pub(crate) dates: std::ops::Range<u64>,
     pub(crate) failed_keys: Vec<String>,
 }

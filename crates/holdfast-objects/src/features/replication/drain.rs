@@ -75,7 +75,7 @@ impl QueueDrain<'_> {
         loop {
             self.run.await_connection().await;
             let (begun, begun_ms) = (Instant::now(), self.run.backend.agreed_ms());
-            // Leaves the entries of an outage to the scan, which, unlike the poll, waits for room in memory.
+            // Polls only recent entries. Those of an outage are left to the scan, which waits for room in memory.
             from_ms = from_ms.max(begun_ms.saturating_sub(IDLE_AFTER_MS));
             let mut reader = queue.stored().read_from(from_ms.saturating_sub(OVERLAP_MS), begun_ms);
             // Ignores a listing that fails, because the count of the queue reports that.

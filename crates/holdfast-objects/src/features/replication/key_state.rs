@@ -54,7 +54,7 @@ pub(super) struct KeyState {
     /// The versions to send, oldest first. A store that is no replica gets at most the current one.
     pub(super) versions: Vec<PortableVersion>,
     pub(super) deletions: TargetDeletions,
-    /// The target probably lacks the versions from this tick on.
+    /// The tick from which on the target probably lacks the key's versions.
     pub(super) missing_from: u64,
     /// Whether a pass sends the key, and no client's write. The key must then not replace a newer object at the target.
     pub(super) is_of_pass: bool,

@@ -76,7 +76,7 @@ impl ReplicationRun {
         if stored.is_ok() {
             return Some(announced);
         }
-        // A cluster that can be read but not written, because its disks are full, must still send its backlog.
+        // Sends without a stored announcement if reads still work, as a cluster with full disks must send its backlog.
         let (_, gap) = ReplicationProgress::read_record(backend, self.id).await.ok()?;
         self.progress.lock().is_isolated = true;
         gap.is_empty().then_some(announced)

@@ -85,7 +85,7 @@ pub async fn page(
             key: write.key,
             version: write.version,
             date_ms: match write.kind {
-                // A removal takes no tick, so its queue entry has the only date.
+                // A removal has no tick, so its date is that of its queue entry.
                 ChangeKind::Removal => entry.modified_ms,
                 _ => Tick(write.tick).millis(),
             },

@@ -42,7 +42,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 /// Each server stores a replica's last contact at most this often, so that a busy origin causes few extra writes.
 const CONTACT_INTERVAL_MS: u64 = 10_000;
 const READS_AT_ONCE: usize = 16;
-/// An origin's id and bucket name are stored in the registry, so their length is limited.
+/// The longest id or bucket name of an origin, because both are stored in the registry.
 const ORIGIN_TEXT_BYTES_MAX: usize = 255;
 
 #[derive(Debug)]

@@ -145,7 +145,7 @@ impl KeySender {
         reader
     }
 
-    /// Begins requests to a replica, before the keys are read. Each call gets a higher time, even after a clock step.
+    /// Takes the read time for a replica, before keys are read. It rises with each call, even if the clock goes back.
     fn to_replica<'a>(&'a self, reader: &'a KeyReader) -> ReplicaWrites<'a> {
         self.latest_read_ms
             .fetch_max(reader.backend.agreed_ms().saturating_sub(1), Ordering::Relaxed);
@@ -255,7 +255,7 @@ impl KeySender {
         let may_be_hidden = sent.current_id.is_some() && sent.current_id != current.reported_id;
         if cause.follows_prune || outcome.is_ok() && (sent.may_differ || may_be_hidden) {
             let checked = self.check(reader, &work.key, cause).boxed().await;
-            // Keeps a prune's error over that of the check, because it carries the count of deletions.
+            // Keeps a prune's own error instead of the check's, because it carries the count of deletions.
             outcome = outcome.and_then(|amount| checked.map(|()| amount));
         }
         if matches!(outcome, Err(SendError::Unanswered(_))) {

@@ -86,9 +86,9 @@ pub struct ReplicationProgress {
     pub(super) contacted: String,
     /// The identity of the target bucket that the job fills. Empty if the target names none.
     pub(super) target_id: String,
-    /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
+    /// No queue entry was older than this time at the last count. Listings begin at it, which skips most tombstones.
     pub(crate) floor_ms: u64,
-    /// `floor_ms` as it was when counts began to have gaps. It returns there, as silent members may hold later entries.
+    /// `floor_ms` when counts began to have gaps. The floor returns to it, as silent members may hold later entries.
     pub(crate) gap_since_ms: Option<u64>,
     /// Like `floor_ms`, without the entries of the keys that `problems` names.
     pub(crate) confirmed_ms: u64,
@@ -129,7 +129,7 @@ pub struct PassProgress {
     pub(crate) prune_max: u64,
     /// Whether a listing may have missed writes, because too many members were silent (rule M11).
     pub has_gaps: bool,
-    /// The pass is done up to this key.
+    /// The last key that the pass has compared.
     pub(crate) after: String,
     /// The position in the replica's listing at which the pass resumes.
     pub(crate) target_after: String,

@@ -67,10 +67,10 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
         queue = ReplicationQueue { backend, bucket: id }
             .count(progress.floor_ms, &progress.problems.first)
             .await?;
-        // Reads again after the count: the job stores a difference before it deletes the entry, so one of them shows.
+        // Rereads the progress, as the job stores a difference before it deletes the entry that the count may miss.
         progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
         if let Some(last) = &mut progress.last_pass {
-            // Reports a gap in the queue as one of the last pass, for which CLIs of all releases withhold *up to date*.
+            // Sets `has_gaps` for a gap in the queue too, because CLIs of all releases then withhold *up to date*.
             last.has_gaps |= queue.has_gap || had_gap;
         }
         let document = backend.configuration_document(bucket, REPLICATION).await?;

@@ -40,7 +40,7 @@ pub(crate) enum SendError {
     /// A failure of the target that probably concerns all keys.
     #[error("{0}")]
     Target(String),
-    /// Like `Target`, for a write that may still take effect.
+    /// A failure of the target during a write that may still take effect.
     #[error("{0}")]
     Unanswered(String),
     #[error("{0}")]

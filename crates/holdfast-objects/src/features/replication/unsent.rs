@@ -36,7 +36,7 @@ use crate::storage::queue::{DurableQueue, item_of};
 
 /// The most queued keys that expiry holds in memory. Beyond them, every later version counts as unsent.
 const QUEUED_KEYS_MAX: usize = 10_000;
-/// How long a replica's answer permits expiries. A failback undoes those that were written after a promotion (rule M14).
+/// How long a replica's confirmation permits expiries. A failback undoes expiries after a promotion (rule M14).
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(1);
 /// A target that takes longer to confirm its origin counts as unreachable.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

@@ -43,7 +43,7 @@ const STORED_KEY: &str = "stored";
 /// cluster that is started for a test stores nothing but what the test writes.
 const CREATED_AFTER_STEPS: u32 = 3;
 const READS_AT_ONCE: usize = 16;
-/// The most unsaved steps that a member reports: two hours. The receiver keeps only a few hundred datagrams.
+/// The most unsaved steps of load that a member reports: two hours, as receivers keep only a few hundred datagrams.
 const UNSAVED_STEPS_MAX: usize = 24;
 const STEPS_PER_DATAGRAM: usize = 8;
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 const KEPT_DAYS: u64 = 42;
 /// Samples of the stored bytes that are older than two days are thinned out to this many a day.
 const OLD_SAMPLES_PER_DAY: u64 = 4;
-/// The growth is measured over a week, so that the weekday does not matter.
+/// The growth of the stored bytes is measured over a week, so that the weekday does not matter.
 const GROWTH_OVER_DAYS: u64 = 7;
 
 /// Pairs of a time in Unix milliseconds and the bytes stored then, the oldest first. An idle cluster adds none.

@@ -48,7 +48,7 @@ const SAVE_EVERY_MS: u64 = 20_000;
 const SAVED_FROM_VERSIONS: usize = 100;
 /// After this time, one step of a lifecycle pass begins no further listing.
 const LISTINGS_FOR: Duration = Duration::from_secs(1);
-/// This many deletions run concurrently, so that they share disk syncs.
+/// How many expired keys are deleted concurrently, so that the deletions share disk syncs.
 const AT_ONCE: usize = 16;
 /// How often a pass reads its rules from a majority. A node that is cut off stops deleting within this time.
 const CONFIRMED_FOR: Duration = Duration::from_secs(1);
@@ -321,7 +321,7 @@ impl Pass {
         if let Err(error) = self.advance_shard(backend, &rules, shard).await {
             self.fail(error);
             (self.shard, self.is_whole) = (None, false);
-            // A page that keeps failing must not stop the expiry of the keys before it for longer than a day.
+            // Ends a failed walk after a day, so that a page that keeps failing cannot block the keys before it.
             self.checkpoint.has_ended = self.at_ms >= self.checkpoint.began_ms + day_ms;
         }
         // Checkpoints only when no due keys remain, because the walk is ahead of them, and a restart would skip them.
