@@ -10,7 +10,7 @@ use tracing::warn;
 use super::{Authenticator, Caller, RequestSource};
 use crate::error::{RequestError, RequestResult};
 
-/// The prefix cannot collide with an access key, because no key id may contain a tilde.
+/// Begins the key id of a request signed with the admin token. No access key collides, because ids have no tilde.
 pub(crate) const KEY_ID_PREFIX: &str = "admin~";
 
 /// The key id of a signature whose secret is this admin token. The fingerprint lets a server distinguish a wrong
@@ -21,7 +21,7 @@ pub fn admin_key_id(token: &str) -> String {
 }
 
 impl Authenticator {
-    /// The token that this server accepts now. A gateway never learns one from the cluster.
+    /// The admin token that this server accepts now. A gateway never learns a replaced token from the cluster.
     pub(crate) async fn admin_token(&self) -> RequestResult<Arc<str>> {
         let refusal = |why| {
             let advice = "start the gateway with --admin-token-file, ask a node, or use an access key";
@@ -49,9 +49,9 @@ impl Authenticator {
         Ok(configured)
     }
 
-    /// The client that has sent this token. `None` if it is not the admin token.
+    /// Authenticates a client by a bearer token. Returns `None` if `token` is not the admin token.
     pub async fn admin_token_holder(&self, token: &str, source: RequestSource) -> RequestResult<Option<Caller>> {
-        // Hashes compare in constant time, and do not reveal the token's length.
+        // Compare the tokens' hashes, which takes constant time and does not reveal the admin token's length.
         let is_right = blake3::hash(self.admin_token().await?.as_bytes()) == blake3::hash(token.as_bytes());
         Ok(is_right.then(|| Caller::admin(source)))
     }

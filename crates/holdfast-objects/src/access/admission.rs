@@ -42,7 +42,7 @@ pub async fn admit(
             let bucket = bucket.as_deref();
             let could_allow =
                 |wanted: WantedAction<'_>| could_allow(backend, caller, name, bucket, wanted.in_bucket(bucket));
-            // The body of a batch may name versions, and those need the version-specific action.
+            // Also try the action for versions, because the body of a batch request may name versions.
             let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(&VersionName::NULL)));
             if is_possible { Ok(()) } else { Err(denied) }
         }
@@ -50,7 +50,7 @@ pub async fn admit(
     }
 }
 
-/// Tools such as rclone create their existing bucket before every upload, which any key of it may do.
+/// Whether `CreateBucket` is admitted. Any key of a bucket may "create" it again, as rclone does before each upload.
 fn could_create(backend: &Backend, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> bool {
     !caller.principal.is_empty()
         && (is_in_scope(backend, caller, name) || keys_could_allow(backend, caller, name, wanted))
@@ -99,10 +99,10 @@ fn bucket_could_allow(backend: &Backend, caller: &Caller, bucket: &Bucket, wante
         || (ownership_of(&bucket.access).has_acls() && AclPermission::on_object(wanted.action).is_some())
 }
 
-/// Whether a client could mean the bucket `in_host` by a request that has `in_path` in its path.
+/// Whether a request could mean the bucket in its host name (`in_host`), rather than that in its path (`in_path`).
 ///
-/// Only a bucket of the client, of the operator, or of the owner of `in_path` counts, and no policy
-/// or ACL does. So a team that names a bucket like the server disturbs only the use of its own buckets.
+/// Only a bucket of the client, of the operator, or of the owner of `in_path` counts, and no policy or ACL does. So a
+/// team that names a bucket like the server disturbs only the use of its own buckets.
 pub async fn could_mean(
     backend: &Backend,
     caller: &Caller,
@@ -110,7 +110,7 @@ pub async fn could_mean(
     in_path: &str,
     root_key_id: Option<&str>,
 ) -> bool {
-    // These lookups are bounded. If one fails, requests that never meant a bucket must still be served.
+    // A failed lookup counts as no bucket: these lookups are limited, and path-style requests must still be served.
     let holder = async |name: &str| {
         let bucket = backend.client.bucket_for_stranger(name).await.ok()??;
         let user = bucket.access.ownership.user.as_deref();

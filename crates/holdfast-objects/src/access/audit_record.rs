@@ -4,20 +4,20 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The front end of records that no client has caused directly.
+/// The `front_end` of audit records that a background job writes, rather than a client's request.
 pub const JOB: &str = "job";
-/// The operation of the record that counts the records that a server has dropped.
+/// The `operation` of the audit record that reports how many audit records a server has dropped.
 pub const RECORDS_DROPPED: &str = "RecordsDropped";
-/// The operation of the record that a copy leaves on the key that it reads.
+/// The `operation` of the audit record that a copy request writes for its source key.
 pub(crate) const COPY_SOURCE: &str = "CopySource";
-/// The detail of a deletion that can be undone. The record's version is that of the marker.
+/// The audit `detail` of a deletion that can be undone. The record's `version` is that of the delete marker.
 pub(crate) const ADDED_MARKER: &str = "added a delete marker";
-/// The detail of a deletion that has removed the record's version for good.
+/// The audit `detail` of a deletion that has permanently removed a version.
 pub(crate) const DESTROYED_VERSION: &str = "destroyed the version";
-/// Follows the detail of a request that has asked to bypass governance retention, and had the right to.
+/// Appended to the audit `detail` of a request that asked to bypass governance retention, and had the right to.
 pub(crate) const WITH_BYPASS: &str = ", bypassing governance";
 
-/// A field that is empty or zero is not written.
+/// One record of the audit log. Fields that are empty or zero are left out of the JSON.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AuditRecord {
@@ -26,7 +26,7 @@ pub struct AuditRecord {
     pub operation: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub bucket: String,
-    /// Tells a bucket from an earlier one of the same name.
+    /// The bucket's id, which distinguishes it from an earlier bucket of the same name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub bucket_id: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -40,10 +40,10 @@ pub struct AuditRecord {
     pub subject: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// Empty unless the client has proved who it is.
+    /// Who sent the request. Empty unless the client is authenticated.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub principal: String,
-    /// An existing access key that the client has named without proving to have it.
+    /// The id of an existing access key that the client has named, but failed to authenticate with.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub claimed_key: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -75,7 +75,7 @@ const fn is_zero(number: &u64) -> bool {
 }
 
 impl AuditRecord {
-    /// The record of something that the job with this name has done.
+    /// Builds the audit record of an operation that the background job `job` has performed.
     pub(crate) fn of_job(job: &str, operation: &str) -> Self {
         Self {
             operation: operation.to_owned(),
@@ -86,21 +86,21 @@ impl AuditRecord {
         }
     }
 
-    /// Whether the client lacked credentials or rights.
+    /// Whether the request was refused for lack of credentials or rights (401 or 403).
     pub const fn is_refusal(&self) -> bool {
         matches!(self.status, 401 | 403)
     }
 
-    /// The names under which a search for a client finds this record.
+    /// The names by which a search of the audit log for a client matches this record.
     pub(crate) fn client_names(&self) -> impl Iterator<Item = &str> {
-        // A key that has assumed a role is still that key.
+        // Strip `role/`, so that a search for an access key also finds what the key did in an assumed role.
         let own = [self.principal.trim_start_matches("role/"), &self.principal];
         let others = [&self.claimed_key, &self.user, &self.session, &self.address];
         let others = others.into_iter().chain(&self.roles).map(String::as_str);
         own.into_iter().chain(others).filter(|name| !name.is_empty())
     }
 
-    /// The bytes of the fields whose length a client can choose.
+    /// The total length of the audit record's fields whose length a client can choose.
     pub(crate) fn text_bytes(&self) -> usize {
         let texts = [&self.key, &self.version, &self.copy_source, &self.subject, &self.detail];
         let names = [&self.principal, &self.session].into_iter().chain(&self.roles);

@@ -1,6 +1,6 @@
-//! Adds to the audit record of a request what only this crate knows: who the client is, and which keys it has touched.
+//! Adds to a request's audit record what only this crate knows: who the client is, and which keys it has touched.
 //!
-//! Each function does nothing if the request has no trail.
+//! Each function does nothing if the request is not audited, and so has no `AuditTrail`.
 
 use std::fmt::Debug;
 
@@ -23,8 +23,7 @@ pub trait AuditTrail: Debug + Send + Sync {
 
     fn set_signature(&self, signature: Option<SignatureFacts>);
 
-    /// Records what the request has done to a key. `outcome` has operation, key, version, size, detail, status and
-    /// error.
+    /// Records what the request did to one key. `outcome` has operation, key, version, size, detail, status and error.
     fn touch(&self, backend: &Backend, bucket: &Bucket, outcome: AuditRecord);
 }
 
@@ -40,12 +39,12 @@ impl RequestSource {
         }
     }
 
-    /// Names the operation as S3 does, for a route that serves several of S3's operations.
+    /// Sets the S3 operation name in the audit record, for a route that serves several of S3's operations.
     pub fn audit_as(&self, operation: &str) {
         self.audit(|record| operation.clone_into(&mut record.operation));
     }
 
-    /// Records the version that the request is about, unless this is another key than its own, as the source of a copy is.
+    /// Puts the version into the request's audit record, unless it is of another key, such as a copy's source.
     pub(crate) fn audit_version(&self, bucket: &str, key: &str, version: Option<&VersionName>) {
         let Some(version) = version else { return };
         self.audit(|record| {
@@ -55,7 +54,7 @@ impl RequestSource {
         });
     }
 
-    /// Records that this client has sent the request.
+    /// Writes the authenticated client into the request's audit record.
     pub fn audit_client(&self, caller: &Caller) {
         let Some(trail) = &self.trail else { return };
         trail.set_signature(caller.source.signature);
@@ -69,7 +68,7 @@ impl RequestSource {
     }
 }
 
-/// Records one key of a request whose own record names only the bucket, such as a zip download.
+/// Audits one object key of a request whose own audit record names only the bucket, such as a zip download.
 pub async fn audit_key(
     backend: &Backend,
     caller: &Caller,
@@ -90,7 +89,7 @@ pub async fn audit_key(
     }
 }
 
-/// What a request has done to one key, or tried to.
+/// What a request has done to one object key, or tried to do, for the audit log.
 #[derive(Clone, Copy)]
 pub(crate) struct AuditedKey<'a> {
     pub(crate) operation: &'static str,
@@ -109,12 +108,12 @@ impl<'a> AuditedKey<'a> {
         }
     }
 
-    /// `outcome` has the size of a new object.
+    /// Audits the operation on this key. A successful `outcome` holds the size of the new object, if there is one.
     pub(crate) fn record(self, backend: &Backend, caller: &Caller, outcome: Result<Option<u64>, &OperationError>) {
         self.record_with(backend, caller, outcome, "");
     }
 
-    /// `detail` says what was done, where the operation's name leaves that open.
+    /// Like `record`, with a `detail` that says what was done where the operation's name leaves that open.
     pub(crate) fn record_with(
         self,
         backend: &Backend,

@@ -31,7 +31,7 @@ use crate::server::Operator;
 #[derive(Clone)]
 pub struct Authenticator {
     backend: Arc<Backend>,
-    /// The admin token, unless the cluster has replaced it.
+    /// The admin token from this server's configuration. It is valid unless the cluster has replaced it.
     pub(crate) configured_token: Option<Arc<str>>,
     pub secrets_without_tls: Option<bool>,
     pub(super) root_key_id: Option<String>,
@@ -53,7 +53,7 @@ impl Authenticator {
         &self.backend
     }
 
-    /// The client that made a signature. `s3_operation` is `None` on REST and gRPC.
+    /// Verifies a signature, and returns the client that made it. `s3_operation` is `None` on REST and gRPC.
     pub async fn signer(
         &self,
         signature: &Signature,
@@ -74,7 +74,7 @@ impl Authenticator {
             return Ok(Box::pin(self.sharer(signature, source)).await?.ok_or_else(ended)?);
         }
         let key = self.backend.client.access_key(&signature.key_id).await?;
-        // An unknown id is not recorded, because it may be a secret that was pasted into the wrong field.
+        // Audit only the id of an existing key: an unknown id may be a secret pasted into the wrong field.
         source.audit(|record| record.claimed_key = key.as_ref().map(|key| key.id.clone()).unwrap_or_default());
         // Disabled, expired, deleted and unknown keys get one error, so nobody learns which ids existed.
         let unknown = || {
@@ -88,13 +88,13 @@ impl Authenticator {
             return Err(unknown().into());
         }
         let payload = key_signatures::verify(&self.backend.client, &key, signature).await?;
-        // Only the holder of the secret may learn the names of its user's groups and policies.
+        // Report a lockout only after verifying the signature, because the error names the user's groups and policies.
         let caller = holder.map_err(|lockout| SignerError::LockedOut(lockout.to_string()))?;
         Ok((caller, payload))
     }
 
-    /// The client that signs in with the secret of an access key. `None` if the id or the secret is wrong, or the key is
-    /// not active or locked out. `audited` is the request, whose audit record gets the id if such a key exists.
+    /// Authenticates a sign-in with an access key's id and secret. `None` if either is wrong, or the key is inactive or
+    /// locked out. If the key exists, its id goes into the audit record of the request `audited`.
     pub async fn secret_holder(
         &self,
         key_id: &str,
@@ -105,14 +105,14 @@ impl Authenticator {
         if let Some((request, key)) = audited.zip(key.as_ref()) {
             request.audit(|record| record.claimed_key.clone_from(&key.id));
         }
-        // Spaces around a secret mostly come from pasting it, but a chosen secret may have them.
+        // Try the secret as sent and trimmed: spaces mostly come from pasting, but a chosen secret may have them.
         let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
         let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
         let Some(key) = key else { return Ok(None) };
         Ok(self.key_holder(&key, audited.cloned().unwrap_or_default()).await?.ok())
     }
 
-    /// The client that has this key, unless the key's user, or one of its groups or policies, locks it out (rule I3).
+    /// Builds the `Caller` of an access key, unless its user or a group or policy locks the key out (rule I3).
     pub(crate) async fn key_holder(
         &self,
         key: &AccessKey,
@@ -131,8 +131,8 @@ impl Authenticator {
         }))
     }
 
-    /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
-    /// disabled, expired, deleted or locked out.
+    /// Rebuilds a client from its [`Caller::subject`], with the rights that it has now. `None` if its key is disabled,
+    /// expired, deleted or locked out.
     pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> Result<Option<Caller>, ReadFault> {
         if let Some(token) = subject.strip_prefix(sts::rights::SUBJECT_PREFIX) {
             return self.resume_temporary(token, source).await;
@@ -149,7 +149,7 @@ impl Authenticator {
         Ok(self.key_holder(&key, source).await?.ok())
     }
 
-    /// The name of the secret with which a subject authenticates. `None` if the cluster stores none.
+    /// The registry's name for the secret with which `subject` authenticates. `None` if the cluster stores none.
     pub(crate) fn secret_name(&self, subject: &str) -> Option<String> {
         let id = match subject {
             ADMIN => return Some(ADMIN_TOKEN.to_owned()),
@@ -162,8 +162,8 @@ impl Authenticator {
         is_valid_key_id(id).then(|| key_secret_name(id))
     }
 
-    /// A future that resolves when this caller may no longer watch the cluster. An endless response
-    /// ends then. The signature is not checked again, because it is valid for some minutes only.
+    /// Returns a future that resolves when the caller may no longer watch the cluster, to end an endless response. The
+    /// signature is not checked again, because it is valid for some minutes only.
     pub async fn revoked(self, caller: Caller) -> RequestResult<impl Future<Output = RequestError> + Send> {
         let ticket = self.ticket(&caller, LONG_REQUESTS).await?;
         Ok(async move {
@@ -218,7 +218,7 @@ impl Authenticator {
 }
 
 impl Caller {
-    /// The client that has the admin token.
+    /// Builds the `Caller` of a client that has authenticated with the admin token.
     pub(crate) fn admin(source: RequestSource) -> Self {
         Self {
             principal: ADMIN.to_owned(),
@@ -241,12 +241,13 @@ impl Caller {
         }
     }
 
-    /// Whether it has a policy or a user, and is no operator. Such a client may learn nothing about the cluster.
+    /// Whether the caller has a policy or a user and is no operator. Such a client may learn nothing about the cluster.
     pub fn is_limited(&self) -> bool {
         !self.manages_keys && (self.has_key_policy() || self.user.is_some())
     }
 
-    /// Whether it has a stored key with all rights of a user. The user's policies also bind the keys that it makes.
+    /// Whether the caller may manage its user's keys, which takes a stored key with all rights of that user. The user's
+    /// policies also bind the keys that the caller creates.
     pub fn manages_own_keys(&self) -> bool {
         self.user.is_some()
             && self.temporary.is_none()
@@ -264,7 +265,7 @@ impl Caller {
         self.must_be_admin("only the admin token and the root key may manage access keys, and users who are operators")
     }
 
-    /// Clients of release 0.3.0 recognise the refusal by its first words, which therefore stay.
+    /// Refuses a client that is no operator. Keep the first words of `refusal`: clients of release 0.3.0 match them.
     fn must_be_admin(&self, refusal: &'static str) -> RequestResult<Operator> {
         if self.manages_keys {
             return Ok(Operator::CHECKED);
@@ -328,7 +329,7 @@ pub(crate) fn key_secret_name(id: &str) -> String {
     ["key/", id].concat()
 }
 
-/// The answer to a client that lost its credentials while its request ran.
+/// The error for a client whose credentials were revoked while its request was running.
 pub fn revocation() -> RequestError {
     RequestError::refused(
         StatusCode::FORBIDDEN,

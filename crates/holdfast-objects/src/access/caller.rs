@@ -37,61 +37,61 @@ use crate::server::Operator;
 /// How sessions and grants name an access key whose id is `admin`. No id contains a slash.
 pub(super) const KEY_NAMED_ADMIN: &str = "key/admin";
 
-/// No bucket has a longer name.
+/// The maximum length of a bucket's name.
 const BUCKET_NAME_BYTES_MAX: usize = 63;
 
-/// The client of a request. Other crates get one with rights only from an `Authenticator`, and cannot change its rights.
+/// The client of a request. Other crates get one with rights only from an `Authenticator`, and cannot change them.
 ///
-/// Only `Caller::assume_roles` may turn a client into one that acts as roles. It keeps what must still bind it.
+/// Only `Caller::assume_roles` may turn a client into one that acts as roles, because it keeps the client's limits.
 #[derive(Clone, Default, Debug)]
 pub struct Caller {
-    /// An access key id, or `admin`. Empty: the request is not signed.
+    /// The client's access key id, or `admin` for the admin token. Empty if the request is not signed.
     pub(crate) principal: String,
-    /// An access key may have the id `admin`, too.
+    /// Whether the client used the admin token. `principal` cannot show that: an access key may have the id `admin`.
     pub(crate) is_admin_token: bool,
-    /// Whether it may manage access keys, mark members and repair nodes.
+    /// Whether the client is an operator, who may manage access keys, mark members and repair nodes.
     pub(crate) manages_keys: bool,
-    /// The user of its access key.
+    /// The user to which the client's access key belongs.
     pub(crate) user: Option<Arc<str>>,
-    /// What the row of that user gives. `None`: there is no user, or it is a tenant without a row.
+    /// The rights from the user's registry row. `None` if there is no user, or the user is a tenant without a row.
     pub(crate) user_rights: Option<Arc<UserRights>>,
-    /// `None` unless it acts as roles.
+    /// The limits inherited from the client that has assumed the roles. `None` if no role is assumed.
     pub(super) parent: Option<Arc<RoleParent>>,
-    /// Tells its access key from earlier ones with that id (rule I4).
+    /// Distinguishes the client's access key from earlier, deleted keys with the same id (rule I4).
     pub(crate) key_stamp: u64,
-    /// The principals of the keys that made its key, separated by spaces. `None`: an operator made it.
+    /// The principals of the keys that created the client's key, separated by spaces. `None`: an operator created it.
     pub(crate) makers: Option<Arc<str>>,
-    /// The names of the roles that it has assumed.
+    /// The names of the roles that the client has assumed.
     pub(crate) roles: Vec<Arc<str>>,
-    /// Its own policies, of which one must allow a request. `None`: it needs none.
+    /// The policies of the client's key or roles, of which one must allow a request. `None`: no policy is needed.
     pub(crate) policies: Option<Vec<Arc<str>>>,
-    /// The named policies of its roles or of its token's groups, which open no tenant's bucket (rule I1).
+    /// The named policies of the client's roles or ID token groups. They grant nothing in a tenant's bucket (rule I1).
     pub(crate) role_policies: Vec<Arc<NamedPolicy>>,
-    /// Whether all that it is allowed comes from `role_policies`. It is then judged like a shared user.
+    /// Whether all the client's rights come from `role_policies`. Such a client is judged like a shared user.
     pub(crate) has_only_named_policies: bool,
-    /// The policy of a temporary key, which must allow every request, too.
+    /// The session policy of a temporary key, which must also allow every request.
     pub(crate) session_policy: Option<Arc<str>>,
-    /// The boundary of its access key, which must allow every request as well.
+    /// The permissions boundary of the client's access key, which must also allow every request.
     pub(crate) boundary: Option<Arc<str>>,
     pub(crate) temporary: Option<Arc<TemporaryKey>>,
-    /// When its temporary key was issued, in Unix seconds. Policies read it as `aws:TokenIssueTime`.
+    /// When the client's temporary key was issued, in Unix seconds. Policies read it as `aws:TokenIssueTime`.
     pub(crate) token_issued_s: Option<u64>,
-    /// The claims of its ID token, each with its values. Policies read them as `jwt:NAME`.
+    /// The claims of the client's ID token, each with its values. Policies read them as `jwt:NAME`.
     pub(crate) claims: Vec<(String, Vec<String>)>,
-    /// `None` unless an operator has asked why a request is refused.
+    /// Records how each policy answers. `None` unless an operator has asked why a request is refused.
     pub(crate) recorder: Option<Arc<Recorder>>,
     pub source: RequestSource,
 }
 
-/// What still binds a client after it has assumed roles.
+/// The denials and boundaries that still bind a client after it has assumed roles.
 #[derive(Debug)]
 pub(super) struct RoleParent {
     pub(super) user: Option<Arc<str>>,
-    /// Only their denials and their boundary count.
+    /// The rights of the user that has assumed the roles. Only their denials and their boundary still apply.
     pub(super) rights: Option<Arc<UserRights>>,
-    /// The ids of its key and of that key's makers, with and without `role/`, separated by spaces.
+    /// The ids of the parent key and of the keys that created it, with and without `role/`, separated by spaces.
     pub(super) ids: String,
-    /// The `Deny` statements of its own policies. A key's expiry may be stored as such a statement.
+    /// The `Deny` statements of the parent key's own policies. A key's expiry may be stored as such a statement.
     pub(super) denials: Vec<Arc<str>>,
 }
 
@@ -102,11 +102,11 @@ pub struct RequestSource {
     pub is_tls: bool,
     pub(super) referer: Option<HeaderValue>,
     pub(super) user_agent: Option<HeaderValue>,
-    /// The id in the response and in the access log. It is kept as a number to avoid an allocation.
+    /// The request id of the response and the access log, kept as a number to avoid an allocation.
     request_id: Option<u64>,
     pub(super) tls_version: Option<&'static str>,
     pub(super) signature: Option<SignatureFacts>,
-    /// `None` unless the request may be recorded in the audit log.
+    /// Collects the request's audit record. `None` if the request cannot appear in the audit log.
     pub(super) trail: Option<Arc<dyn AuditTrail>>,
     pub(super) content_sha256: Option<HeaderValue>,
     pub(crate) steps: RequestSteps,
@@ -119,7 +119,7 @@ impl RequestSource {
             .filter(|address| !self.is_tls && !address.to_canonical().is_loopback())
     }
 
-    /// Address and TLS are those of the connection, or what a trusted proxy has forwarded.
+    /// Describes a request's source. `address` and `is_tls` are the connection's, or what a trusted proxy forwarded.
     pub fn new(address: IpAddr, is_tls: bool, headers: &HeaderMap) -> Self {
         Self {
             address: Some(address),
@@ -142,7 +142,7 @@ impl RequestSource {
         }
     }
 
-    /// Takes the id that `request_id::next_log_id` made, for events and the log of deletions.
+    /// Sets the request id from `request_id::next_log_id`, which events and the log of deletions show.
     pub fn with_request_id(self, id: &str) -> Self {
         let request_id = u64::from_str_radix(id, 16).ok();
         Self { request_id, ..self }
@@ -160,13 +160,13 @@ impl RequestSource {
 /// What a client wants to do in a bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct WantedAction<'a> {
-    /// As policies name it, without `s3:`. For a version it is still the plain action, such as `GetObject`.
+    /// The action as policies name it, without `s3:`. Even for a version it is the plain action, such as `GetObject`.
     pub action: &'static str,
     /// The version that the request names.
     pub version: Option<&'a VersionName>,
-    /// The lock that it sets, unless that is in `headers`.
+    /// The object lock that the request sets, unless the lock is in `headers`.
     pub lock: Option<&'a Lock>,
-    /// Empty for an action on the bucket itself.
+    /// The object's key. Empty for an action on the bucket itself.
     pub key: &'a str,
     pub listing: Option<ListingScope<'a>>,
     /// The headers of the request, for its ACL and for the conditions of policies.
@@ -176,17 +176,17 @@ pub struct WantedAction<'a> {
     /// The upload that the request continues. While it is unknown, policy conditions on the upload's headers cannot
     /// refuse the request.
     pub upload: Option<UploadId>,
-    /// False for the beginning of an upload and for its parts.
+    /// Whether the request creates an object. False when it begins a multipart upload or uploads a part.
     pub creates_object: bool,
     /// The conditions of a write, unless they are in `headers`.
     pub write_conditions: Option<&'a WriteConditions>,
-    /// The ACL that it sets, unless that is in `headers`.
+    /// The ACL that the request sets, unless the ACL is in `headers`.
     pub acl: Option<&'a RequestedAcl>,
-    /// Front ends leave this `None`. Authorization fills it in if a policy needs it.
+    /// Facts about a write that the request itself lacks. Front ends leave it `None`; authorization looks them up.
     pub write_facts: Option<&'a WriteFacts>,
-    /// The id that the bucket's owner must have.
+    /// The id that the bucket's owner must have (`x-amz-expected-bucket-owner`).
     pub expected_owner: Option<&'a str>,
-    /// The tags that it writes, unless they are in `headers`.
+    /// The tags that the request writes, unless they are in `headers`.
     pub request_tags: Option<&'a Tags>,
     pub object_tags: Option<&'a ObjectTags>,
 }
@@ -272,7 +272,7 @@ impl<'a> WantedAction<'a> {
         }
     }
 
-    /// In a bucket that never had versioning, requests are authorized by the plain actions alone.
+    /// Adapts the action to the bucket: one that never had versioning is authorized by the plain actions alone.
     pub(crate) fn in_bucket(self, bucket: Option<&Bucket>) -> Self {
         if bucket.is_some_and(|bucket| bucket.settings.versioning.has_versions()) {
             return self;
@@ -285,7 +285,7 @@ impl<'a> WantedAction<'a> {
         judged_action(self.action, self.version.is_some(), true)
     }
 
-    /// Another action that the same request needs.
+    /// Returns the same request with another action, for a request that needs several permissions.
     pub(crate) const fn also(self, action: &'static str) -> Self {
         Self { action, ..self }
     }
@@ -327,7 +327,7 @@ impl Caller {
         }
     }
 
-    /// Acts as an access key without a policy, and without its secret, as a simulator or a test must.
+    /// Builds the `Caller` of an access key without a policy, and checks no secret. For simulators and tests.
     pub fn impersonated(_: Operator, key_id: &str, manages_keys: bool) -> Self {
         Self {
             principal: key_id.to_owned(),
@@ -336,12 +336,12 @@ impl Caller {
         }
     }
 
-    /// An access key id, or `admin`. It is empty if the request is not signed.
+    /// The client's access key id, or `admin` for the admin token. Empty if the request is not signed.
     pub fn principal(&self) -> &str {
         &self.principal
     }
 
-    /// The id of the key, for a client that has a stored one.
+    /// The id of the client's access key. Meaningful only if the key is stored, rather than temporary.
     pub(crate) fn key_id(&self) -> &str {
         if self.principal == KEY_NAMED_ADMIN {
             ADMIN
@@ -358,13 +358,13 @@ impl Caller {
         self.user.as_deref()
     }
 
-    /// `None` if it has no user.
+    /// The kind of the client's user, or `None` if the client has no user.
     pub fn user_kind(&self) -> Option<UserKind> {
         let kind = self.user_rights.as_ref().map_or(UserKind::Tenant, |rights| rights.kind);
         self.user.is_some().then_some(kind)
     }
 
-    /// The owner of the buckets that it creates, and in which it is no guest. `None` unless its user is a tenant.
+    /// The client's user if that is a tenant, else `None`. It owns the client's new buckets, and is no guest in them.
     pub fn bucket_owner(&self) -> Option<&str> {
         self.user().filter(|_| self.user_kind() == Some(UserKind::Tenant))
     }
@@ -393,11 +393,11 @@ impl Caller {
         }
     }
 
-    /// The client that has proved to have this key, with the rights of the key's user.
+    /// Builds the `Caller` of a client that has authenticated with `key`, with the rights of the key's user.
     pub(crate) fn of_key(key: &AccessKey, user_rights: Option<Arc<UserRights>>, source: RequestSource) -> Self {
         let is_operator = user_rights.as_ref().is_some_and(|rights| rights.is_operator());
         Self {
-            // Policies and logs must not take the user `admin` for the admin token.
+            // Rename the principal, so that policies and logs do not mistake the user `admin` for the admin token.
             principal: if key.id == ADMIN && key.user.as_deref() == Some(ADMIN) {
                 KEY_NAMED_ADMIN.to_owned()
             } else {
@@ -414,9 +414,9 @@ impl Caller {
         }
     }
 
-    /// This client as it acts in these roles, with their own and their named policies. It loses its user and all that
-    /// it was allowed, but keeps every `Deny` and boundary of its key and its user. `has_access_key` is false for the
-    /// holder of an ID token.
+    /// Returns the client as it acts in `roles`, with their own and their named policies. It loses its user and all
+    /// that it was allowed, but keeps every `Deny` and boundary of its key and its user. `has_access_key` is false for
+    /// the holder of an ID token.
     pub(crate) fn assume_roles(
         self,
         roles: Vec<Arc<str>>,
@@ -439,7 +439,7 @@ impl Caller {
         };
         Self {
             parent: Some(Arc::new(parent)),
-            // The role must not inherit what bucket policies allow to the parent key.
+            // Prefix the principal, so that a role does not inherit what bucket policies allow to the parent key.
             principal: if has_access_key {
                 format!("role/{}", self.principal)
             } else {
@@ -462,7 +462,7 @@ impl Caller {
         let lock = (wanted.lock.copied()).or_else(|| Some(Attributes::new(upload?).get()));
         PolicyRequest {
             principal: (!self.principal.is_empty()).then_some(&self.principal),
-            // The policies of a key were written for that key, but those of a role also judge its makers.
+            // Only a role's policies see the keys that created this key: a key's own were written for that key alone.
             makers: self
                 .makers
                 .as_deref()
@@ -521,7 +521,7 @@ impl Caller {
         };
         let message = format!(
             "{who} may not s3:{action} on arn:aws:s3:::{}{cause}",
-            // A batch repeats this message for each key, and the client chooses the name.
+            // Truncate the bucket's name: the client chooses it, and a batch repeats this message for each key.
             wanted.resource(&bucket[..bucket.floor_char_boundary(BUCKET_NAME_BYTES_MAX)])
         );
         OperationError::denied(reason, message)
@@ -529,11 +529,11 @@ impl Caller {
 }
 
 impl Caller {
-    /// Who is charged for the memory and the time that its requests take.
+    /// The tenant that is charged for the memory and the time of this client's requests.
     pub fn tenant(&self) -> Tenant {
         match &self.user {
             Some(user) => Tenant::named((true, &**user)),
-            // A key must not get a second share by assuming a role.
+            // Strip `role/`, so that a key cannot get a second share of the server by assuming a role.
             None => Tenant::named((false, self.principal.trim_start_matches("role/"))),
         }
     }

@@ -1,6 +1,6 @@
-//! Combines the policies that a caller brings: those of its key, its user, its roles and its session (rule I1).
+//! Combines a caller's policies: those of its key, its user, its roles and its session (rule I1).
 //!
-//! **Invariant**: every question about them goes through [`Caller::ask_policies`], so none can overlook one.
+//! **Invariant**: every evaluation of these policies goes through [`Caller::ask_policies`], so none is overlooked.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::backend::identity::resolution::{HeldPolicy, NamedPolicy, UserRights};
 use crate::backend::policy_cache::PolicyCache;
 use crate::error::BackendResult;
 
-/// Whose policy is asked.
+/// Where a policy that is being evaluated comes from.
 #[derive(Clone, Copy)]
 pub(super) enum PolicySource<'a> {
     /// The policy of the access key, or of a role.
@@ -27,7 +27,7 @@ pub(super) enum PolicySource<'a> {
 }
 
 impl PolicySource<'_> {
-    /// Whether its text was translated from MinIO's dialect.
+    /// Whether the policy's text was translated from MinIO's dialect.
     pub(super) fn is_translated(self) -> bool {
         match self {
             Self::OfRole(policy) => policy.dialect == Dialect::Minio,
@@ -55,11 +55,11 @@ impl fmt::Display for PolicySource<'_> {
     }
 }
 
-/// One policy, as a question gets it.
+/// One policy to evaluate: its source, its text and its parsed form.
 #[derive(Clone, Copy)]
 pub(super) struct AskedPolicy<'a> {
     pub(super) source: PolicySource<'a>,
-    /// In AWS's dialect.
+    /// The policy's JSON, in AWS's dialect.
     pub(super) text: &'a str,
     pub(super) parsed: &'a AccessPolicy,
 }
@@ -74,19 +74,19 @@ impl<'a> AskedPolicy<'a> {
     }
 }
 
-/// What all policies of a caller say.
+/// The combined verdicts of all policies of a caller on one request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CallerPermissions {
-    /// By the policies of its key or its roles. A bucket's policy may stand in for these, unless the key has a user.
+    /// The verdict of the key's or roles' own policies. A bucket policy can allow instead, unless the key has a user.
     pub(super) own: Permission,
-    /// By the named policies of its roles or of its token's groups.
+    /// The verdict of the named policies of the caller's roles or ID token groups.
     named: Permission,
-    /// By its user's policies, its boundaries and its session's policy, for which nothing can stand in.
+    /// The verdict of the user's policies, the boundaries and the session policy. No other `Allow` replaces theirs.
     pub(super) limits: Permission,
 }
 
 impl CallerPermissions {
-    /// What its own and its named policies say. Like those of a shared user, named ones open no tenant's bucket.
+    /// Combines the verdicts of own and named policies. As for a shared user, named ones open no tenant's bucket.
     pub(super) fn granted(self, is_tenants_bucket: bool) -> Permission {
         match self.named {
             Permission::Allowed if is_tenants_bucket => self.own,
@@ -104,12 +104,12 @@ impl CallerPermissions {
 type Ask<'a> = dyn Fn(AskedPolicy<'_>, &PolicyRequest<'_>) -> Permission + 'a;
 
 impl Caller {
-    /// Whether any policy restricts it, be it only one of its user.
+    /// Whether any policy restricts the caller, including the policies of its user.
     pub fn has_policy(&self) -> bool {
         self.has_key_policy() || self.user_rights.as_ref().is_some_and(|rights| rights.is_restricted())
     }
 
-    /// Whether a policy gives it less than its user has, or than the cluster has if it has no user.
+    /// Whether a policy limits the caller to less than its user's rights, or, without a user, to less than all rights.
     pub(super) const fn has_key_policy(&self) -> bool {
         self.needs_own_policy() || self.session_policy.is_some() || self.boundary.is_some()
     }
@@ -118,14 +118,14 @@ impl Caller {
         self.policies.is_some() || !self.role_policies.is_empty()
     }
 
-    /// MinIO's policies must name the listing of buckets, whereas with AWS's a client sees the buckets that they name.
+    /// Whether the caller may list buckets. MinIO's policies must allow that explicitly; AWS's show the buckets named.
     pub(super) fn may_list_buckets(&self) -> bool {
         let by_roles =
             !self.has_only_named_policies || self.role_policies.iter().any(|policy| policy.translation.lists_buckets);
         by_roles && self.user_rights.as_ref().is_none_or(|rights| rights.lists_buckets())
     }
 
-    /// Asks each of its policies, and combines the answers.
+    /// Evaluates each of the caller's policies with `ask`, and combines the verdicts.
     pub(super) fn ask_policies(
         &self,
         cache: &PolicyCache,
@@ -198,8 +198,8 @@ impl Caller {
         Ok(answers)
     }
 
-    /// Whether its policies would allow a request if each allowed what passes a test. One that cannot be read allows
-    /// nothing.
+    /// Whether the caller's policies allow a request, where a policy counts as allowing if it passes `test`. A policy
+    /// that cannot be parsed allows nothing.
     pub(super) fn policies_pass(
         &self,
         cache: &PolicyCache,
@@ -236,7 +236,7 @@ impl Caller {
 
     fn ask_user(&self, rights: &UserRights, request: &PolicyRequest<'_>, ask: &Ask<'_>) -> Permission {
         let answers = rights.policies.iter().map(|held| {
-            // That policy must restrict nothing, even where the steps of a long batch have run out.
+            // Do not evaluate the full-access policy: it must allow even after a long batch has used up its step limit.
             if held.is_full_access() && self.recorder.is_none() {
                 return Permission::Allowed;
             }

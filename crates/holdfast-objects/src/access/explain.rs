@@ -1,8 +1,8 @@
-//! Answers "why was this refused?": sends an imagined request through the code that judges real ones, and words what
-//! `recorder.rs` has noted on the way. It changes nothing.
+//! Answers "why was this refused?": runs a hypothetical request through the code that authorizes real ones, and
+//! explains what `recorder.rs` has recorded on the way. It changes nothing.
 //!
-//! **Weak**: the imagined request has no headers and no signature, and one action. A real one may need several, as a
-//! copy does. Quotas and object locks are not rights, and are not considered. Temporary keys are not stored, so they
+//! **Weak**: the hypothetical request has no headers and no signature, and one action. A real one may need several, as
+//! a copy does. Quotas and object locks are not rights, and are not considered. Temporary keys are not stored, so they
 //! cannot be asked about.
 
 use std::net::IpAddr;
@@ -26,16 +26,16 @@ use crate::backend::identity::rows::KeyDetails;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::server::Operator;
 
-/// What S3 takes for a listing that does not limit its keys.
+/// S3's default for `max-keys` in a listing.
 const LISTED_KEYS: u64 = 1_000;
 
 pub struct Question<'a> {
-    /// Empty: the request is not signed.
+    /// The access key that signs the hypothetical request. Empty for an unsigned request.
     pub key_id: &'a str,
     /// An action with or without `s3:`, or an operation as the audit log names it.
     pub action: &'a str,
     pub bucket: &'a str,
-    /// For a listing, its prefix.
+    /// The object's key, or the prefix of a listing.
     pub key: &'a str,
     pub version: Option<&'a str>,
     pub address: Option<IpAddr>,
@@ -45,20 +45,20 @@ pub struct Question<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Explanation {
     pub is_allowed: bool,
-    /// One sentence.
+    /// One sentence that says why the request is allowed or refused.
     pub summary: String,
     pub what_to_do: Option<String>,
     pub steps: Vec<JudgedStep>,
 }
 
-/// What one policy, ACL or rule says.
+/// The verdict of one policy, ACL or built-in rule on the request that is being explained.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JudgedStep {
-    /// Such as "the policy readers, through the group staff".
+    /// Names the policy, ACL or rule, such as "the policy readers, through the group staff".
     pub source: String,
     pub outcome: StepVerdict,
     pub decides: bool,
-    /// As JSON, in AWS's dialect.
+    /// The policy statement that gave the verdict, as JSON in AWS's dialect.
     pub statement: Option<String>,
     pub note: Option<String>,
 }
@@ -96,7 +96,7 @@ pub async fn explain(verifier: &Authenticator, _: Operator, question: &Question<
         Err(fault @ OperationError::Read(_)) => return Err(fault.into()),
         Err(refusal) => Some(refusal),
     };
-    // An object's tags lead to a second judgement of the same action, which replaces the first.
+    // Use the last ruling on the action: once an object's tags are read, a second ruling replaces the first.
     let is_asked = |judgement: &Judgement| plain_action(judgement.action) == plain_action(action);
     let mut judgement = recorder.take().into_iter().rfind(is_asked);
     let findings = judgement.iter_mut().flat_map(|judgement| &mut judgement.findings);
@@ -151,7 +151,7 @@ fn wanted_action<'a>(
     })
 }
 
-/// The caller, and whether its key's policy was translated from MinIO's dialect. Otherwise why the key is refused.
+/// Returns the question's caller and whether its policy was translated from MinIO's dialect, or why its key is refused.
 async fn caller_of(
     verifier: &Authenticator,
     question: &Question<'_>,
@@ -215,7 +215,7 @@ fn locked_out(source: &str, why: &str, what_to_do: String) -> Explanation {
     }
 }
 
-/// Does what the operation for this action does before it acts.
+/// Runs the same authorization checks as the real operation for this action, without performing the operation.
 async fn judge(
     backend: &Backend,
     caller: &Caller,
@@ -267,20 +267,20 @@ impl JudgedStep {
     }
 }
 
-/// What has decided a request.
+/// The reason why a request is allowed or refused.
 struct Cause {
-    /// Completes "because".
+    /// The clause that follows "because" in the summary.
     why: String,
     what_to_do: Option<String>,
     decider: Decider,
 }
 
 enum Decider {
-    /// The finding with this index.
+    /// The policy or ACL with this index among the findings has decided.
     Finding(usize),
-    /// All findings of a layer, by their silence.
+    /// The request is refused because no policy of this layer allows it.
     Layer(Layer),
-    /// Something that is neither a policy nor an ACL.
+    /// A built-in rule has decided, rather than a policy or an ACL.
     Rule(&'static str),
 }
 
@@ -296,14 +296,14 @@ impl Cause {
     fn by_finding(findings: &[Finding], index: usize, verb: &str, what_to_do: Option<String>) -> Self {
         let Finding { source, statement, .. } = &findings[index];
         let number = statement.as_ref().map(|(number, _)| format!("statement {number} of "));
-        // A source that names a group has a comma, which needs its counterpart.
+        // Close the insertion with a second comma if the source reads "the policy P, through the group G".
         let comma = if source.contains(',') { "," } else { "" };
         let why = format!("{}{source}{comma} {verb} it", number.unwrap_or_default());
         Self::new(Decider::Finding(index), why, what_to_do)
     }
 }
 
-/// A request that has been judged.
+/// A hypothetical request after authorization, with its refusal if there was one.
 struct Case<'a> {
     caller: &'a Caller,
     bucket: Option<&'a Bucket>,
@@ -467,7 +467,7 @@ impl Case<'_> {
         )
     }
 
-    /// The policies allow the request, or were not asked. The error itself names the cause, such as a replica.
+    /// The cause of a refusal that is not due to policies. The error names it, such as the bucket being a replica.
     fn beyond_rights(refusal: &OperationError) -> Cause {
         Cause::new(Decider::Rule("the bucket and the object"), refusal.to_string(), None)
     }

@@ -17,10 +17,10 @@ use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 
-/// Refuses what a client may do by its rights, but not in the bucket's present state.
+/// Refuses what the client's rights allow, but the bucket's state forbids: it is being restored, or is a replica.
 pub(super) fn require_open(bucket: &Bucket, wanted: WantedAction<'_>) -> BackendResult<()> {
     let is_read = || wanted.action.starts_with("Get") || wanted.action.starts_with("List");
-    // `HeadBucket` has the action of a listing, but no scope.
+    // Test the listing's scope and not the action, because `HeadBucket` needs `ListBucket` but shows no objects.
     let is_about_objects = || is_on_object(wanted.action) || wanted.listing.is_some();
     let changes_versioning = || {
         matches!(
@@ -58,7 +58,7 @@ pub(crate) fn require_replicator(
         let policy = backend.policies.get(text, PolicyHolder::AccessKey);
         policy.is_ok_and(|policy| policy.allows_replication(&request))
     };
-    // A translation may spell out what a wildcard has matched.
+    // Only policies in AWS's dialect count: a translation from MinIO's may have expanded a wildcard into the action.
     let mut of_roles = caller
         .role_policies
         .iter()

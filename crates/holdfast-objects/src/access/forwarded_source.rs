@@ -1,4 +1,4 @@
-//! Carries the source of a request from a gateway to the node that judges it, so that conditions hold on both alike.
+//! Carries a request's source from a gateway to the node that authorizes it, so that both evaluate conditions alike.
 
 use std::net::IpAddr;
 

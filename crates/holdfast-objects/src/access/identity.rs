@@ -1,4 +1,4 @@
-//! Users, groups and named policies, as administration and front ends name them (rules I1 to I7).
+//! Re-exports the types of users, groups and named policies for administration and front ends (rules I1 to I7).
 //!
 //! They are defined in `backend/identity`, because the `Backend` holds their cache.
 
@@ -16,7 +16,7 @@ pub use crate::backend::identity::rows::{
     Grants, KeyDetails, Labels, Row, StoredGroup, StoredPolicy, StoredUser, UserKind,
 };
 
-/// A parsed policy. `None` if there is none of this name, or if it has another stamp than the given one.
+/// Looks up a named policy. `None` if there is none of this name, or if its stamp differs from `stamp`.
 pub(crate) async fn named_policy(
     backend: &Backend,
     name: &str,

@@ -23,7 +23,7 @@ impl Caller {
             region: &backend.region,
             ..self.request(WantedAction::on_bucket(action.name()), &resource)
         };
-        // A policy that denies everything except to temporary keys must let its user get one.
+        // Evaluate as if for a temporary key, so that a policy that denies all other keys still lets its user get one.
         if matches!(
             action,
             IdentityAction::GetSessionToken | IdentityAction::AssumeRoleWithWebIdentity

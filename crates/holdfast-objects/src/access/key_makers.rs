@@ -1,10 +1,10 @@
-//! Remembers which keys have made a user's key, so that policies about them bind it, too (decision 63).
+//! Records which keys created a user's access key (its *makers*), so that their policies bind it, too (decision 63).
 //!
 //! Each such key has a setting with all its makers, nearest first. So one lookup finds them, also the deleted ones.
 //!
 //! **Invariant**: the setting is written before its key, and never changes.
 //!
-//! **Weak**: release 0.3.0 neither writes nor reads it, so the keys that it made count as an operator's.
+//! **Weak**: release 0.3.0 neither writes nor reads the setting, so the keys that it made count as an operator's.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use holdfast_core::wire::request::{ReadFault, WriteError};
 use holdfast_node::cluster::ClusterClient;
 
 pub(crate) const SETTING_PREFIX: &str = "key-makers/";
-/// Holds the 1,020 keys that a user may use up by default, even if each has made the next, and fits into a setting.
+/// Limits the list of a key's creators. It fits into a setting, and holds a chain of a user's default 1,020 keys.
 const MAKERS_BYTES_MAX: usize = 24 << 10;
 
-/// The makers of a key, separated by spaces. Only a key of a user can have any, and only with a random id unless the
-/// user has a row. Operators make the keys that have their user's name, and those whose id is used again.
+/// The ids of the keys that created `key`, separated by spaces. Only a user's key has any, and only if its id is random
+/// or its user has a row. A key named like its user, or with a reused id, is always an operator's work.
 pub(crate) async fn makers_of(client: &ClusterClient, key: &AccessKey) -> Result<Option<Arc<str>>, ReadFault> {
     let could_be_own =
         |user: &str| key.stamp() == 0 && (is_key_id(&key.id) || (key.identity.is_some() && user != key.id));
@@ -38,7 +38,7 @@ pub(crate) async fn store(client: &ClusterClient, id: &str, makers: &str) -> Res
         .await
 }
 
-/// The ids of the existing keys that this one has made, directly or through others.
+/// The ids of the existing keys that the key `id` has created, directly or through other keys.
 pub(super) async fn made_by(client: &ClusterClient, id: &str) -> Result<Vec<String>, ReadFault> {
     let mut made = client.settings(SETTING_PREFIX).await?;
     made.retain(|(_, makers)| makers.split(' ').any(|maker| maker == id));

@@ -1,4 +1,4 @@
-//! Finds, creates and changes stored access keys, and tells which of them still belong to their users.
+//! Finds, creates and changes stored access keys, and determines which of them still belong to their users.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,8 +17,8 @@ use super::identity::{KeyDetails, Row, StoredUser, UserKind, user_row};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
-/// For the policy, the boundary and the details of a key that has details. A row should have at most 32 KiB, and a longer
-/// text cannot be decoded. Earlier releases have stored keys without details whose two policies are longer together.
+/// Limits the total size of a key's policy, boundary and details, because a row should have at most 32 KiB, and a
+/// longer text cannot be decoded. Keys without details are exempt: earlier releases stored some with longer policies.
 pub(crate) const KEY_TEXTS_BYTES_MAX: usize = 29 << 10;
 
 /// Whether a key was made for the user that has this row now, and not for an earlier one of its name (rule I4).
@@ -47,14 +47,14 @@ pub(crate) async fn live_key(client: &ClusterClient, id: &str) -> Result<Option<
     Ok(is_alive(client, &key).await?.then_some(key))
 }
 
-/// The keys that `is_wanted` accepts, among all stored ones including the deleted. It copies no others.
+/// Returns the stored access keys, including deleted ones, that `is_wanted` accepts. It clones no others.
 ///
-/// It has every key of a user, because their creation waits for the leases. A new key without a user may be missing.
+/// Every key of a user is found, because its creation waits for the leases. A new key without a user may be missing.
 pub(crate) async fn keys_where(
     backend: &Backend,
     is_wanted: &(dyn Fn(&AccessKey) -> bool + Sync),
 ) -> Result<Vec<AccessKey>, ReadFault> {
-    // Older members do not wait for the leases.
+    // Bypass the cached registry while there are older members, which create keys without waiting for the leases.
     if backend.require_level(IDENTITY_LEVEL).is_err() {
         let mut keys = backend.client.stored_access_keys().await?;
         keys.retain(is_wanted);
@@ -120,7 +120,7 @@ pub(crate) async fn require_tenant(backend: &Backend, name: &str, bucket: &str, 
     Ok(())
 }
 
-/// Called when an operator sets a key's state, policy, expiry or user, so that the key's user cannot undo that.
+/// Marks a key as managed by operators, so that its user cannot undo their change of state, policy, expiry or user.
 pub(crate) fn end_self_management(key: &mut AccessKey) {
     let mut details = KeyDetails::of(key);
     if details.is_self_managed {
@@ -129,8 +129,8 @@ pub(crate) fn end_self_management(key: &mut AccessKey) {
     }
 }
 
-/// Stores a key as it is. It works on all nodes and gateways when this returns. `false`: the cluster has or had a key
-/// with this id, which stays as it is.
+/// Stores a new access key, which works on all nodes and gateways when this returns. Returns `false`, and changes
+/// nothing, if the cluster has or had a key with this id.
 pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> BackendResult<bool> {
     backend.require_versions_level()?;
     if backend.client.root_key().await?.id == key.id {
@@ -138,12 +138,12 @@ pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> Backend
     }
     let create = |stored: Option<AccessKey>| stored.is_none().then(|| key.clone());
     let stored = backend.client.change_access_key(&key.id, create).await?;
-    // A round that was repeated finds its own write, so the stored key tells whose it is.
+    // Compare the stored key with ours, because a retried Paxos round finds its own earlier write.
     Ok(stored.is_some_and(|stored| stored.created_ms == key.created_ms && is_secret_of(&stored, &key.secret)))
 }
 
-/// Changes a key, for code that has judged its client itself. `None`: the key does not exist. A deleted key never
-/// returns, whichever change races with this one.
+/// Changes an access key, for code that has authorized its client itself. `None`: the key does not exist. A deleted key
+/// never returns, whichever change races with this one.
 pub(crate) async fn edit_stored_key(
     client: &ClusterClient,
     id: &str,
@@ -164,7 +164,7 @@ pub(crate) async fn edit_stored_key(
     Ok(changed.filter(|_| exists.into_inner()))
 }
 
-/// 160 random bits as 40 hex digits.
+/// Generates the secret of an access key: 160 random bits as 40 hex digits.
 pub fn new_secret() -> String {
     format!("{:032x}{:08x}", random_u128(), random_u128() >> 96)
 }

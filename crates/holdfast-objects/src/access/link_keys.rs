@@ -10,16 +10,16 @@ use super::{Authenticator, Caller, RequestSource};
 
 /// The name of the secret that an operator replaces to revoke all links.
 pub(crate) const SHARE_LINKS: &str = "share-links";
-/// The prefix cannot collide with an access key, because no key id may contain a tilde.
+/// Begins the id of a key that signs share links. No access key collides, because their ids have no tilde.
 pub(crate) const KEY_ID_PREFIX: &str = "link~";
 
 impl Authenticator {
-    /// Id and secret of the key that signs this client's links.
+    /// Returns the id and the secret of the key that signs this client's share links.
     pub async fn link_key(&self, sharer: &Caller) -> Result<(String, String), ReadFault> {
         let backend = self.backend();
-        // A load balancer may hand the link to a member of an older release, which knows only access keys.
+        // During an upgrade, sign with a stored access key: the link may reach an older member, which knows no others.
         if backend.server.node().is_some() && backend.server.view().has_outdated_member() {
-            // An operator with a user must not share more than its policies allow.
+            // Use the root key only for an operator without a user: a user must not share more than its policies allow.
             let id = if sharer.manages_keys && sharer.user.is_none() {
                 self.root_key_id.as_deref().unwrap_or_default()
             } else {
@@ -29,14 +29,14 @@ impl Authenticator {
                 return Ok((key.id, key.secret));
             }
         }
-        // A slash would end the id in a credential.
+        // Replace slashes, because a slash ends the key id in a SigV4 credential.
         let ticket = self.ticket(sharer, LINKS).await?.replace('/', "~");
         let id = [KEY_ID_PREFIX, &ticket].concat();
         let secret = self.link_secret(&id).await?;
         Ok((id, secret))
     }
 
-    /// The sharer of a link. `None` if the link is forged or revoked.
+    /// Authenticates a share link, and returns the client that has shared it. `None` if the link is forged or revoked.
     pub(crate) async fn sharer(
         &self,
         signature: &Signature,

@@ -1,6 +1,6 @@
 //! The proof that a client's rights in a bucket were checked.
 //!
-//! **Weak**: it does not say for which action or key. A handler must still open the bucket for what it then does.
+//! **Weak**: the proof names no action or key. A handler must still open the bucket for the action that it performs.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use crate::server::Operator;
 pub struct OpenBucket(Arc<Bucket>);
 
 impl OpenBucket {
-    /// For code that has judged its client itself, or works for no client.
+    /// Opens a bucket without checking rights, for code that has authorized its client itself, or has no client.
     pub(crate) const fn unchecked(bucket: Arc<Bucket>) -> Self {
         Self(bucket)
     }
 
-    /// For administration that no policy restricts, such as a backup.
+    /// Opens a bucket for an operator's task that no policy restricts, such as a backup.
     #[must_use]
     pub const fn for_operator(_: Operator, bucket: Arc<Bucket>) -> Self {
         Self(bucket)

@@ -33,7 +33,7 @@ const READING_ACTIONS: [&str; 6] = [
 
 /// An object that a client may use, or whose ACL and tags will decide that when its record is read.
 pub struct OpenObject<'a> {
-    /// Other crates get it only from [`Self::judge`], or they could read the object without the pending ruling.
+    /// The object's bucket. Other crates get it only from [`Self::judge`], so they cannot skip the pending ruling.
     pub(crate) bucket: OpenBucket,
     pub(crate) backend: &'a Backend,
     pub(crate) key: &'a str,
@@ -45,7 +45,7 @@ pub(crate) struct PendingRuling<'a> {
     caller: &'a Caller,
     wanted: WantedAction<'a>,
     needs_tags: bool,
-    /// What the object's ACL can grant in place of a policy. `None`: the bucket has no ACLs.
+    /// The permission by which the object's ACL can allow the request. `None` if the bucket has no ACLs.
     permission: Option<AclPermission>,
 }
 
@@ -64,7 +64,7 @@ impl OpenObject<'_> {
         &self.bucket
     }
 
-    /// Judges this sibling, or the newest, for a request that does not read the record.
+    /// Checks the rights on `sibling`, or on the newest sibling, for a request that does not read the record itself.
     pub async fn judge(self, sibling: Option<Dot>) -> BackendResult<OpenBucket> {
         if let Some(pending) = &self.pending {
             let shown = sibling.map_or(ShownSiblings::Newest, ShownSiblings::One);
@@ -100,7 +100,7 @@ pub async fn open_object<'a>(
     let is_pending = match (ruling, permission) {
         _ if unread.was_asked() => true,
         (Ruling::LeftToAcl, Some(_)) if has_acls => true,
-        // s3cmd sets the ACL of each copy. That changes nothing while ACLs are off.
+        // While ACLs are off, `PutObject` suffices to set one: that changes nothing, and s3cmd does it after each copy.
         (Ruling::LeftToAcl | Ruling::OutOfScope, Some(AclPermission::WriteAcp))
             if !has_acls && !caller.principal.is_empty() && rule(wanted.also("PutObject"))? == Ruling::Allowed =>
         {
@@ -130,7 +130,7 @@ pub async fn open_object<'a>(
     })
 }
 
-/// Refuses an id in a bucket that never had versioning, as AWS does.
+/// Refuses a version id in a bucket that never had versioning, as AWS does.
 pub(crate) fn checked_version<'a>(
     bucket: &Bucket,
     version: Option<&'a VersionName>,
@@ -166,8 +166,8 @@ impl PendingRuling<'_> {
         } else {
             None
         };
-        // A guest must not be able to ask for a stale read. The read must also meet the majority that has stored a
-        // changed ACL or tag, even if the bucket's R is lower.
+        // Read from at least half of the homes, even if the bucket's R or the request's is lower. A guest must not get
+        // a stale read, and the read must meet the majority that has stored a changed ACL or tag.
         let r_min = bucket.settings.r.max(bucket.settings.n.div_ceil(2));
         let r = r.or((r_min > bucket.settings.r).then_some(r_min));
         let got = object.read_for_client(r.map(|r| r.max(r_min)), bodies).await?;
@@ -209,7 +209,7 @@ impl PendingRuling<'_> {
         if !siblings.is_empty() || rule(wanted, Tags::default())? == Ruling::Allowed {
             return Ok(got);
         }
-        // Otherwise only a client that could list this key may learn that it is missing.
+        // The object is missing and no policy allows the read. Only a client that may list the key gets a 404.
         let listing = match object.version {
             Some(_) => WantedAction::list_versions(object.key, "", 1),
             None => WantedAction::list(object.key, "", 1),

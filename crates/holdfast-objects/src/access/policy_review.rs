@@ -18,7 +18,7 @@ use super::{Caller, RequestSource, WantedAction};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
-/// Each bucket or user that is checked may cost a read of the registry.
+/// Most buckets or users that the review of one policy checks, because each may cost a read of the registry.
 const NAMES_CHECKED_MAX: usize = 16;
 
 /// Refuses a policy that an older member cannot parse. That member would fail every request of its holder.
@@ -40,7 +40,7 @@ pub(crate) fn require_enforceable(text: Option<&str>, stored: Option<&str>) -> S
         .map_or(Ok(()), |policy| policy.require_enforceable(text, stored))
 }
 
-/// Where a bucket's policy means something else than it would in AWS or in MinIO.
+/// Warns where a bucket's policy means something else here than it would in AWS or in MinIO.
 pub(crate) async fn meaning_warnings(backend: &Backend, bucket: &str, policy: &AccessPolicy) -> Vec<String> {
     let mut warnings = Vec::new();
     if backend.default_dialect == Dialect::Minio && policy.denies_to_every_key() {
@@ -53,7 +53,7 @@ pub(crate) async fn meaning_warnings(backend: &Backend, bucket: &str, policy: &A
         .into_iter()
         .filter(|(name, _)| check_user_name(name).is_ok());
     for (user, actions) in Vec::from_iter(grants.take(NAMES_CHECKED_MAX)) {
-        // A read that fails only costs a warning.
+        // Skip a user whose rights cannot be read, because only a warning is lost.
         let Ok(Some(rights)) = backend.identities.rights_of_user(&backend.client, user).await else {
             continue;
         };
@@ -107,17 +107,17 @@ pub(crate) fn could_replicate(backend: &Backend, key: &AccessKey) -> bool {
         .is_some_and(|policy| policy.could_allow_replication())
 }
 
-/// For a key that was just limited or revoked, names the keys that it has made, because they stay as they are.
+/// Warns that a key that was just limited or revoked has created other keys, which keep their rights.
 pub async fn made_keys_warning(backend: &Backend, key: &AccessKey) -> Option<String> {
     if key.user.is_none() || (key.state == KeyState::Enabled && key.policy.is_none()) {
         return None;
     }
-    // The change is stored by now, so a read that fails only costs a warning.
+    // Ignore a failed read: the key's change is already stored, and only a warning is lost.
     let made = made_by(&backend.client, &key.id).await.ok()?.join(", ");
     (!made.is_empty()).then(|| format!("the keys that this one has made keep their rights, so check them, too: {made}"))
 }
 
-/// The warnings that need no read, for lists of keys.
+/// The warnings about a key's policy that need no read of the registry, and so suit a listing of keys.
 pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let Some(policy) = parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey) else {
         return Vec::new();
@@ -139,7 +139,7 @@ pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     warnings
 }
 
-/// Also names the buckets in the key's policy that do not admit its user.
+/// All warnings about a key's policy, including the buckets that it names but that do not admit the key's user.
 pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let mut warnings = key_policy_warnings(backend, key);
     let policy = parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey);
@@ -156,7 +156,7 @@ pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
         ""
     };
     for name in policy.named_buckets().into_iter().take(NAMES_CHECKED_MAX) {
-        // The key is stored by now, so a read that fails only costs a warning.
+        // Ignore a failed read of the bucket: the key is already stored, and only a warning is lost.
         if let Ok(Some(bucket)) = backend.client.bucket(name).await
             && !could_admit(backend, &caller, &bucket)
         {

@@ -1,4 +1,4 @@
-//! Notes what each policy and ACL says while a request is judged, for an operator who asks why it is refused.
+//! Records the verdict of each policy and ACL on a request, for an operator who asks why the request is refused.
 //!
 //! Only the caller that `explain.rs` makes has a recorder. Nothing here affects a ruling.
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::caller_policies::{AskedPolicy, PolicySource};
 use super::rights::Ruling;
 
-/// The beginnings of the condition keys, in lower case, whose values follow from a question.
+/// Lower-case prefixes of the condition keys whose values are known for the hypothetical request of `holdfast why`.
 const KNOWN_FACTS: [&str; 15] = [
     "aws:currenttime",
     "aws:epochtime",
@@ -38,26 +38,26 @@ pub(super) enum Layer {
     Bucket,
 }
 
-/// What one policy or ACL has said.
+/// The verdict of one policy or ACL on a request.
 #[derive(Debug)]
 pub(super) struct Finding {
     pub(super) layer: Layer,
     pub(super) source: String,
     pub(super) permission: Permission,
-    /// The position in its policy, from 1, and the JSON of the statement that has said it.
+    /// The statement that gave the verdict: its position in the policy, from 1, and its JSON.
     pub(super) statement: Option<(usize, String)>,
     pub(super) notes: Vec<String>,
-    /// The condition keys on which the answer depends, and which a question does not give.
+    /// The condition keys on which the verdict depends, but which the hypothetical request has no values for.
     pub(super) unknown_facts: Vec<String>,
 }
 
-/// One ruling on one action. A request may need several.
+/// The record of authorizing one action: each policy's verdict, and the ruling. A request may need several.
 #[derive(Debug)]
 pub(super) struct Judgement {
     pub(super) action: &'static str,
     pub(super) findings: Vec<Finding>,
     pub(super) ruling: Option<Ruling>,
-    /// The rule that has decided without any policy.
+    /// The built-in rule that has decided the request regardless of policies.
     pub(super) overruled_by: Option<&'static str>,
 }
 
@@ -74,7 +74,7 @@ impl Recorder {
         });
     }
 
-    /// Changes the judgement that has begun last.
+    /// Changes the most recently begun `Judgement`.
     pub(super) fn amend(&self, change: impl FnOnce(&mut Judgement)) {
         if let Some(judgement) = self.0.lock().last_mut() {
             change(judgement);
@@ -101,7 +101,7 @@ impl Recorder {
         self.amend(|judgement| judgement.findings.push(finding));
     }
 
-    /// Notes that the `Allow` of the bucket's policy, which was asked last, does not count.
+    /// Records that the public access block voids the `Allow` of the bucket's policy, which was evaluated last.
     pub(super) fn note_public_access_block(&self) {
         self.amend(|judgement| {
             if let Some(finding) = judgement.findings.last_mut() {
@@ -113,7 +113,7 @@ impl Recorder {
         });
     }
 
-    /// Like [`AccessPolicy::permission`], and notes the answer.
+    /// Evaluates a policy like [`AccessPolicy::permission`], and records its verdict.
     pub(super) fn ask(&self, policy: AskedPolicy<'_>, request: &PolicyRequest<'_>) -> Permission {
         let finding = Finding::of(policy, request);
         let permission = finding.permission;
@@ -165,7 +165,7 @@ impl Finding {
         finding
     }
 
-    /// Notes what a statement's condition does, if all else in the statement matches the request.
+    /// Records how a statement's condition affects the verdict, if all else in the statement matches the request.
     fn review_condition(
         &mut self,
         number: usize,

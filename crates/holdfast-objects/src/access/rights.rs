@@ -37,7 +37,7 @@ use crate::error::{BackendResult, OperationError};
 use crate::names::versions::is_possible;
 use crate::storage::hidden_buckets::is_hidden;
 
-/// Owners that one multi-delete reads at a time: enough to hide the latency of other members.
+/// Most concurrent reads of object owners in one multi-delete: enough to hide the latency of other members.
 const OWNER_READS_MAX: usize = 32;
 /// How long a multi-delete judges its keys before it yields, so that other requests on its thread wait no longer.
 const JUDGING_SLICE: Duration = Duration::from_micros(250);
@@ -45,13 +45,13 @@ const JUDGING_SLICE: Duration = Duration::from_micros(250);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ruling {
     Allowed,
-    /// Allowed by the bucket's grant `WRITE`, which does not cover the objects and uploads of others.
+    /// Allowed by the bucket ACL's grant `WRITE`, which does not cover the objects and uploads of other clients.
     OwnObjectsOnly,
     /// The bucket's policy lets a guest read or change that policy, which only the owner may.
     OwnerOnly,
-    /// Nothing allows the request so far, but a grant could.
+    /// No policy allows or denies the request, but an ACL could allow it.
     LeftToAcl,
-    /// The client's own policies do not allow it, and no grant can.
+    /// The client's own policies do not allow the request, and no ACL can.
     OutOfScope,
     Denied,
 }
@@ -123,7 +123,7 @@ impl Caller {
         }
     }
 
-    /// Whether the caller has a user or only named policies, and the bucket is not among those that it creates.
+    /// Whether the caller is a guest: it has a user or only named policies, and the bucket is another owner's.
     pub(crate) fn is_guest_in(&self, bucket: &Bucket) -> bool {
         (self.user.is_some() || self.has_only_named_policies)
             && self.bucket_owner() != bucket.access.ownership.user.as_deref()
@@ -148,7 +148,7 @@ impl Caller {
     }
 }
 
-/// The bucket of this name, if the client may do this in it. No ACL of an object counts here:
+/// Returns the bucket `name`, if the client may perform the action `wanted` in it. No ACL of an object counts here:
 /// [`open_object`](super::open_object()) is for that.
 pub async fn open_bucket(
     backend: &Backend,
@@ -189,7 +189,7 @@ pub async fn open_bucket_for_operator(
         .ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
 }
 
-/// Completes the judgement of a request that [`authorize`] has passed.
+/// Runs the checks that follow [`authorize`]: the bucket's state, and for `OwnObjectsOnly` the object's owner.
 pub(crate) async fn confine(
     backend: &Backend,
     ruling: Ruling,
@@ -222,8 +222,8 @@ pub(crate) async fn unjudged_bucket(
     })
 }
 
-/// The bucket for a request that deletes several keys, with the judgement on each. If the client may
-/// delete none, the whole request is refused.
+/// Opens a bucket for a multi-delete, and returns whether each key may be deleted. If the client may delete none, the
+/// whole request is refused.
 pub async fn open_bucket_for_deletions(
     backend: &Backend,
     caller: &Caller,
@@ -244,7 +244,7 @@ pub async fn open_bucket_for_deletions(
         let ruling = authorize(backend, caller, name, bucket.as_deref(), wanted);
         if let Err(refusal) = &ruling {
             audit_refusal(bucket.as_deref(), (key, version), refusal);
-            // Refusals cost about as much as deletions, because the answer explains each.
+            // Charge a refused key as a write: it costs as much as a deletion, because the response explains each.
             backend.fairness.costly.charge_writes(caller.tenant(), 1);
         }
         judged.push(ruling);
@@ -273,7 +273,7 @@ pub async fn open_bucket_for_deletions(
     Ok((OpenBucket::unchecked(bucket), judged))
 }
 
-/// Refuses what is not allowed. Before a put or a deletion, the ruling must pass [`confine`].
+/// Refuses an action that is not allowed. Before a put or a deletion, the ruling must also pass [`confine`].
 pub(crate) fn authorize(
     backend: &Backend,
     caller: &Caller,
@@ -284,8 +284,8 @@ pub(crate) fn authorize(
     rule(backend, caller, name, bucket, wanted)?.or_refusal(caller, name, bucket, wanted)
 }
 
-/// Whether the value of `x-amz-expected-bucket-owner` names the owner. STS tells every client the same
-/// account number, so that number does not fit the bucket of another user than the client's.
+/// Whether the value of `x-amz-expected-bucket-owner` names the bucket's owner. STS reports the same account number to
+/// every client, so that number does not match a bucket that belongs to another user.
 fn is_owner(backend: &Backend, id: &str, caller: &Caller, bucket: &Bucket) -> bool {
     let ownership = &bucket.access.ownership;
     id == backend.owner_id(ownership) || (id == ACCOUNT && (ownership.user.is_none() || !caller.is_guest_in(bucket)))
@@ -306,7 +306,7 @@ pub(crate) fn rule(
     if let Some(recorder) = &caller.recorder {
         recorder.amend(|judgement| judgement.ruling = Some(ruling));
     }
-    // Tools ask whether a bucket exists before they create it.
+    // A user who may create a missing bucket may learn that it is missing: tools check that before they create it.
     if ruling == Ruling::LeftToAcl && bucket.is_none() && caller.user.is_some() {
         let creation = WantedAction {
             key: "",
@@ -386,7 +386,7 @@ fn rule_by_policies(
         by_caller = Permission::Unstated;
     }
     let is_guest = caller.is_guest_in_any(bucket);
-    // A key without a user is a guest of a user, too, unless its own policies allow the request.
+    // A user's bucket is also foreign to a key without a user, unless the key's own policies allow the request.
     let is_of_other_owner = is_guest || (by_caller == Permission::Unstated && is_tenants);
     Ok(match (by_caller, by_limits, by_bucket) {
         (Permission::Denied, ..) | (_, Permission::Denied, _) | (.., Permission::Denied) => Ruling::Denied,
@@ -429,8 +429,8 @@ pub(crate) fn is_in_scope(backend: &Backend, caller: &Caller, name: &str) -> boo
     caller.policies_pass(&backend.policies, &request, AccessPolicy::opens_bucket)
 }
 
-/// All buckets, or those in which the client is no guest, unless it is an operator. Without `ListAllMyBuckets`, only
-/// those of them that its policies name or that it may list. MinIO's policies must allow listing or locating one.
+/// The buckets that `ListBuckets` shows: all to an operator, else those in which the client is no guest. Without
+/// `ListAllMyBuckets`, only those that its policies name or let it list. MinIO's must allow listing or locating.
 pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResult<Vec<Arc<Bucket>>> {
     let wanted = WantedAction::on_bucket("ListAllMyBuckets");
     let ruling = rule(backend, caller, "", None, wanted)?;
@@ -458,12 +458,12 @@ fn policy_of(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Arc<Acc
     bucket.access.policy.as_ref().map(parse).transpose()
 }
 
-/// Whether the bucket's policy allows something to strangers.
+/// Whether the bucket's policy is public, that is, allows something to everybody.
 pub fn has_public_policy(backend: &Backend, bucket: &Bucket) -> bool {
     policy_of(backend, bucket).is_ok_and(|policy| policy.is_some_and(|policy| policy.is_public()))
 }
 
-/// Whether the bucket's policy or ACL allows something to strangers. The ACLs of its objects are not checked.
+/// Whether the bucket's policy or ACL allows something to everybody. The ACLs of its objects are not checked.
 pub fn is_public(backend: &Backend, bucket: &Bucket) -> bool {
     has_public_policy(backend, bucket) || acl_of(&bucket.access).is_public()
 }

@@ -20,7 +20,7 @@ impl Authenticator {
         providers::all(&self.backend().client).await
     }
 
-    /// The key that binds an attempt to sign in at a provider to its browser. All servers have the same.
+    /// The key that binds an OpenID Connect sign-in attempt to its browser. All servers have the same key.
     pub async fn sign_in_attempt_key(&self) -> Result<[u8; 32], ReadFault> {
         self.backend().client.token_key("sign-in attempts").await
     }

@@ -1,8 +1,8 @@
-//! Limits what a request without a signature may do, whatever policies and ACLs allow.
+//! Limits what an unsigned request (a *stranger*) may do, whatever policies and ACLs allow.
 //!
-//! **Invariant**: a stranger changes nothing until an operator has turned on unsigned writes for the
-//! bucket, and never changes the bucket itself or removes a version. So neither an upgrade nor a team opens the cluster's
-//! disks to everybody.
+//! **Invariant**: a stranger changes nothing until an operator has turned on unsigned writes for the bucket, and never
+//! changes the bucket itself or removes a version. So neither an upgrade nor a team opens the cluster's disks to
+//! everybody.
 
 use holdfast_core::types::bucket::{Bucket, BucketAccess};
 use holdfast_s3::policy::AccessPolicy;
@@ -15,7 +15,7 @@ use crate::error::{BackendResult, OperationError};
 use crate::server::Operator;
 
 const READING_ACTIONS: [&str; 4] = ["GetObject", "ListBucket", "ListBucketVersions", "GetBucketLocation"];
-/// Tools such as `mc` list uploads and parts in order to resume them.
+/// The actions that unsigned writes open to anonymous clients. `mc` lists uploads and parts to resume them.
 const WRITING_ACTIONS: [&str; 8] = [
     "PutObject",
     "DeleteObject",
@@ -31,8 +31,7 @@ pub const fn takes_unsigned_writes(access: &BucketAccess) -> bool {
     access.features & BucketFeature::UnsignedWrites as u8 != 0
 }
 
-/// For a policy that lets everybody write, says whether that includes unsigned requests. The policy's text does not
-/// show that.
+/// Warns whether a policy that lets everybody write also admits unsigned requests, which its text does not show.
 pub(super) fn unsigned_writes_warning(bucket: &Bucket, policy: &AccessPolicy) -> Option<String> {
     policy.lets_every_key_write().then(|| {
         if takes_unsigned_writes(&bucket.access) {
@@ -46,7 +45,7 @@ pub(super) fn unsigned_writes_warning(bucket: &Bucket, policy: &AccessPolicy) ->
     })
 }
 
-/// S3 cannot warn the client that sets a policy or an ACL, so the log tells the operator.
+/// Logs that a bucket opened to all writers still refuses unsigned writes. S3 has no way to warn the client itself.
 pub(crate) fn log_if_closed(bucket: &Bucket) {
     if !takes_unsigned_writes(&bucket.access) {
         warn!(
@@ -56,14 +55,14 @@ pub(crate) fn log_if_closed(bucket: &Bucket) {
     }
 }
 
-/// Strangers may not copy, as in AWS: a request of a few bytes would have the cluster write gigabytes.
+/// Whether the request is a copy. As in AWS, copies must be signed: a few bytes would have the cluster write gigabytes.
 fn is_copy(wanted: WantedAction<'_>) -> bool {
     wanted
         .headers
         .is_some_and(|headers| headers.contains_key("x-amz-copy-source"))
 }
 
-/// Whether a policy or an ACL can allow this to a stranger.
+/// Whether a policy or an ACL can allow this action to an unsigned request.
 pub(crate) fn is_for_strangers(bucket: Option<&Bucket>, wanted: WantedAction<'_>) -> bool {
     READING_ACTIONS.contains(&wanted.action)
         || (WRITING_ACTIONS.contains(&wanted.action)
@@ -72,7 +71,7 @@ pub(crate) fn is_for_strangers(bucket: Option<&Bucket>, wanted: WantedAction<'_>
             && !is_removal(wanted))
 }
 
-/// Why [`is_for_strangers`] is false, for an operator.
+/// Explains to an operator why [`is_for_strangers`] is false for this action.
 pub(super) fn why_not_for_strangers(wanted: WantedAction<'_>) -> &'static str {
     if WRITING_ACTIONS.contains(&wanted.action) && !is_copy(wanted) && !is_removal(wanted) {
         "unsigned writes are off for this bucket, whatever its policy or ACL allows"
@@ -86,7 +85,7 @@ fn is_removal(wanted: WantedAction<'_>) -> bool {
 }
 
 impl Caller {
-    /// The error for a request that is not allowed. As in AWS, a stranger is told that a bucket is missing.
+    /// The error for a request that is not allowed. As in AWS, an unsigned request learns that a bucket is missing.
     pub fn refusal(&self, name: &str, bucket: Option<&Bucket>, wanted: WantedAction<'_>) -> OperationError {
         let wanted = wanted.in_bucket(bucket);
         let denied = self.denied(name, wanted);
@@ -126,7 +125,7 @@ pub async fn set_unsigned_writes(
     Ok(access)
 }
 
-/// Only an operator's request may lead here.
+/// Sets or clears a bucket's flag for unsigned writes. Call it only for an operator's request.
 pub(crate) const fn switch_unsigned_writes(access: &mut BucketAccess, is_on: bool) {
     let bit = BucketFeature::UnsignedWrites as u8;
     access.features = if is_on {

@@ -9,14 +9,14 @@ use holdfast_node::cluster::secrets::TOKEN_KEY;
 
 use super::{Authenticator, Caller, RequestSource};
 
-/// Purposes of tickets. The stamp of a link, which strangers see, is of no use in a session.
+/// The purposes of tickets. Each has its own key, so the ticket in a public share link is of no use in a session.
 pub const SESSIONS: &str = "session tickets";
 pub const GRANTS: &str = "grant tickets";
 pub(crate) const LINKS: &str = "link tickets";
 pub const LONG_REQUESTS: &str = "request tickets";
 
 impl Authenticator {
-    /// Call it right after the client was authenticated. A client that can delay the call, as by
+    /// Issues a ticket for the client. Call it right after authentication: a client that can delay the call, as by
     /// sending a body slowly, could get the stamp of a secret that it never had.
     pub async fn ticket(&self, caller: &Caller, purpose: &str) -> Result<String, ReadFault> {
         let (client, subject) = (&self.backend().client, caller.subject());
@@ -29,7 +29,7 @@ impl Authenticator {
             (key, user) => format!("/{key}/{user}"),
         };
         let is_first = replaced_ms.is_none() && lives.is_empty();
-        // Without a stamp, the end of an id such as `ann@example.org` would be taken for one.
+        // A subject with an `@` always gets a stamp, or the end of `ann@example.org` would be parsed as one.
         if is_first && !subject.contains('@') && client.setting(TOKEN_KEY).await?.is_none() {
             return Ok(subject.to_owned());
         }
@@ -50,7 +50,7 @@ impl Authenticator {
         let Some(caller) = self.resume(subject, source).await? else {
             return Ok(None);
         };
-        // Hashes compare in constant time.
+        // Compare the tickets' hashes, because that takes constant time.
         let is_current =
             blake3::hash(self.ticket(&caller, purpose).await?.as_bytes()) == blake3::hash(ticket.as_bytes());
         Ok(is_current.then_some(caller))

@@ -64,7 +64,7 @@ pub(crate) async fn write_facts(
 
 fn judges_new_objects(backend: &Backend, caller: &Caller, bucket: &Bucket) -> bool {
     let is_asked = Cell::new(false);
-    // A policy that cannot be read fails the judgement that follows.
+    // Ignore an unreadable policy here, because it makes the authorization that follows fail.
     let _ = caller.ask_policies(&backend.policies, &PolicyRequest::default(), &|policy, _| {
         is_asked.set(is_asked.get() || policy.parsed.judges_new_objects());
         Permission::Unstated
@@ -86,7 +86,7 @@ async fn read_write_facts(
             let rules = backend.rules_of::<BucketEncryption>(bucket).await?;
             facts.default_encryption = rules.and_then(|rules| rules.by_default.clone());
         }
-        // A client that would be refused whatever the upload says must not cause a read.
+        // Authorize before reading the upload, so that a client that would be refused anyway causes no read.
         Some(id) => {
             authorize(backend, caller, &bucket.name, Some(bucket), wanted)?;
             facts.upload = Some(upload_headers(RecordRef::new(backend, bucket, wanted.key), id).await?);

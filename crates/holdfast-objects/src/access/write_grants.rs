@@ -17,7 +17,7 @@ use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 
 impl Caller {
-    /// The owner of what it writes into a bucket with ACLs. `None`: the owner of the bucket.
+    /// The owner of the objects that the client writes into a bucket with ACLs. `None`: the owner of the bucket.
     pub(crate) fn writer_id(&self) -> Option<&str> {
         self.user
             .as_deref()
@@ -51,7 +51,7 @@ pub(crate) async fn require_own_siblings(
     };
     let mut records = vec![object.read_for_client(None, WantedBodies::None).await?.record];
     if object.bucket.settings.versioning == Versioning::Suspended {
-        // The write replaces the null version, which need not be the current one.
+        // With versioning suspended, also check the null version: the write replaces it even if it is not current.
         let null = object.at(Some(VersionId::NULL));
         records.push(null.read_for_client(None, WantedBodies::None).await?.record);
     }

@@ -36,7 +36,7 @@ pub async fn give_bucket(
     Ok(backend.client.change_bucket_access(bucket, change).await?)
 }
 
-/// Each delivery checks the owner, too, because this change can race with one of the target.
+/// Refuses to give the audit log's bucket to a user. Each delivery checks the owner again, in case of a race.
 async fn require_no_audit_target(backend: &Backend, bucket: &Bucket, user: &str) -> BackendResult<()> {
     let audit = AuditSetting::read(backend).await?;
     if audit.enabled && matches!(audit.target, Some(AuditTarget::Bucket { id, .. }) if id == bucket.settings.id.0) {

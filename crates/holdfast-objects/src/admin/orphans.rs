@@ -1,9 +1,9 @@
-//! Orphans: objects of a deleted bucket, taken by nodes that had not heard of the deletion (rule B5).
+//! Recovers or discards orphans: objects of a deleted bucket, accepted by nodes unaware of the deletion (rule B5).
 //!
-//! **Invariant.** Recovery replaces nothing, and removes an orphan only after its copy is written. Nothing
-//! removes a version while it is locked (rule V11).
+//! **Invariant.** Recovery replaces nothing, and removes an orphan only after its copy is written. Nothing removes a
+//! version while it is locked (rule V11).
 //!
-//! **Weak**: recovery is a copy, so it takes objects of up to 5 GiB, and versions get new ids and dates.
+//! **Weak**: recovery is a copy, so it handles objects of up to 5 GiB, and versions get new ids and dates.
 
 use std::sync::Arc;
 
@@ -77,13 +77,13 @@ fn past_bucket(known: BucketSettings, present: &Bucket, versioning: Versioning) 
 /// What became of the orphans of one key.
 #[derive(Default, Debug)]
 pub struct OrphanOutcome {
-    /// Their keys in the other bucket.
+    /// The keys under which the orphans were copied into the target bucket.
     pub recovered_as: Vec<String>,
-    /// The versions that stay orphans, because they are locked.
+    /// The number of versions that stay orphans, because they are locked.
     pub locked: u64,
 }
 
-/// A version or a marker in the history of a key.
+/// A version or a delete marker in the history of a key.
 struct HistoryEntry {
     version: VersionId,
     is_marker: bool,
@@ -207,11 +207,11 @@ async fn count_recovered(
 async fn remove_unlocked(object: ObjectRef<'_>, history: &[HistoryEntry]) -> BackendResult<u64> {
     let mut locked = 0;
     for entry in history {
-        // Markers above a locked version stay, because the deleted object would otherwise reappear.
+        // Keep delete markers that are newer than a locked version, or the deleted object would reappear.
         if entry.is_marker && locked > 0 {
             continue;
         }
-        // The round checks the lock, too, but it reads only a majority of the homes, which may lack the orphan.
+        // Check the lock on all homes: the removal's round checks it only on a majority, which may lack the orphan.
         let read = read_version(object, entry).await?;
         let stays = is_locked(object, &read).await? || !object.unjudged().remove_confirmed(&read).await?;
         locked += u64::from(stays && read.record.shown().is_some());
@@ -245,7 +245,7 @@ async fn source_at(object: ObjectRef<'_>, version: VersionId) -> BackendResult<S
     })
 }
 
-/// Returns the keys of the copies. The newest sibling keeps the key, and each other one gets its dot appended.
+/// Copies an orphan's siblings into a bucket, and returns their keys. All but the newest get their dot appended.
 async fn recover_siblings(object: ObjectRef<'_>, into: &Bucket) -> BackendResult<Vec<String>> {
     let got = orphan(object, WantedBodies::All).await?;
     let mut keys = Vec::new();
@@ -291,7 +291,7 @@ async fn copy_unless_taken(object: ObjectRef<'_>, source: &SourceObject<'_>) -> 
     };
 
     let result = object.copy_sibling(source, unchanged(source), options).await;
-    // An earlier recovery may have ended between its copy and its deletion.
+    // An identical object in the target counts as success: an earlier recovery may have stopped after its copy.
     if let Err(OperationError::Write(WriteError {
         fault: WriteFault::Unmet(_),
         ..
@@ -303,7 +303,7 @@ async fn copy_unless_taken(object: ObjectRef<'_>, source: &SourceObject<'_>) -> 
     result.map(drop)
 }
 
-/// A copy has another ETag than its source if a key hides the MD5, or if the source has parts.
+/// Whether `object` has the same body as `source`. ETags alone differ if encryption hides the MD5, or with parts.
 async fn has_body_of(object: ObjectRef<'_>, source: &SourceObject<'_>) -> BackendResult<bool> {
     let there = object.get(WantedBodies::Newest).await?;
     let (copy, original) = (&there.sibling.content, &source.found.sibling.content);
@@ -316,7 +316,7 @@ async fn has_body_of(object: ObjectRef<'_>, source: &SourceObject<'_>) -> Backen
 
 async fn delete_seen(object: ObjectRef<'_>, got: &Confirmed<GetOutcome>) -> BackendResult<()> {
     if object.bucket.settings.versioning.has_versions() {
-        // An ordinary deletion would add a delete marker instead of removing the orphan.
+        // Remove the version itself, because an ordinary deletion would only add a delete marker above the orphan.
         return object.unjudged().remove_confirmed(got).await.map(drop);
     }
     let options = WriteOptions {
@@ -327,7 +327,7 @@ async fn delete_seen(object: ObjectRef<'_>, got: &Confirmed<GetOutcome>) -> Back
     object.delete(options).await.map(drop)
 }
 
-/// A copy that keeps the metadata and the tags of its source, and its lock while that is in force.
+/// The options for a copy that keeps its source's metadata and tags, and its lock while that is in force.
 fn unchanged(source: &SourceObject<'_>) -> CopyChanges {
     let mut headers = Attributes::of(&source.found.sibling).only::<Tags>();
     let lock = Lock {

@@ -34,7 +34,7 @@ use crate::features::FeatureState;
 use crate::features::quotas::users::{UserQuota, change_user_quota, user_quota};
 use crate::server::Operator;
 
-/// The row of a deleted key stays in the registry for ever. A user may leave this many for each key that it may have.
+/// Most deleted keys that a user may leave for each key that it may have, because their rows stay for ever.
 const DELETED_PER_KEY_MAX: u64 = 50;
 
 /// A client that may manage the keys of its user.
@@ -47,7 +47,7 @@ pub struct KeyOwner<'a> {
 }
 
 impl<'a> KeyOwner<'a> {
-    /// Refuses every client that may not manage its own keys, operators included.
+    /// Returns the client as a `KeyOwner`. Refuses every client that may not manage its own keys, operators included.
     pub fn of(backend: &'a Backend, caller: &'a Caller) -> RequestResult<Self> {
         match &caller.user {
             Some(user) if caller.manages_own_keys() => Ok(Self {
@@ -71,7 +71,7 @@ impl<'a> KeyOwner<'a> {
         Ok(keys)
     }
 
-    /// The key on which the client wants to do this. `None`: the user has no such key.
+    /// Looks up a key of the user, if no policy denies the action `wanted`. `None`: the user has no such key.
     pub async fn get(&self, id: &str, wanted: IdentityAction) -> RequestResult<Option<AccessKey>> {
         self.require_undenied(wanted)?;
         self.find(id).await
@@ -110,7 +110,7 @@ impl<'a> KeyOwner<'a> {
         let creator = self.own_key().await?;
         key.expires_s = earlier(key.expires_s, creator.expires_s);
         key.user = Some(self.user.clone());
-        // Without an identity, the key of a tenant that has no row still works on older nodes and gateways.
+        // Add no `identity` to the key of a tenant without a row, so that it still works on older nodes and gateways.
         if key.identity.is_some() || self.caller.user_rights.is_some() {
             let mut details = KeyDetails::of(&key);
             details.is_self_managed = true;
@@ -128,7 +128,7 @@ impl<'a> KeyOwner<'a> {
         Ok(key)
     }
 
-    /// The client's key as it is now, because the request may have waited since it was authenticated.
+    /// Reads and checks the client's key again, because the request may have waited since it was authenticated.
     async fn own_key(&self) -> RequestResult<AccessKey> {
         let is_unchanged = |own: &AccessKey| {
             own.stamp() == self.caller.key_stamp()
@@ -152,8 +152,8 @@ impl<'a> KeyOwner<'a> {
         Ok(())
     }
 
-    /// Whoever has an id gets what policies and roles give to it. All refusals read alike, so that they reveal little.
-    /// A chosen id may look like a random one, so every id is checked.
+    /// Refuses a key id that was ever used, or that a policy or role names, because the key would get those rights. All
+    /// refusals read alike, to reveal little. Ids that look random are checked, too: they may be chosen.
     async fn require_unused_id(&self, id: &str, buckets: &[Arc<Bucket>]) -> RequestResult<()> {
         let client = &self.backend.client;
         let trusts = [format!("key:{id}"), format!("user:{id}")];
@@ -197,7 +197,7 @@ impl<'a> KeyOwner<'a> {
             ));
         }
         key_makers::store(client, &key.id, &makers).await?;
-        // Another client may have chosen the same id, and our key must not be judged by that client's makers.
+        // Read the list of creators back: another client may have chosen the same id, and stored its own list first.
         if key_makers::makers_of(client, key).await?.as_deref() != Some(makers.as_str()) {
             return Err(id_taken());
         }
@@ -205,11 +205,11 @@ impl<'a> KeyOwner<'a> {
     }
 
     /// Changes a key of the user. Each key may be renamed, disabled or limited further. Its secret may be replaced, and
-    /// a limit lifted, only if the client's key is among its makers and no operator has set its limits.
+    /// a limit lifted, only if the client's key is among its creators and no operator has set its limits.
     pub async fn change(&self, id: &str, change: &KeyChange) -> AdminResult<AccessKey> {
         self.require_permitted().await?;
         self.require_other_key(id)?;
-        // A key with a new secret is a new credential.
+        // Replacing a secret also needs the right to create keys, because the result is a new credential.
         if change.secret.is_some() {
             self.require_undenied(CreateOwnKey)?;
         }
@@ -248,7 +248,7 @@ impl<'a> KeyOwner<'a> {
     /// Deletes a key of the user. `None`: the user has no such key.
     pub async fn delete(&self, id: &str) -> RequestResult<Option<AccessKey>> {
         self.require_permitted().await?;
-        // Until all members are upgraded, the operator has no way to forbid this.
+        // Require upgraded members, because before that the operator cannot forbid a user to delete its keys.
         self.backend.require_versions_level()?;
         self.require_other_key(id)?;
         // Reading first keeps a user from starting Paxos rounds on the keys of others.
@@ -289,7 +289,7 @@ impl<'a> KeyOwner<'a> {
         Ok(keys_where(self.backend, &is_own).await?)
     }
 
-    /// Returns how many keys the user may have.
+    /// Refuses a user whose limit of access keys is 0, and otherwise returns that limit.
     async fn require_permitted(&self) -> RequestResult<u64> {
         match user_quota(self.backend, self.user).await?.keys_max() {
             0 => Err(denied(
@@ -300,12 +300,12 @@ impl<'a> KeyOwner<'a> {
         }
     }
 
-    /// A bucket's policy may deny something to one key by its id. On a server of release 0.3.0, a new key would
-    /// escape that statement.
+    /// Refuses to create keys with a key that a bucket policy denies something to by its id. On a server of release
+    /// 0.3.0, the new key would escape that `Deny`.
     fn require_not_singled_out(&self, buckets: &[Arc<Bucket>]) -> RequestResult<()> {
         let spellings = [format!("/{}\"", self.key_id), format!("\"{}\"", self.key_id)];
         let names_key = |text: &str| spellings.iter().any(|spelling| text.contains(spelling));
-        // JSON may spell an id with escapes, which `denials_in` resolves. Other policies need not be parsed.
+        // Parse only policies that contain the key id or a JSON escape, which could spell the id.
         let mut suspects = (buckets.iter().filter_map(|bucket| bucket.access.policy.as_deref()))
             .filter(|policy| names_key(policy) || policy.contains('\\'));
         if suspects.any(|policy| denials_in(policy).is_some_and(|denials| names_key(&denials))) {
@@ -318,9 +318,9 @@ impl<'a> KeyOwner<'a> {
     }
 }
 
-/// Replaces a user's limit of keys.
+/// Sets how many access keys a user may have.
 pub async fn set_keys_max(backend: &Backend, _: Operator, user: &str, keys: Option<u64>) -> BackendResult<()> {
-    // An older member would drop the limit when it changes the quota.
+    // Require upgraded members, because an older one would drop the limit of keys when it changes the user's quota.
     backend.require_versions_level()?;
     change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await
 }
@@ -356,8 +356,8 @@ fn spells_id(policy: &str, id: &str) -> bool {
     text.contains(&format!("\"{id}\"")) || text.contains(&format!("/{id}\""))
 }
 
-/// Makers are stored by id, so a key with a reused id must not pass for an earlier holder of that id (rule I4). It counts
-/// only as the direct maker of a younger key.
+/// Whether the key `own` is among the creators of `key`. They are stored by id, so a key with a reused id must not pass
+/// for an earlier holder of that id (rule I4): it counts only as the direct creator of a younger key.
 fn has_made(own: &AccessKey, key: &AccessKey, makers: &str) -> bool {
     let position = makers.split(' ').position(|maker| maker == own.id);
     position.is_some_and(|position| own.stamp() == 0 || (position == 0 && own.created_ms < key.created_ms))
@@ -368,7 +368,7 @@ fn earlier(one_s: Option<u64>, other_s: Option<u64>) -> Option<u64> {
     one_s.into_iter().chain(other_s).min()
 }
 
-/// Policies are not compared by what they allow, so every replacement of one counts as lifting it.
+/// Whether a change enables a key, extends its expiry, or replaces its policy. Any other policy counts as wider.
 fn lifts_limit(old: &AccessKey, new: &AccessKey) -> bool {
     (old.state != KeyState::Enabled && new.state == KeyState::Enabled)
         || (old.policy.is_some() && new.policy != old.policy)

@@ -47,7 +47,7 @@ pub async fn set_role(
     for (policy, stamp) in &role.policies {
         let confirmed = confirm_policy(backend, policy, *stamp).await;
         if matches!(confirmed, Err(AdminError::NoSuch(..))) {
-            // The whole change is taken back, because the role without this policy might allow more than was meant.
+            // Undo the whole change, because the role without the deleted policy might allow more than was meant.
             let undo = |stored: Option<&Arc<str>>| {
                 let is_ours = policies_in(stored) == role.policies;
                 if is_ours { before.clone() } else { stored.cloned() }
@@ -84,7 +84,7 @@ async fn references_to(
     Ok(references)
 }
 
-/// The stamps of the users and keys that the role shall trust, as far as they are not in their first life.
+/// The stamps of the users and keys that the role shall trust, except the stamp 0 of a name's first holder.
 async fn trusted_lives(backend: &Backend, role: &StoredRole) -> RequestResult<BTreeMap<String, u64>> {
     let mut lives = BTreeMap::new();
     for who in role.trusted.keys() {
@@ -104,7 +104,7 @@ async fn trusted_lives(backend: &Backend, role: &StoredRole) -> RequestResult<BT
     Ok(lives)
 }
 
-/// The stamp that a trusted name has now, or will have in its first life. `None` for a deleted user.
+/// The stamp of the user or key `who` that a role trusts: 0 if the name was never used, `None` for a deleted user.
 async fn life_of(backend: &Backend, who: &str) -> RequestResult<Option<u64>> {
     Ok(match who.split_once(':') {
         Some(("user", name)) if check_user_name(name).is_ok() => match user_row(&backend.client, name).await? {

@@ -13,10 +13,10 @@ use crate::access::authentication::revocation;
 use crate::backend::Backend;
 use crate::error::{OperationError, RequestResult};
 
-/// Leaves a node the time to work through its whole queue of sealed requests.
+/// How long a gateway waits for a forwarded encrypted request: enough for a node to work through its whole queue.
 const FORWARDED_WITHIN: Duration = Duration::from_secs(30);
 
-/// On a node: the secret of the stored key that the client has proved to have.
+/// Returns the secret of the stored access key with which the client has authenticated. Only a node has it.
 pub async fn own_secret(backend: &Backend, caller: &Caller) -> RequestResult<String> {
     backend.require_node("secrets of access keys")?;
     Ok(own_key(backend, caller).await?.secret)
@@ -35,13 +35,13 @@ pub async fn forward(backend: &Backend, caller: &Caller, request: Vec<u8>) -> Re
     Err(OperationError::from(ServiceUnavailable.because(message)).into())
 }
 
-/// Names the front end that answers what gateways [`forward`] to this node.
+/// Registers the front end that answers the requests that gateways [`forward`] to this node.
 pub fn serve_forwarded(backend: &Backend, front_end: Weak<dyn ForwardedRequests>) {
     backend.client.serve_forwarded(front_end);
 }
 
 async fn own_key(backend: &Backend, caller: &Caller) -> RequestResult<AccessKey> {
-    // The principal of these clients may be the id of a key whose secret they do not have.
+    // Refuse the admin token and temporary keys: their principal may be the id of a key whose secret they lack.
     if caller.is_admin_token || caller.temporary.is_some() {
         return Err(revocation());
     }

@@ -37,21 +37,21 @@ const SECRETS: &[(&str, &str)] = &[
     (MASTER_KEY, "wraps the keys of encrypted objects"),
 ];
 
-/// A secret without its value.
+/// Describes one of the cluster's secrets, without its value.
 pub struct SecretInfo {
     pub name: String,
     /// What the secret is for.
     pub about: String,
     pub replaced_ms: Option<u64>,
-    /// The step of a replacement that is under way.
+    /// The current step of the secret's replacement, if one is under way.
     pub progress: Option<&'static str>,
 }
 
-/// A replacement that an operator asks for.
+/// An operator's request to replace a secret.
 pub struct SecretChange {
     /// A secret of the cluster, or the id of an access key other than the root key.
     pub name: String,
-    /// `None`: a random one.
+    /// The secret's new value. `None` draws a random one.
     pub value: Option<String>,
     /// How long the old gateway token stays valid.
     pub keep_old_s: u64,
@@ -59,9 +59,9 @@ pub struct SecretChange {
 }
 
 pub struct ReplacedSecret {
-    /// `None` if only the cluster uses it.
+    /// The secret's new value, or `None` for a secret that only the cluster itself uses.
     pub value: Option<String>,
-    /// The access key whose secret it is, unless that is the root key.
+    /// The id of the access key whose secret was replaced, unless that is the root key.
     pub access_key_id: Option<String>,
 }
 
@@ -94,7 +94,7 @@ pub async fn list(backend: &Backend, _: Operator) -> RequestResult<Vec<SecretInf
     let registry = backend.client.registry();
     let of_keys = registry.access_keys().filter_map(|key| {
         let replaced_ms = *replaced.get(&key_secret_name(&key.id))?;
-        // The note of a reused id may be about the earlier key.
+        // If the key's id is reused, a replacement from before the key's creation belongs to the earlier key.
         (key.stamp() == 0 || replaced_ms >= key.created_ms).then(|| SecretInfo {
             replaced_ms: Some(replaced_ms),
             name: key.id.clone(),
@@ -127,7 +127,7 @@ pub async fn replace(
         return Err(WriteError { state, fault }.into());
     }
     let backend = Arc::clone(backend);
-    // A replacement has several steps. It must not stop halfway when its client goes away.
+    // Replace the secret in a task of its own, so that its steps do not stop halfway when the client disconnects.
     let replacing = tokio::spawn(async move {
         let secret = change.name.clone();
         let replaced = replace_named(&backend, change, members).await?;
@@ -202,7 +202,7 @@ pub(super) async fn end_sessions(client: &ClusterClient, id: &str) -> RequestRes
 
 async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, members: MemberKeys) -> RequestResult<()> {
     let keyring = &backend.keyring;
-    // Read before the members report, so that a file that changes meanwhile is noticed.
+    // Read this node's master keys before the members report theirs, so that a change of the key file is noticed.
     let own = keyring.report();
     let members = members.await;
     let members: Vec<_> = members
@@ -215,7 +215,7 @@ async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, memb
         .await?;
     if replacement.gives_up {
         warn!("the lost master key was given up: the objects that it protected can never be read");
-        // The audit marks those objects, so that the status and `repair --lost` show them.
+        // Start an audit of lost objects, so that the status and `repair --lost` show those under the abandoned key.
         let lost = FeatureState::of(backend).lost.clone();
         tokio::spawn(async move { lost.audit(None, &[]).await });
     }
@@ -248,7 +248,7 @@ fn no_such_secret(name: &str) -> RequestError {
     )
 }
 
-/// A step has failed, and earlier steps may have changed the secret.
+/// The error for a failed step of a secret's replacement, whose earlier steps may already have changed the secret.
 fn unfinished(error: WriteError) -> RequestError {
     RequestError::from(error).unfinished("replace the secret again when a majority of the nodes is up and upgraded")
 }

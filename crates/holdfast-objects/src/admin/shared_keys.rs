@@ -16,7 +16,7 @@ pub(super) fn named(name: &str) -> Option<SharedKey> {
     }
 }
 
-/// What a replacement is doing. `None`: none is under way.
+/// Describes the current step of a shared key's replacement. `None` if no replacement is under way.
 pub(super) fn progress(keyring: &Keyring, key: SharedKey) -> Option<&'static str> {
     match keyring.phase_of(key) {
         RotationPhase::Settled => None,
@@ -29,7 +29,7 @@ pub(super) fn progress(keyring: &Keyring, key: SharedKey) -> Option<&'static str
 pub(super) async fn replace(node: &RunningNode, key: SharedKey) -> RequestResult<()> {
     node.finish_rotation().await.map_err(unfinished)?;
     if key == SharedKey::Secret {
-        // People and gateways hold these two tokens, so replacing them implicitly would lock their holders out.
+        // The admin and gateway tokens must be replaced first, or a new cluster secret would lock their holders out.
         for name in [ADMIN_TOKEN, GATEWAY_TOKEN] {
             if node.client().replaced_ms(name).await?.is_none() {
                 return Err(RequestError::bad_request(
@@ -38,7 +38,7 @@ pub(super) async fn replace(node: &RunningNode, key: SharedKey) -> RequestResult
                 ));
             }
         }
-        // This comes first, because the members finish the rest by themselves after a crash.
+        // Replace the token key before the rotation, because after a crash the members finish only the rotation.
         node.client().replace_token_key().await?;
     }
     node.rotate(key).await.map_err(unfinished)

@@ -27,7 +27,7 @@ pub struct UserReport {
     pub warnings: Vec<String>,
 }
 
-/// The stamps of the policies that exist, and of the enabled groups that have policies, of which none is missing.
+/// The stamps of all policies and sound groups. A group is sound if it is enabled and has policies, none missing.
 struct SoundRows {
     policies: HashMap<String, u64>,
     groups: HashMap<String, u64>,
@@ -47,7 +47,7 @@ impl SoundRows {
         Ok(Self { policies, groups })
     }
 
-    /// Whether the user is sure to have no warning.
+    /// Whether the user's policies and groups are all sound, so that its warnings need not be computed.
     fn suffice_for(&self, user: &StoredUser) -> bool {
         (user.grants != Grants::default() || !user.groups.is_empty())
             && has_all(&self.policies, &user.grants.policies)
@@ -83,16 +83,16 @@ pub async fn report_all(backend: &Backend, operator: Operator) -> AdminResult<Ve
     Ok(stream::iter(reports).buffered(USERS_AT_ONCE).boxed().collect().await)
 }
 
-/// For an operator, and for a key of this user that has no policy of its own.
+/// Reports one user, to an operator or to a key of this user that has no policy of its own.
 pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> AdminResult<UserReport> {
     if !caller.manages_keys() && caller.user() == Some(name) && (caller.manages_own_keys() || !caller.has_policy()) {
         caller.require_undenied(backend, IdentityAction::GetOwnUser, name)?;
         let row = user_row(&backend.client, name).await?;
         let mut user = row.live().unwrap_or_else(StoredUser::implied_tenant);
-        // The boundary of an imported user names the buckets of others.
+        // Hide the boundary from the user, because that of an imported user names the buckets of others.
         user.boundary = None;
         let mut report = report_with(backend, name, user, Vec::new()).await?;
-        // The figures cover all the user's buckets, which the user's policies may hide.
+        // Hide the usage from a restricted user: it covers all the user's buckets, which its policies may hide.
         report.usage.used = report.usage.used.filter(|_| !caller.has_policy());
         return Ok(report);
     }
@@ -102,7 +102,7 @@ pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> A
     report_one(backend, operator, name, user).await
 }
 
-/// For a user whose row was just read or written.
+/// Builds the report of a user whose row the caller has just read or written.
 pub async fn report_one(
     backend: &Backend,
     operator: Operator,

@@ -1,4 +1,4 @@
-//! How a body is encrypted: whose key protects it, and how its own key derives from that one.
+//! The stored headers that say how a body is encrypted: which parent key protects it, and how its own key derives.
 
 use std::borrow::Cow;
 
@@ -19,21 +19,21 @@ pub(crate) enum KeySource<'a> {
 /// The inputs from which the key of a body is derived, besides its parent key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct KeyRecipe<'a> {
-    /// The number of the cluster key.
+    /// The number of the cluster key from which the body's key derives.
     pub(crate) cluster_key: usize,
-    /// The key derives from these bytes, so a stored recipe is never encoded again.
+    /// The recipe as stored. The body's key derives from these exact bytes, so they are never encoded anew.
     text: Cow<'a, str>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Seal<'a> {
     pub(crate) recipe: KeyRecipe<'a>,
-    /// A hash of the derived key, which detects a wrong parent key. `None`: it is malformed, so no key fits.
+    /// A hash of the derived key, which detects a wrong parent key. `None` if the hash is malformed, so no key fits.
     pub(crate) check: Option<blake3::Hash>,
 }
 
 impl KeyRecipe<'_> {
-    /// `context` is the encryption context of SSE-KMS, or empty.
+    /// Builds the recipe for a new body's key. `context` is the encryption context of SSE-KMS, or empty.
     pub(crate) fn new(cluster_key: usize, salt: u128, context: &str) -> Self {
         let text = format!("1 {cluster_key} {salt:032x} {context}").into();
         Self { cluster_key, text }
@@ -43,7 +43,7 @@ impl KeyRecipe<'_> {
         self.text.as_bytes()
     }
 
-    /// The headers of a body whose key has this recipe and this check.
+    /// The headers to store with a body whose key derives from this recipe and has the hash `check`.
     pub(crate) fn headers(&self, encryption: &Encryption, check: blake3::Hash) -> StoredHeaders {
         let mut headers = encryption.shown_headers();
         headers.push((SEALED_HEADER.to_owned(), format!("{} {check}", self.text)));
@@ -64,7 +64,7 @@ impl<'a> Attributes<'a> {
         self.text(KMS_KEY_HEADER).map_or(KeySource::Cluster, KeySource::Named)
     }
 
-    /// What a request must ask for to be encrypted in the same way. `None`: not at all, or by a customer's key.
+    /// The `Encryption` that a request needs to be encrypted like this body. `None` if unencrypted, or under SSE-C.
     pub(crate) fn encryption(&self) -> Option<Encryption> {
         let sealed = self.text(SEALED_HEADER)?;
         match self.key_source() {
@@ -77,7 +77,7 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    /// `None`: the body is not encrypted.
+    /// Decodes the recipe and the check hash of the body's key. `None` if the body is not encrypted.
     pub(crate) fn seal(&self) -> Result<Option<Seal<'a>>, ReadFault> {
         let decode = |sealed: &'a str| {
             let (text, check) = sealed.rsplit_once(' ')?;

@@ -38,7 +38,7 @@ pub type StoredHeaders = Vec<(String, String)>;
 pub trait Attribute {
     const HEADER: &'static str;
 
-    /// An object without the header has the attribute's default.
+    /// Parses the attribute from its header's value. An object without the header has the attribute's default.
     fn decode(text: Option<&str>) -> Self;
 
     fn encode(&self) -> String;
@@ -92,7 +92,7 @@ pub struct Attributes<'a>(Pairs<'a>);
 #[derive(Clone)]
 enum Pairs<'a> {
     Decoded(&'a [(String, String)]),
-    /// A listing does not decode the headers of its entries.
+    /// The still encoded headers of a listing's entry, which a listing does not decode.
     Listed(ContentView<'a>),
 }
 
@@ -117,7 +117,7 @@ impl<'a> Attributes<'a> {
         self.text(A::HEADER).is_some()
     }
 
-    /// The owner in the ACL, which no later ACL changes. `None`: the owner of the bucket.
+    /// The object's owner, from its first ACL: no later ACL changes it. `None`: the owner of the bucket.
     pub fn owner(&self) -> Option<&'a str> {
         self.text(Acl::HEADER).and_then(Acl::stored_owner)
     }
@@ -137,7 +137,7 @@ impl<'a> Attributes<'a> {
     }
 }
 
-/// The headers of an entry that has nothing but this attribute.
+/// Builds stored headers that consist of only this attribute.
 pub(crate) fn alone<A: Attribute>(value: &A) -> StoredHeaders {
     vec![(A::HEADER.to_owned(), value.encode())]
 }
@@ -163,7 +163,7 @@ pub(crate) fn of_copy(mut requested: StoredHeaders, source: &[(String, String)])
     object_headers::sort_and_check(requested)
 }
 
-/// The headers on which the answer to a write depends: tags and the kind of encryption.
+/// Selects the stored headers on which the response to a write depends: tags and the kind of encryption.
 pub(crate) fn for_answer(headers: &[(String, String)]) -> StoredHeaders {
     let is_needed = |name: &str| name.starts_with(SSE_HEADER) || name == Tags::HEADER;
     headers.iter().filter(|(name, _)| is_needed(name)).cloned().collect()

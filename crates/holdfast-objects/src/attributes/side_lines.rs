@@ -9,27 +9,27 @@ use super::{Attributes, MutableAttribute};
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SideLines(String);
 
-/// A line names its sibling by request id and ETag, because a retry of a put changes the dot (rules D4, D7). Request ids
-/// are not compared as text, because a retry may have another nonce.
+/// Whether a side record's entry belongs to `sibling`. It matches by request id and ETag, because a retried put changes
+/// the dot (rules D4, D7). Request ids are not compared as text, because a retry may have another nonce.
 fn is_identity_of(identity: &str, sibling: &Sibling) -> bool {
     identity.split_once('/').is_some_and(|(request, etag)| {
         etag == sibling.content.etag && u128::from_str_radix(request, 16).map(RequestId) == Ok(sibling.request)
     })
 }
 
-/// Splits a line into identity, dot and value.
+/// Splits an entry of a side record into the sibling's identity, its dot and the attribute's value.
 fn fields(line: &str) -> [&str; 3] {
     let mut fields = line.splitn(3, ' ');
     std::array::from_fn(|_| fields.next().unwrap_or_default())
 }
 
 impl SideLines {
-    /// `None` if the body is damaged.
+    /// Decodes the body of a side record. `None` if the body is damaged.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         Some(Self(str::from_utf8(body).ok()?.to_owned()))
     }
 
-    /// The sibling's value from its line, or else from its headers. An amended header supersedes the line.
+    /// The sibling's attribute from the side record, or else from its headers. An amended header supersedes the entry.
     pub(crate) fn value_of<A: MutableAttribute>(&self, sibling: &Sibling) -> A {
         match self
             .text_of(sibling)

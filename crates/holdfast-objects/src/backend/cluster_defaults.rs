@@ -16,21 +16,21 @@ use crate::error::BackendResult;
 
 pub(crate) const DEFAULTS_SETTING: &str = "buckets/defaults";
 
-/// All are off in a cluster that has never set them.
+/// The cluster-wide defaults for all buckets. All are off in a cluster that has never set them.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterDefaults {
     /// The origins that buckets without CORS rules allow. A server's own `cors_origins` replace them on that server.
     pub cors_origins: Vec<String>,
-    /// While a bucket has ACLs turned off, a write that asks for one succeeds without it.
+    /// While a bucket has ACLs turned off, a write that asks for an ACL succeeds, and the ACL is ignored.
     pub ignore_acl_headers: bool,
     /// S3 reads the key `/a` as `a`, unless the bucket's compatibility configuration says otherwise.
     pub drop_leading_slashes: bool,
     /// An operator's change of a bucket policy also turns the bucket's unsigned writes on or off.
     pub unsigned_writes_follow_policy: bool,
-    /// A notification rule that names events of reads beside others is stored without those, instead of being refused.
+    /// A notification rule that names read events among others is stored without the read events, and not refused.
     pub ignore_read_events: bool,
-    /// The S3 port serves MinIO's admin API and AWS's IAM API. Existing firewalls assume that this port manages nothing.
+    /// Whether the S3 port serves MinIO's admin API and AWS's IAM API. Opt-in: firewalls assume it manages nothing.
     pub admin_apis: bool,
 }
 
@@ -42,13 +42,13 @@ impl ClusterDefaults {
         }
     }
 
-    /// `None` if all are off, so that backups by older releases meet no setting that they do not know.
+    /// Encodes the defaults. `None` if all are off, so that backups by older releases meet no unknown setting.
     pub(crate) fn encode(&self) -> Option<Arc<str>> {
         (*self != Self::default()).then(|| serde_json::json!(self).to_string().into())
     }
 }
 
-/// The defaults that were read last, so that a request neither parses them nor builds CORS rules.
+/// Caches the parsed cluster defaults, so that a request neither parses them nor builds CORS rules.
 #[derive(Default)]
 pub(super) struct DefaultsCache(RwLock<Option<ParsedDefaults>>);
 
@@ -61,7 +61,7 @@ struct ParsedDefaults {
 
 impl DefaultsCache {
     fn get(&self, text: Option<Arc<str>>) -> BackendResult<ParsedDefaults> {
-        // The texts are compared, and not their addresses, because a gateway may get a new copy each time.
+        // Compare the setting's text and not its address, because a gateway may get a new copy each time.
         if let Some(kept) = self.0.read().as_ref().filter(|kept| kept.text == text) {
             return Ok(kept.clone());
         }
@@ -74,12 +74,12 @@ impl DefaultsCache {
 }
 
 impl Backend {
-    /// They hold no secret, and the answers to anonymous clients depend on them, so no rights are checked.
+    /// Returns the cluster's defaults. No rights are checked: they hold no secret, and anonymous requests need them.
     pub async fn cluster_defaults(&self) -> BackendResult<Arc<ClusterDefaults>> {
         Ok(self.parsed_defaults().await?.defaults)
     }
 
-    /// The rules that the cluster's defaults give to buckets without their own.
+    /// The CORS rules that the cluster's defaults give to buckets without their own.
     pub async fn default_cors(&self) -> BackendResult<Arc<CorsRules>> {
         Ok(self.parsed_defaults().await?.cors)
     }

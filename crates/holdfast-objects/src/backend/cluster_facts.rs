@@ -34,14 +34,14 @@ impl CachedRegistry {
         self.0.quorums(layout)
     }
 
-    /// A user appears once for each of its access keys.
+    /// The users that have access keys. A user appears once for each of its keys.
     pub fn users_with_keys(&self) -> impl Iterator<Item = Arc<str>> {
         self.0.access_keys().filter_map(|key| key.user.clone())
     }
 }
 
 impl Backend {
-    /// This costs no request, but a gateway's copy has only the rows that it has used.
+    /// This server's copy of the registry. It costs no request, but a gateway's has only the rows that it has used.
     pub fn cached_registry(&self) -> CachedRegistry {
         CachedRegistry(self.client.registry())
     }
@@ -51,7 +51,7 @@ impl Backend {
         self.client.buckets().await
     }
 
-    /// Whether the bucket exists. The lookup is the bounded one for anonymous clients, so it may precede authentication.
+    /// Whether the bucket exists. Safe before authentication, because it uses the limited lookup for anonymous clients.
     pub async fn has_bucket(&self, name: &str) -> Result<bool, ReadFault> {
         Ok(self.client.bucket_for_stranger(name).await?.is_some())
     }

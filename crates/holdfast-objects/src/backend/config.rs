@@ -8,13 +8,13 @@ use holdfast_s3::policy::dialect::Dialect;
 #[derive(Clone, Debug)]
 pub struct BackendConfig {
     pub region: String,
-    /// The dialect that clients of this server write, unless their named policies have another (rule I5).
+    /// The policy dialect that clients of this server write, unless their named policies have another (rule I5).
     pub default_dialect: Dialect,
-    /// Token for `Authorization: Bearer`. `None`: only signatures are accepted.
+    /// The admin token, for `Authorization: Bearer`. `None`: only signatures are accepted.
     pub admin_token: Option<String>,
     /// Whether secrets may travel over plain HTTP beyond loopback. `None`: yes, with a warning.
     pub secrets_without_tls: Option<bool>,
-    /// The access key that may manage keys, like the admin token.
+    /// The id of the root access key, which may manage keys like the admin token.
     pub root_key_id: Option<String>,
     /// The file that gives the master key. `None`: the cluster stores one itself.
     pub master_key_file: Option<PathBuf>,

@@ -9,12 +9,12 @@ use parking_lot::RwLock;
 /// The cache is cleared when it reaches this many entries, which bounds its memory.
 const CONFIGURATIONS_KEPT_MAX: usize = 1_024;
 
-/// The cache is keyed by the document's text, so no entry can be stale.
+/// Caches parsed bucket configurations. It is keyed by the document's text, so no entry can be stale.
 #[derive(Default)]
 pub(crate) struct ConfigurationCache(RwLock<HashMap<Arc<str>, AnyConfiguration>>);
 
 impl ConfigurationCache {
-    /// `None` if a newer release has stored what this one cannot parse.
+    /// Returns the parsed configuration. `None` if a newer release has stored a document that this one cannot parse.
     pub(crate) fn get<T: BucketConfiguration>(&self, document: Arc<str>) -> Option<Arc<T>> {
         if let Some(parsed) = self.0.read().get(&document) {
             return Arc::clone(parsed).downcast().ok();

@@ -25,18 +25,18 @@ use super::Backend;
 use super::records::{RecordRef, WriteOptions};
 use crate::error::BackendResult;
 
-/// The work of the features at one point. The box keeps it from enlarging the future of every request.
+/// The future of the features' work at one hook. The box keeps it from enlarging the future of every request.
 pub(crate) type HookFuture<'a, T> = BoxFuture<'a, BackendResult<T>>;
-/// `None`: no feature has work at this point.
+/// What a hook returns: the features' work, or `None` if no feature has any at this point.
 pub(crate) type Hook<'a, T> = Option<HookFuture<'a, T>>;
 
-/// A client's write passes `before_body`, `before_write`, `before_store`, `after_store` and `after_write`, in this
-/// order. The two hooks of the store also see the writes of jobs.
+/// The calls from a request's path into the features. A client's write runs `before_body`, `before_write`,
+/// `before_store`, `after_store` and `after_write`, in this order. The `*_store` hooks also see the writes of jobs.
 pub(crate) trait Hooks: Any + Send + Sync {
-    /// May refuse a body before and while it arrives. It reserves nothing.
+    /// Lets features refuse a write's body before and while it arrives. This hook reserves nothing.
     fn before_body<'a>(&self, record: RecordRef<'a>, demand: WriteDemand<'a>) -> Hook<'a, ()>;
 
-    /// May refuse a write that is about to be committed. `event` is the one that `after_write` will get.
+    /// Lets features refuse a write that is about to be committed. `event` is the one that `after_write` will get.
     fn before_write<'a>(
         &self,
         record: RecordRef<'a>,
@@ -53,17 +53,17 @@ pub(crate) trait Hooks: Any + Send + Sync {
         by_job: bool,
     ) -> Hook<'a, Box<dyn PendingStore>>;
 
-    /// May fail a write that the homes have stored, and whose [`PendingStore`] has ended.
+    /// Lets features fail a write that the homes have stored, and whose [`PendingStore`] has ended.
     fn after_store(&self, record: RecordRef<'_>) -> BackendResult<()>;
 
-    /// Takes the place of the two hooks of the store if an earlier attempt has completed an upload as this version.
-    /// That attempt may have failed before its hooks ran.
+    /// Runs instead of `before_store` and `after_store` if an earlier attempt has completed a multipart upload as this
+    /// version. That attempt may have failed before its hooks ran.
     fn after_repeated_completion<'a>(&self, record: RecordRef<'a>, version: VersionId, sibling: Dot) -> Hook<'a, ()>;
 
     /// Runs after a client's write is stored, and before it is acknowledged.
     fn after_write<'a>(&self, record: RecordRef<'a>, write: FinishedWrite<'a>) -> Hook<'a, ()>;
 
-    /// Reads the record that a client must see, when the cluster may lack it.
+    /// Reads the record that a client must see during an import, when the cluster may not have the key yet.
     fn read_on_miss<'a>(
         &self,
         record: RecordRef<'a>,
@@ -71,10 +71,10 @@ pub(crate) trait Hooks: Any + Send + Sync {
         bodies: WantedBodies,
     ) -> HookFuture<'a, GetOutcome>;
 
-    /// Lists the page that a client must see, when the cluster may lack some of its keys.
+    /// Lists the page that a client must see during an import, when the cluster may still lack some of its keys.
     fn list_on_miss<'a>(&self, backend: &'a Backend, bucket: &'a Bucket, list: List) -> HookFuture<'a, ListOutcome>;
 
-    /// Brings the key into the cluster, for a request that the homes must judge by it.
+    /// Imports a key right now, for a request that the homes must evaluate against the existing object.
     fn fetch_on_miss<'a>(&self, record: RecordRef<'a>) -> HookFuture<'a, ()>;
 
     /// Streams a range of a sibling that `read_on_miss` has returned without its body.
@@ -85,10 +85,10 @@ pub(crate) trait Hooks: Any + Send + Sync {
         range: Range<u64>,
     ) -> HookFuture<'a, BoxStream<'static, Result<Bytes, ReadFault>>>;
 
-    /// A read has met a range of a body that no member has. It must not wait.
+    /// Reports that a read has met a range of a body that no member has. The hook must not block.
     fn on_loss(&self, bucket: String, key: String, version: VersionId, range: ReadChunk);
 
-    /// Creates the bucket in place of the caller, if a limit must hold meanwhile.
+    /// Lets a feature create the bucket instead of the caller, if a limit must be enforced during the creation.
     fn on_new_bucket<'a>(
         &self,
         backend: &'a Backend,
@@ -103,7 +103,7 @@ pub(crate) trait Hooks: Any + Send + Sync {
 /// What a write adds to its bucket. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriteDemand<'a> {
-    /// A new object. Without options, it is assumed to replace all siblings of its key.
+    /// A new object of this size. Without `WriteOptions`, it is assumed to replace all siblings of its key.
     Object(u64, Option<&'a WriteOptions>),
     /// A new multipart upload.
     Upload,
@@ -136,15 +136,15 @@ pub(crate) trait PendingStore: Send + Sync {
     fn end<'a>(self: Box<Self>, record: RecordRef<'a>, outcome: &'a BackendResult<PutOutcome>) -> HookFuture<'a, ()>;
 }
 
-/// What a write has done.
+/// Describes a completed put or deletion to the hook `after_write`.
 #[derive(Clone, Copy)]
 pub(crate) struct FinishedWrite<'a> {
     pub(crate) event: EventName,
     pub(crate) tick: Tick,
     pub(crate) version: &'a VersionName,
-    /// `None` for a deletion.
+    /// The written object's facts for an event. `None` for a deletion.
     pub(crate) content: Option<EventContent<'a>>,
-    /// `None`: a job of the cluster.
+    /// The client that has sent the write. `None` if a job of the cluster has written.
     pub(crate) client: Option<WritingClient<'a>>,
 }
 
@@ -152,6 +152,6 @@ pub(crate) struct FinishedWrite<'a> {
 pub(crate) struct WritingClient<'a> {
     pub(crate) principal: &'a str,
     pub(crate) address: Option<IpAddr>,
-    /// The id in the response and in the access log.
+    /// The request id that the response and the access log show.
     pub(crate) request_id: Option<u64>,
 }

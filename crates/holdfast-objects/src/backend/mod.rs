@@ -55,7 +55,7 @@ pub use config::BackendConfig;
 
 /// What the front ends of one server share.
 pub struct Backend {
-    /// It reads and writes every object and setting, so other crates get it only from [`Self::client_for`].
+    /// The cluster client. It can read and write everything, so other crates get it only from [`Self::client_for`].
     pub(crate) client: ClusterClient,
     pub server: Box<dyn Server>,
     /// How long a client may pause while it sends a body.
@@ -63,7 +63,7 @@ pub struct Backend {
     pub fairness: Fairness,
     pub samples: RequestSamples,
     pub load: Arc<LoadMeter>,
-    /// What is wrong on this member, for the status of every node.
+    /// The problems of this member, which it reports for the cluster status of every node.
     pub conditions: MemberConditions,
     pub(crate) configurations: ConfigurationCache,
     defaults: DefaultsCache,
@@ -83,7 +83,7 @@ pub struct Backend {
 }
 
 impl Backend {
-    /// `features::new_backend` is the only caller, and supplies the hooks.
+    /// Builds a server's shared state. `features::new_backend` is the only caller, and supplies the hooks.
     pub(crate) fn new(
         server: impl Server,
         config: &BackendConfig,
@@ -117,7 +117,7 @@ impl Backend {
         }
     }
 
-    /// The client for administration, which no policy restricts.
+    /// Gives an operator the cluster client, which no policy restricts.
     pub const fn client_for(&self, _: Operator) -> &ClusterClient {
         &self.client
     }
@@ -128,7 +128,7 @@ impl Backend {
         Some(self.server.node()?.running()?.unchecked())
     }
 
-    /// The time in Unix milliseconds. A node whose clock is wrong goes by those of the other members (rule S4).
+    /// The time in Unix milliseconds, corrected by the other members' clocks if this node's is wrong (rule S4).
     pub(crate) fn agreed_ms(&self) -> u64 {
         unix_ms().saturating_add_signed(self.server.clock_off_ms().unwrap_or(0).saturating_neg())
     }
@@ -138,12 +138,12 @@ impl Backend {
         Some(self.client.registry().bucket_by_id(id)?.name.clone())
     }
 
-    /// `None` on a gateway, which does not know the layout.
+    /// The preference lists of the current layout. `None` on a gateway, which does not know the layout.
     pub fn preference_lists(&self) -> Option<PreferenceLists> {
         Some(PreferenceLists::of(&self.server.node()?.layout()))
     }
 
-    /// Whether this node's disk hangs or has failed. It never waits.
+    /// Reports whether this node's disk hangs or has failed. The call never blocks.
     pub fn disk_trouble(&self) -> Option<NotReady> {
         NotReady::of_disk(self.server.node()?.running()?)
     }
@@ -164,7 +164,7 @@ impl Backend {
         layout.map_or(bucket.settings, |layout| layout.settled_settings(bucket.settings))
     }
 
-    /// This node. A gateway refuses the request, because it has no `what`.
+    /// Returns this server as a node. A gateway refuses the request, with the message that it has no `what`.
     pub fn require_node(&self, what: &str) -> RequestResult<&dyn NodeControl> {
         self.server.node().ok_or_else(|| {
             RequestError::refused(
@@ -176,7 +176,8 @@ impl Backend {
         })
     }
 
-    /// A gateway stays ready without the key, because it cannot know whether any other gateway has it.
+    /// Marks a node without the master key as not ready, unless most nodes lack it. A gateway stays ready without the
+    /// key, because it cannot know whether any other gateway has it.
     fn ready_to_decrypt(&self) -> Result<(), NotReady> {
         let is_avoided = self.server.node().is_some()
             && !self.keyring.is_missed_widely.load(Ordering::Relaxed)

@@ -1,4 +1,4 @@
-//! Keeps parsed policies, so that a request neither parses nor hashes their text.
+//! Caches parsed policies, so that a request neither parses nor hashes their text.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -13,23 +13,23 @@ use crate::error::BackendResult;
 /// The cache is cleared when it reaches this many policies, which bounds its memory.
 const POLICIES_KEPT_MAX: usize = 4_096;
 
-/// `None`: this release cannot parse the text.
+/// A parsed policy, or `None` if this release cannot parse its text.
 type Parsed = Option<Arc<AccessPolicy>>;
 
-/// No text is valid for both a key and a bucket, so the text alone says what a policy means.
+/// Caches parsed policies by their text alone, which suffices because no text is valid for both a key and a bucket.
 #[derive(Default)]
 pub(crate) struct PolicyCache(RwLock<Kept>);
 
 #[derive(Default)]
 struct Kept {
-    /// The registry hands out one copy of a text. The `Weak` keeps its address from being used again.
+    /// Parsed policies by the address of the registry's one copy of their text. The `Weak` prevents its reuse.
     by_address: HashMap<usize, (Weak<str>, Parsed)>,
-    /// The fallback for texts that arrive as a new copy each time, as on gateways and in temporary keys.
+    /// Parsed policies by their text, for texts that arrive as a new copy each time: on gateways, in temporary keys.
     by_text: HashMap<Box<str>, Parsed>,
 }
 
 impl PolicyCache {
-    /// A stored policy that cannot be parsed is one of a newer release. It allows nothing here.
+    /// Returns the parsed policy. A stored policy that cannot be parsed is from a newer release, and allows nothing.
     pub(crate) fn get(&self, text: &Arc<str>, holder: PolicyHolder<'_>) -> BackendResult<Arc<AccessPolicy>> {
         let address = Arc::as_ptr(text).addr();
         let kept = self.0.read();

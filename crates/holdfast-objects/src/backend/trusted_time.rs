@@ -40,10 +40,10 @@ impl Backend {
         (is_trusted || self.client.is_planted(Planted::OwnClockTrusted)).then_some(now_ms)
     }
 
-    /// Stands in for the stored time, which releases before 0.4.0 lack: the last write of this node's previous run.
+    /// When this node last wrote before its start. Replaces the trusted time, which releases before 0.4.0 lack.
     pub(crate) fn time_before_start(&self) -> Option<u64> {
         let written_ms = self.running_node()?.last_run_ms()?;
-        // A cluster stores no time until it has a bucket, however long it has run.
+        // Use at least the creation of the first bucket, because a cluster stores no trusted time before it has one.
         let first_bucket_ms = self.client.registry().buckets().map(|bucket| bucket.created_ms).min();
         Some(written_ms.max(first_bucket_ms?))
     }

@@ -1,4 +1,4 @@
-//! Changes a configuration of a bucket for a client. The backend stores it, but lies below the proof of rights.
+//! Changes a bucket's configuration for a client. It wraps the backend's call, to demand an `OpenBucket`.
 
 use holdfast_s3::configuration::ConfigurationKind;
 

@@ -51,7 +51,7 @@ pub async fn count_buckets(backend: &Backend, buckets: &[Arc<Bucket>], timeout: 
     }
 }
 
-/// A bucket and its counts. The counts cover all keys, so they need the right to list all keys.
+/// Opens a bucket, and counts its objects and bytes. That covers all keys, so it needs the right to list all keys.
 pub async fn counted_bucket(
     backend: &Backend,
     caller: &Caller,

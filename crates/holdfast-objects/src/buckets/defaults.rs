@@ -18,7 +18,7 @@ use crate::error::BackendResult;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::is_hidden;
 
-/// Each listing asks a home of every shard, so only a few run at once.
+/// Most buckets listed concurrently to find keys with leading slashes. Each listing asks a home of every shard.
 const LISTINGS_AT_ONCE: usize = 8;
 
 /// Gives a new cluster its defaults. A starting server calls this before it creates any bucket, and may call it at every
@@ -46,7 +46,7 @@ pub async fn change_defaults(
     edit(&mut new);
     default_origins(&new.cors_origins)?;
     if new != old && new != ClusterDefaults::default() {
-        // An older member would ignore them, so that one request got different answers.
+        // Require upgraded members: an older one would ignore the defaults, and so answer requests differently.
         backend.require_level(EVIDENCE_LEVEL)?;
     }
     if old.drop_leading_slashes || !new.drop_leading_slashes {
@@ -54,7 +54,7 @@ pub async fn change_defaults(
     }
     require_no_hidden_keys(backend).await?;
     let stored = store(backend, edit).await?;
-    // Clients could store such keys during the first check, but no longer can.
+    // Check again: clients could store keys with leading slashes during the first check, but no longer can.
     if let Err(refusal) = require_no_hidden_keys(backend).await {
         store(backend, &|defaults| defaults.clone_from(&old)).await?;
         return Err(refusal);

@@ -27,7 +27,7 @@ use crate::error::{BackendResult, OperationError};
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// Holds the name of the object ownership of new buckets, unless that is `BucketOwnerEnforced`.
+/// The setting that holds the object ownership of new buckets. It is absent for `BucketOwnerEnforced`.
 pub(crate) const DEFAULT_OWNERSHIP_SETTING: &str = "buckets/object-ownership";
 const OWNERSHIP_HEADER: &str = "x-amz-object-ownership";
 
@@ -35,7 +35,7 @@ const OWNERSHIP_HEADER: &str = "x-amz-object-ownership";
 pub async fn default_ownership(backend: &Backend) -> BackendResult<ObjectOwnership> {
     let name = backend.client.setting(DEFAULT_OWNERSHIP_SETTING).await?;
     Ok(match name.and_then(|name| ObjectOwnership::from_name(&name).ok()) {
-        // Until April 2023, AWS gave a new bucket no ownership controls.
+        // `ObjectWriter` as the default means no ownership controls, as AWS created buckets until April 2023.
         Some(ObjectOwnership::ObjectWriter) => ObjectOwnership::Removed,
         named => named.unwrap_or(ObjectOwnership::BucketOwnerEnforced),
     })
@@ -85,7 +85,7 @@ pub(crate) async fn require_users(backend: &Backend, names: Vec<&str>) -> Backen
     Err(InvalidArgument.because(message).into())
 }
 
-/// Refuses an ACL that the bucket does not take, or that names an unknown user.
+/// Refuses an ACL that the bucket's ownership or public access block forbids, or that names an unknown user.
 pub(crate) async fn check_acl(backend: &Backend, access: &BucketAccess, acl: &Acl) -> BackendResult<()> {
     admit(access, acl)?;
     let mut ids = acl.named_ids();
@@ -101,7 +101,7 @@ pub(crate) async fn requested_acl(
     headers: Option<&HeaderMap>,
 ) -> BackendResult<Option<RequestedAcl>> {
     let requested = headers.map_or(Ok(None), RequestedAcl::from_headers);
-    // Many clients send `private` with every put, which must not cost a lookup.
+    // Do not look up the cluster's defaults for an owner-only ACL: many clients send `private` with every put.
     let is_harmless = (requested.as_ref()).is_ok_and(|acl| acl.as_ref().is_none_or(RequestedAcl::is_only_for_owners));
     if !is_harmless && ignores_acls(backend, ownership).await? {
         return Ok(None);
@@ -114,8 +114,8 @@ pub(crate) async fn ignores_acls(backend: &Backend, ownership: ObjectOwnership) 
     Ok(!ownership.has_acls() && backend.cluster_defaults().await?.ignore_acl_headers)
 }
 
-/// Creates a bucket, or returns the existing one. A client that asks for a strict bucket relies
-/// on it, so any other bucket of that name is an error. `headers` are those of an S3 request.
+/// Creates a bucket, or returns the existing one. A client that asks for a strict bucket relies on it, so an existing
+/// bucket that is not strict is an error. `headers` are those of an S3 request.
 pub async fn create_bucket(
     backend: &Backend,
     caller: &Caller,
@@ -168,7 +168,7 @@ pub async fn create_bucket(
     }
     match access::rule(backend, caller, name, Some(bucket), wanted)? {
         Ruling::Allowed => {}
-        // Tools such as rclone create their bucket before every upload.
+        // Any key of an existing bucket may "create" it again, as tools such as rclone do before every upload.
         Ruling::LeftToAcl | Ruling::OutOfScope if access::is_in_scope(backend, caller, name) => {}
         _ => return Err(denied()),
     }
@@ -182,7 +182,7 @@ pub async fn create_bucket(
     Ok(outcome)
 }
 
-/// Refuses a creation whose client would take the bucket for more private than it is. AWS would reset the
+/// Refuses a repeated `CreateBucket` that asks for a more private bucket than the existing one. AWS would reset the
 /// ACL, but then every tool that creates its bucket before an upload would remove the grants.
 fn check_repeated_creation(backend: &Backend, bucket: &Bucket, request: &HeaderMap) -> BackendResult<()> {
     let (access, owner) = (&bucket.access, backend.owner_id(&bucket.access.ownership));
@@ -215,7 +215,7 @@ pub async fn create_tagged_bucket(
         request_tags: parsed.downcast_ref(),
         ..WantedAction::on_bucket("TagResource")
     };
-    // Both actions set the same tags, so one must be allowed, and neither denied.
+    // `TagResource` and `PutBucketTagging` set the same tags, so one must be allowed, and neither denied.
     let require_tagging = |bucket: Option<&Bucket>| -> BackendResult<()> {
         let rule = |wanted| access::rule(backend, caller, name, bucket, wanted);
         match [rule(wanted)?, rule(wanted.also("PutBucketTagging"))?] {
@@ -227,7 +227,7 @@ pub async fn create_tagged_bucket(
     require_tagging(None)?;
     let outcome = create_bucket(backend, caller, name, new, Some(headers)).await?;
     require_tagging(Some(&outcome.bucket))?;
-    // This also completes a creation that has failed halfway.
+    // Set the tags whenever the bucket has none, which also completes a creation that has failed halfway.
     if backend
         .configuration_document(&outcome.bucket, BUCKET_TAGS)
         .await?
@@ -256,7 +256,7 @@ async fn first_ownership(
     if let Some(named) = named {
         let wanted = wanted.also("PutBucketOwnershipControls");
         let ruling = access::rule(backend, caller, name, None, wanted)?;
-        // To name the default needs no further right, unless a policy denies it.
+        // Asking for the default object ownership needs no further right, unless a policy denies it.
         if named.name() != by_default.name() || ruling == Ruling::Denied {
             ruling.or_refusal(caller, name, None, wanted)?;
         }
@@ -297,7 +297,7 @@ pub async fn set_object_ownership(
         if new.has_acls() {
             access.ownership.of_objects = Some(new as u8);
         } else if ownership_of(access).has_acls() && (drops_acl || !acl_of(access).is_shared()) {
-            // Not `None`, because objects may have side records that are still to be moved.
+            // Do not reset `of_objects` to `None`, because objects may have side records that are still to be moved.
             (access.ownership.of_objects, access.ownership.acl) = (Some(new as u8), None);
         }
     };
@@ -314,7 +314,7 @@ pub async fn set_bucket_acl(
     requested: &RequestedAcl,
 ) -> BackendResult<BucketAccess> {
     let acl = requested.resolve(Grantee::BucketOwner, backend.owner_id(&bucket.access.ownership))?;
-    // A request whose only purpose is to share must not seem to succeed.
+    // Ignore only an ACL that shares nothing: a request whose only purpose is to share must not seem to succeed.
     if !acl.is_shared() && ignores_acls(backend, ownership_of(&bucket.access)).await? {
         return Ok(bucket.access.clone());
     }
@@ -338,7 +338,7 @@ pub async fn set_bucket_acl(
     Ok(access)
 }
 
-/// `None` removes the block.
+/// Sets a bucket's public access block, or removes it with `None`.
 pub async fn set_public_access_block(
     backend: &Backend,
     bucket: &OpenBucket,

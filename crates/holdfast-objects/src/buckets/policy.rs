@@ -20,8 +20,8 @@ pub async fn switches_unsigned_writes(backend: &Backend, caller: &Caller) -> Bac
     Ok(caller.require_operator().is_ok() && backend.cluster_defaults().await?.unsigned_writes_follow_policy)
 }
 
-/// Replaces the policy of a bucket by a text and what it was parsed to, or removes it. Unless `keeps_unsigned_writes`,
-/// the switch for those may follow the policy, in the same write. Returns who may use the bucket afterwards.
+/// Replaces a bucket's policy, given as text and parsed, or removes it. Unless `keeps_unsigned_writes`, the same write
+/// may turn unsigned writes on or off to match the policy. Returns the bucket's new access settings.
 pub async fn set_bucket_policy(
     backend: &Backend,
     caller: &Caller,
@@ -34,7 +34,7 @@ pub async fn set_bucket_policy(
         policy.require_enforceable(text, bucket.access.policy.as_deref())?;
         require_readable(backend, policy)?;
     }
-    // A `Deny` for the name of a key, or for a mistyped id, would stop no client.
+    // Refuse unknown principals, because a `Deny` for a key's display name, or for a mistyped id, would stop no client.
     let mut users = Vec::new();
     let named = parsed.map(AccessPolicy::named_users).unwrap_or_default();
     for name in &named {
@@ -71,7 +71,7 @@ pub async fn set_bucket_policy(
             "this bucket has a public policy now; delete the policy if that is not meant"
         );
     }
-    // S3 has no place for warnings.
+    // Log the policy's warnings, because S3's response has no place for them.
     if let Some(policy) = parsed {
         for warning in meaning_warnings(backend, &bucket.name, policy).await {
             warn!(bucket = bucket.name, "in this bucket's policy, {warning}");

@@ -27,15 +27,15 @@ const RETENTION_YEARS_MAX: u32 = 100;
 /// One atomic change of a bucket's versioning. Settings that it leaves unset keep their values.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct VersioningChange {
-    /// `Some(false)` suspends versioning.
+    /// `Some(true)` enables versioning, and `Some(false)` suspends it.
     pub enabled: Option<bool>,
     /// Turns object lock on. Versioning must be enabled, before or by this change.
     pub locks: bool,
-    /// `Some(None)` removes the default retention.
+    /// The bucket's new default retention. `Some(None)` removes it.
     pub default_retention: Option<Option<DefaultRetention>>,
 }
 
-/// Returns the bucket once the change holds on every node and gateway.
+/// Changes a bucket's versioning or object lock, and returns the bucket once that holds on every node and gateway.
 pub async fn change_versioning(
     backend: &Backend,
     bucket: &OpenBucket,
@@ -102,7 +102,7 @@ impl VersioningChange {
         parts.into_iter().flatten().collect()
     }
 
-    /// The row after this change. `copies` is the fewest that the bucket has or is about to have.
+    /// Returns the bucket's row after this change. `copies` is the lowest N that the bucket has or is about to have.
     fn apply(self, old: &Bucket, copies: u8, now_ms: u64) -> BackendResult<Bucket> {
         let was_locked = old.settings.versioning == Versioning::Locked;
         let mut versioning = match self.enabled {
@@ -123,8 +123,8 @@ impl VersioningChange {
             return Ok(new);
         }
         check_settings(versioning, default_retention, old.conflict, copies)?;
-        // A bucket that is being deleted keeps its settings version. Homes need a new one in order to refuse writes
-        // that began before this change (rule V4).
+        // Refuse while the bucket is being deleted, because its settings version is frozen then. Homes need a new one
+        // in order to refuse writes that began before this change (rule V4).
         if old.state != BucketState::Live {
             let (state, fault) = (StateChange::Unchanged, WriteFault::BucketDeleting);
             return Err(WriteError { state, fault }.into());
@@ -141,7 +141,7 @@ pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> Backend
     let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
     let layout = backend.server.node().map(|node| node.layout());
-    // No bucket has the empty name. So the layout names no code for this id, as for that of a new bucket.
+    // Check with the id of the empty name, for which the layout names no erasure code, as for any new bucket.
     check_code(layout.as_deref(), &new.settings(bucket_id("", 0), 1))?;
     if new.versioning.has_versions() || new.import != ImportState::Never {
         backend.require_versions_level()?;
@@ -149,8 +149,8 @@ pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> Backend
     Ok(())
 }
 
-/// Refuses settings that the bucket's erasure code would not keep (rule E1). A gateway has no layout, and leaves that
-/// to the node that takes the bucket's row.
+/// Refuses bucket settings that its erasure code cannot satisfy (rule E1). A gateway has no layout, and leaves the
+/// check to the node that accepts the bucket's row.
 fn check_code(layout: Option<&Layout>, settings: &BucketSettings) -> BackendResult<()> {
     let Some(Err(LayoutRefusal::CodeMisfit { code, cause, .. })) = layout.map(|layout| layout.check_bucket(settings))
     else {

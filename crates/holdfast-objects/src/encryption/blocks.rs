@@ -1,5 +1,5 @@
-//! Seals and opens a body block by block, with AES-256-GCM. The number of a block is its nonce, so a
-//! range needs only its own blocks, and a block in another place does not open.
+//! Encrypts (*seals*) and decrypts (*opens*) a body block by block, with AES-256-GCM. A block's number is its nonce, so
+//! a range needs only its own blocks, and a block in another place fails to decrypt.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,7 +19,7 @@ fn nonce(block: u64) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-/// Moves bytes into a block until it has `length`. Returns whether it has.
+/// Moves bytes from `from` into `block` until that has `length` bytes. Returns whether the block is full.
 fn fill(block: &mut Vec<u8>, length: u64, from: &mut Bytes) -> bool {
     let taken = from.split_to(from.len().min(length as usize - block.len()));
     block.reserve(taken.len() + TAG_BYTES as usize);
@@ -27,7 +27,7 @@ fn fill(block: &mut Vec<u8>, length: u64, from: &mut Bytes) -> bool {
     block.len() as u64 == length
 }
 
-/// Seals one part.
+/// Encrypts one part of a body, block by block.
 pub(crate) struct BlockSealer {
     cipher: LessSafeKey,
     number: u64,
@@ -43,12 +43,12 @@ impl BlockSealer {
         }
     }
 
-    /// The next whole block. `None`: `plain` is used up.
+    /// Consumes plaintext, and returns the next full encrypted block. `None` when `plain` is used up.
     pub(crate) fn next(&mut self, plain: &mut Bytes) -> Option<Bytes> {
         fill(&mut self.block, PLAIN_BLOCK_BYTES, plain).then(|| self.flush())
     }
 
-    /// Seals the buffered bytes as one block. Only the last block may be short.
+    /// Encrypts the buffered bytes as one block. Only the last block of a part may be short.
     pub(crate) fn flush(&mut self) -> Bytes {
         let mut block = std::mem::take(&mut self.block);
         if !block.is_empty() {
@@ -61,7 +61,7 @@ impl BlockSealer {
     }
 }
 
-/// The plain bytes of a part that are still to be returned.
+/// The range of one part's plaintext that a `BlockOpener` has still to return.
 struct WantedPart {
     id: PartId,
     size: u64,
@@ -69,7 +69,7 @@ struct WantedPart {
     cipher: Option<LessSafeKey>,
 }
 
-/// Opens a range of a body.
+/// Decrypts a range of a body, block by block.
 pub(crate) struct BlockOpener {
     key: Arc<BodyKey>,
     parts: VecDeque<WantedPart>,
@@ -77,7 +77,7 @@ pub(crate) struct BlockOpener {
 }
 
 impl BlockOpener {
-    /// Takes the parts with their plain sizes. Returns the range of the sealed body that must be read.
+    /// Builds the decryptor from all parts and their plaintext sizes. Also returns the ciphertext range to read.
     pub(crate) fn new(
         key: Arc<BodyKey>,
         all: impl IntoIterator<Item = (PartId, u64)>,
@@ -111,7 +111,7 @@ impl BlockOpener {
         )
     }
 
-    /// The wanted bytes of the next block. `None`: `sealed` is used up, or the range is complete.
+    /// Decrypts the next block, and returns its wanted bytes. `None`: `sealed` is used up, or the range is complete.
     pub(crate) fn next(&mut self, sealed: &mut Bytes) -> Option<Result<Bytes, ReadFault>> {
         let part = self.parts.front_mut()?;
         let number = part.range.start / PLAIN_BLOCK_BYTES;

@@ -14,28 +14,28 @@ use crate::server::MemberStatus;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MasterKeyState {
-    /// Also while the cluster encrypts nothing, or stores the key itself.
+    /// The server has the master key, or needs none because the cluster encrypts nothing or stores the key itself.
     Usable,
-    /// The server still works, but its file is gone or lacks the key, so it would not after a restart.
+    /// The server can still decrypt, but its key file is gone or lacks the key, so it could not after a restart.
     FileChanged,
     /// The server cannot decrypt the cluster keys.
     Missing,
 }
 
-/// A part of a member's report.
+/// What a member reports about its master key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MasterKeyReport {
     pub state: MasterKeyState,
-    /// The fingerprint of the first key in its file.
+    /// The fingerprint of the first key in the member's master key file.
     pub first: Option<String>,
-    /// Whether that key differs from the one that wraps the cluster keys.
+    /// Whether the file's first key differs from the master key that now wraps the cluster keys.
     pub(crate) is_new: bool,
 }
 
-/// What an operator asks for.
+/// An operator's options for replacing the master key.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct KeyReplacement {
-    /// The old key is lost, and its objects with it.
+    /// Gives up the old master key as lost, and with it the objects that it protects.
     pub gives_up: bool,
     pub skips_down: bool,
 }
@@ -44,7 +44,7 @@ pub struct KeyReplacement {
 pub type MemberKey<'a> = (&'a MemberStatus, Option<MasterKeyReport>);
 
 impl KeyReplacement {
-    /// `members` includes this node, whose report is `own`.
+    /// Refuses to replace the master key unless the members' reports allow it. `members` includes this node (`own`).
     pub fn check(self, own: &MasterKeyReport, members: &[MemberKey<'_>]) -> Result<(), RequestError> {
         let reports = || members.iter().filter_map(|(_, report)| report.as_ref());
         let can_decrypt = |(_, report): &&MemberKey<'_>| {
@@ -87,7 +87,7 @@ impl KeyReplacement {
         if !self.gives_up && reports().all(|report| report.first.is_none() && report.state == MasterKeyState::Usable) {
             return Ok(());
         }
-        // The operator means the new key that most members have, even if this node's file is the stale one.
+        // Assume that the operator means the new key that most members have, even if this node's key file is stale.
         let holders = |key: &&String| reports().filter(|report| report.first.as_ref() == Some(*key)).count();
         let new_keys = reports().filter(|report| report.is_new);
         let new = new_keys.filter_map(|report| report.first.as_ref()).max_by_key(holders);
@@ -122,8 +122,8 @@ fn refusal(error: &'static str, message: String, what_to_do: &'static str) -> Re
     RequestError::refused(StatusCode::CONFLICT, error, message, what_to_do)
 }
 
-/// Whether load balancers should avoid a node that lacks the key. They should only while at least half
-/// of the nodes that are up can decrypt: otherwise unencrypted buckets would lose most of their servers.
+/// Whether load balancers should avoid a node that lacks the master key. They should only while at least half of the
+/// nodes that are up can decrypt: otherwise unencrypted buckets would lose most of their servers.
 pub fn is_better_served_elsewhere(members: &[MemberKey<'_>]) -> bool {
     let up = || members.iter().filter(|(member, _)| member.up);
     let states = up().filter_map(|(_, report)| Some(report.as_ref()?.state));

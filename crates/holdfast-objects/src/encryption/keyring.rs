@@ -1,8 +1,8 @@
-//! The keys that the cluster keeps, as settings of the registry.
+//! The encryption keys that the cluster keeps, as settings of the registry.
 //!
-//! One setting holds all cluster keys, wrapped by the master key. A replacement of the master key
-//! wraps them again and adds one for new objects, so it is a single write and touches no object.
-//! A named key is a random salt, which makes a key only together with a cluster key.
+//! One setting holds all cluster keys, wrapped by the master key. A replacement of the master key wraps them again and
+//! adds one for new objects, so it is a single write and touches no object. A named key is a random salt, which makes a
+//! key only together with a cluster key.
 //!
 //! **Invariant**: the number of a cluster key is never used again. A key that was given up keeps its place.
 //!
@@ -32,15 +32,15 @@ use crate::server::Operator;
 
 /// The name of the master key among the secrets.
 pub(crate) const MASTER_KEY: &str = "master-key";
-/// Stands in place of a master key that a file gives.
+/// Stored in the setting of the cluster keys instead of the master key, if that comes from a file.
 pub(super) const FROM_FILE: &str = "file";
-/// More cluster keys would not fit into one setting.
+/// Most cluster keys, of which each replacement of the master key adds one. More would not fit into one setting.
 const CLUSTER_KEYS_MAX: usize = 700;
-/// Stands in place of a cluster key whose master key was lost.
+/// The placeholder for a cluster key whose master key was lost.
 const GIVEN_UP: SecretKey = [0; 32];
 /// Begins the salt of a named key that refuses unsigned reads. Keys of release 0.2.0 lack it.
 pub(crate) const SIGNED_ONLY: &str = "signed ";
-/// Exists if `aws/s3` refuses unsigned reads. That key has no row of its own.
+/// The setting that exists if the default named key `aws/s3` refuses unsigned reads. That key has no row of its own.
 pub(crate) const DEFAULT_KEY_SIGNED_ONLY: &str = "encryption/default-key-signed-only";
 
 pub struct EncryptionKeys {
@@ -49,7 +49,7 @@ pub struct EncryptionKeys {
     /// A master key from the server's environment. It counts like a last line of the file.
     master_text: Option<String>,
     known: Mutex<KnownKeys>,
-    /// The named keys that lock buckets are known to have pinned. A pin lasts as long as its bucket.
+    /// Caches which buckets with object lock have pinned which named keys. A pin lasts as long as its bucket.
     pinned: Mutex<HashSet<(BucketId, String)>>,
     last_report: Mutex<Option<MasterKeyReport>>,
     /// Whether most other nodes lack the master key too, as far as this node has asked them.
@@ -59,9 +59,9 @@ pub struct EncryptionKeys {
 
 #[derive(Default)]
 struct KnownKeys {
-    /// The setting as it was last read. A gateway has no copy of the registry to find it in.
+    /// The setting of the cluster keys as last read. A gateway has no copy of the registry to find it in.
     last_read: Option<Arc<str>>,
-    /// The setting as it was last unwrapped, and its keys. They stay usable if the key file is deleted.
+    /// The setting from which `keys` were last unwrapped. They stay usable if the master key's file is deleted.
     unwrapped: Arc<str>,
     keys: Vec<SecretKey>,
 }
@@ -93,7 +93,7 @@ impl EncryptionKeys {
         self.master_file.is_some()
     }
 
-    /// The cluster key for new objects, and its number. The first call in a cluster makes it.
+    /// The cluster key for new objects, and its number. The first call in a cluster creates that key.
     pub(crate) async fn newest(&self) -> BackendResult<(usize, SecretKey)> {
         let stored = match self.client.setting(CLUSTER_KEYS).await? {
             Some(stored) => stored,
@@ -111,7 +111,7 @@ impl EncryptionKeys {
         };
         let key = match find(self.client.setting(CLUSTER_KEYS).await?)? {
             Some(key) => key,
-            // Another server may have learnt of a new key a moment sooner.
+            // Ask a majority for a missing cluster key, because another server may have learnt of it a moment sooner.
             None => find(self.client.confirmed_setting(CLUSTER_KEYS).await?)?.ok_or(ReadFault::Damaged)?,
         };
         if key == GIVEN_UP {
@@ -122,7 +122,7 @@ impl EncryptionKeys {
         Ok(key)
     }
 
-    /// Wraps the cluster keys by the first key of the file, or without a file by a new random one. `checked` is
+    /// Rewraps the cluster keys with the file's first master key, or without a file with a new random one. `checked` is
     /// the fingerprint that the members have confirmed. `gives_up` drops keys that cannot be unwrapped.
     pub(crate) async fn replace_master_key(&self, checked: Option<&str>, gives_up: bool) -> BackendResult<()> {
         let given = self.given_keys()?;
@@ -133,13 +133,13 @@ impl EncryptionKeys {
         let mut before = self.client.confirmed_setting(CLUSTER_KEYS).await?;
         let mut gives_up = gives_up;
         while let (stored, false) = self.add_key(before, given.first(), gives_up).await? {
-            // Another change came first. Its keys are not the lost ones.
+            // A concurrent change of the cluster keys has won. Retry, but do not give up its keys: they are not lost.
             (before, gives_up) = (Some(stored), false);
         }
         Ok(self.client.note_replaced(MASTER_KEY).await?)
     }
 
-    /// Where the master key is, for people.
+    /// Describes to an operator where the master key is kept.
     pub async fn place(&self) -> BackendResult<&'static str> {
         Ok(match self.client.setting(CLUSTER_KEYS).await? {
             None => "not in use yet",
@@ -148,15 +148,15 @@ impl EncryptionKeys {
         })
     }
 
-    /// Reads the setting from the cluster, for the reports of a gateway.
+    /// Reads the wrapped cluster keys from the cluster, so that a gateway can report on its master key.
     pub async fn refresh(&self) -> BackendResult<()> {
         let stored = self.client.setting(CLUSTER_KEYS).await?;
         self.known.lock().last_read = stored;
         Ok(())
     }
 
-    /// Tries the file as it is now. This also unwraps the keys, so that they survive a loss of the file.
-    /// Blocks if there is a file.
+    /// Reports whether this server's master key file, as it is now, unwraps the cluster keys. They are then cached, and
+    /// survive a loss of the file. Blocks if there is a file.
     pub fn report(&self) -> MasterKeyReport {
         let in_registry = self.client.registry().setting(CLUSTER_KEYS).cloned();
         let stored = in_registry.or_else(|| self.known.lock().last_read.clone());
@@ -180,13 +180,13 @@ impl EncryptionKeys {
         self.last_report.lock().insert(report).clone()
     }
 
-    /// The last result of [`Self::report`], for callers that must not wait for the file. A server polls that.
+    /// The cached result of [`Self::report`], which each server polls, for callers that must not wait for the file.
     pub fn last_report(&self) -> MasterKeyReport {
         let last = self.last_report.lock().clone().filter(|_| self.has_file());
         last.unwrap_or_else(|| self.report())
     }
 
-    /// Returns the setting afterwards, and false if another change came first.
+    /// Adds a cluster key, and wraps all with `master`. Returns the stored setting, and false if another change won.
     async fn add_key(
         &self,
         before: Option<Arc<str>>,
@@ -235,7 +235,7 @@ impl EncryptionKeys {
         Ok((stored.clone(), stored == new))
     }
 
-    /// A cluster that has encrypted nothing yet has no client that relies on unsigned reads.
+    /// At the first use of encryption, makes `aws/s3` refuse unsigned reads, on which no client can rely yet.
     async fn mark_default_key(&self, is_first_use: bool) -> BackendResult<()> {
         if is_first_use {
             let mark = |_: Option<&Arc<str>>| Some("true".into());
@@ -271,7 +271,7 @@ impl EncryptionKeys {
             .ok_or_else(|| ServiceUnavailable.because(missing))?)
     }
 
-    /// The file is read each time, so that an operator can change it while the server runs.
+    /// The master keys from this server's file and environment. The file is read each time, as it may have changed.
     fn given_keys(&self) -> BackendResult<Vec<MasterKey>> {
         let unusable = "This server's --master-key-file is unreadable or holds no key. The operator must restore it.";
         let keys = self.master_file.as_deref().map_or(Ok(Vec::new()), MasterKey::read_all);
@@ -321,7 +321,7 @@ impl EncryptionKeys {
         self.create_with(name, false).await
     }
 
-    /// Like [`Self::create`]. Only a restored key of release 0.2.0 serves unsigned requests.
+    /// Like [`Self::create`], but the key may serve unsigned reads, as only a restored key of release 0.2.0 does.
     pub(crate) async fn create_with(&self, name: &str, serves_unsigned: bool) -> BackendResult<()> {
         let mark = if serves_unsigned { "" } else { SIGNED_ONLY };
         let salt: Arc<str> = [mark, &hex(&random_bytes::<32>())].concat().into();
@@ -333,7 +333,7 @@ impl EncryptionKeys {
         Ok(())
     }
 
-    /// Keeps the named key with this id from being deleted while a lock bucket exists (rule V8).
+    /// Keeps the named key `id` from being deleted while `bucket`, which has object lock, exists (rule V8).
     pub(crate) async fn pin(&self, id: &str, bucket: BucketId) -> BackendResult<()> {
         let name = key_name(id);
         let pin = (bucket, name.to_owned());
@@ -347,7 +347,7 @@ impl EncryptionKeys {
         Ok(())
     }
 
-    /// Deletes a named key, unless a lock bucket has used it.
+    /// Deletes a named key, unless an existing bucket has used it for a locked version.
     pub async fn delete(&self, _: Operator, name: &str) -> BackendResult<()> {
         let pinning = self.client.remove_unless_pinned(&[NAMED_KEYS, name].concat()).await?;
         if pinning.is_empty() {

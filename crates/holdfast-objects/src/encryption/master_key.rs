@@ -13,7 +13,7 @@ use holdfast_text::text_file;
 use super::keyring::FROM_FILE;
 use super::{SecretKey, cipher, derive};
 
-/// Room for 60 keys, also in UTF-16.
+/// The largest master key file that is read: room for 60 keys, also in UTF-16.
 const FILE_BYTES_MAX: u64 = 8192;
 
 pub struct MasterKey(pub(super) SecretKey);
@@ -27,7 +27,7 @@ pub enum MasterKeyError {
 }
 
 impl MasterKey {
-    /// The keys of a file, at least one. The first is the one to use, and the others are earlier ones.
+    /// Reads a file's master keys, at least one. The first is the one to use, and the others are earlier ones.
     pub fn read_all(path: &Path) -> Result<Vec<Self>, MasterKeyError> {
         let text = text_file::read(path, FILE_BYTES_MAX)
             .map_err(|error| MasterKeyError::Unreadable(path.to_owned(), error))?;
@@ -42,13 +42,13 @@ impl MasterKey {
         registry.setting(CLUSTER_KEYS)?.strip_prefix(FROM_FILE).map(str::trim)
     }
 
-    /// Whether this key has wrapped these cluster keys.
+    /// Whether this master key can unwrap the given cluster keys.
     #[must_use]
     pub fn opens(&self, wrapped: &str) -> bool {
         self.open(wrapped).is_some()
     }
 
-    /// Lets members compare their keys without sending them.
+    /// A short hash of the master key, by which members compare their keys without sending them.
     pub(super) fn fingerprint(&self) -> String {
         hex(&derive(&self.0, "fingerprint", &[])[..8])
     }
@@ -74,7 +74,7 @@ impl MasterKey {
         STANDARD.encode_to_string([&nonce[..], &bytes].concat())
     }
 
-    /// `None`: another master key has wrapped them.
+    /// Unwraps the cluster keys. `None` if another master key has wrapped them.
     pub fn open(&self, wrapped: &str) -> Option<Vec<SecretKey>> {
         let mut bytes = STANDARD.decode_to_vec(wrapped).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut()?;

@@ -23,7 +23,7 @@ use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 
 type SecretKey = [u8; 32];
 
-/// A key for one purpose, from which its parent cannot be computed.
+/// Derives a key for one purpose, from which the parent key cannot be computed.
 fn derive(parent: &SecretKey, purpose: &str, detail: &[u8]) -> SecretKey {
     blake3::Hasher::new_keyed(parent)
         .update(purpose.as_bytes())
@@ -33,7 +33,7 @@ fn derive(parent: &SecretKey, purpose: &str, detail: &[u8]) -> SecretKey {
         .into()
 }
 
-/// The caller must use no nonce twice.
+/// Builds the AES-256-GCM cipher for a key. The caller must use no nonce twice.
 fn cipher(key: &SecretKey) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("AES-256 takes any 32 bytes"))
 }

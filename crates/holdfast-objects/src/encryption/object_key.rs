@@ -1,5 +1,5 @@
-//! The key of one sibling or upload. It derives from a parent key and from a random salt in the
-//! sibling's headers, so it is stored nowhere. docs/internals/format.md has the header.
+//! The encryption key of one sibling or upload. It derives from a parent key and from a random salt in the sibling's
+//! headers, so it is stored nowhere. docs/internals/format.md has the header.
 
 use aws_lc_rs::aead::LessSafeKey;
 use base64_simd::STANDARD;
@@ -18,11 +18,11 @@ use super::{SecretKey, cipher, derive};
 use crate::attributes::{Attributes, KeyRecipe, KeySource, Seal};
 use crate::error::{BackendResult, OperationError};
 
-/// Stands for the object itself, and for a body that was put in one piece.
+/// The part id that stands for the object as a whole, and for a body that was not uploaded in parts.
 pub(crate) const WHOLE: PartId = PartId(0);
 
-/// Stands among the checksums of a part that was sealed under another id, and holds that id in hex. A part that a
-/// restore or a replica receives sealed needs a new id, because two bodies must never share chunks (rule D10).
+/// The entry among a part's checksums that holds, in hex, the former id under which the part was encrypted. A part that
+/// a restore or a replica receives encrypted needs a new id, because two bodies must never share chunks (rule D10).
 const KEY_ID_PAIR: &str = "holdfast-key-id";
 
 /// The id from which the key of a part derives.
@@ -37,11 +37,11 @@ pub(crate) fn keep_key_id(checksums: &mut Vec<(String, String)>, id: PartId) {
 
 pub(crate) struct BodyKey {
     key: SecretKey,
-    /// Hides digests, by which a reader of the disk could test guesses. S3 demands the MD5 as the ETag of SSE-S3,
-    /// so SSE-S3 has no such key. The key belongs to one object name or one upload: otherwise a client could test a
-    /// guess by writing it elsewhere.
+    /// The key that hides ETags and checksums, by which a reader of the disk could test guesses at the body. SSE-S3 has
+    /// none, because S3 demands the MD5 as its ETag. The key belongs to one object name or one upload: otherwise a
+    /// client could test a guess by writing it elsewhere.
     etag_key: Option<SecretKey>,
-    /// What must be stored with the sibling.
+    /// The encryption headers to store with the sibling, from which its key can be derived again.
     pub(crate) headers: Vec<(String, String)>,
 }
 
@@ -96,7 +96,7 @@ impl BodyKey {
         Self::derived(keyring, encryption, &recipe, Some(object)).await
     }
 
-    /// The key of a sibling with these headers. `None`: it is not encrypted.
+    /// Derives the encryption key of a stored sibling from its headers. `None`: the sibling is not encrypted.
     pub(crate) async fn stored(
         keyring: &EncryptionKeys,
         headers: &[(String, String)],
@@ -126,15 +126,15 @@ impl BodyKey {
             return Ok(None);
         };
         let key = Self::derived(keyring, &encryption, &recipe, None).await?;
-        // Hashes compare in constant time.
+        // Compare the key's check value as a `blake3::Hash`, whose comparison takes constant time.
         if check != Some(check_of(&key.key)) {
             return Err(AccessDenied.because("The object was encrypted by another key.").into());
         }
         Ok(Some(key))
     }
 
-    /// `object` is given for a body in one piece. Each attempt at such a put has a new recipe, so its ETag key
-    /// derives from the object's name. All parts of an upload share one recipe.
+    /// Derives a body's key from its recipe. `object` is given for a single put: each attempt at it has a new recipe,
+    /// so its ETag key derives from the object's name instead. All parts of an upload share one recipe.
     async fn derived(
         keyring: &EncryptionKeys,
         encryption: &Encryption,
@@ -163,7 +163,7 @@ impl BodyKey {
         Ok(Self { key, etag_key, headers })
     }
 
-    /// Each attempt at a part has an id of its own, so no nonce is used twice.
+    /// The cipher for one part. Each attempt to upload a part has its own id and key, so no nonce is used twice.
     pub(super) fn cipher(&self, part: PartId) -> LessSafeKey {
         cipher(&derive(&self.key, "part", &part.0.to_be_bytes()))
     }
@@ -179,7 +179,7 @@ impl BodyKey {
             .map_or_else(|| hex(md5), |key| hex(&derive(&key, "md5", md5)[..16]))
     }
 
-    /// Hides the checksum among these headers, or reveals a hidden one. It keeps its form.
+    /// Masks the checksum among these headers with the body's key, or unmasks it. The value keeps its format.
     pub(crate) fn toggle_checksum(&self, part: PartId, headers: &mut [(String, String)]) {
         for (_, value) in headers
             .iter_mut()

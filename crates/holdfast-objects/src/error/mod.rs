@@ -14,7 +14,7 @@ use holdfast_s3::model::checksum::Algorithm;
 
 pub type BackendResult<T> = Result<T, OperationError>;
 
-/// Nothing has changed, unless [`OperationError::Write`] says otherwise.
+/// Why an operation on a bucket or object failed. Nothing has changed, unless [`Self::Write`] says otherwise.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OperationError {
     #[error("the read failed: {0:?}")]
@@ -31,10 +31,10 @@ pub enum OperationError {
     NoHiddenBucket(&'static str),
     #[error("the bucket {0} exists and is not strict, and its mode cannot change")]
     BucketNotStrict(String),
-    /// The text names the members that run an older release, or may.
+    /// The feature needs upgraded members. The text names those that run an older release, or might.
     #[error("this feature needs the new release on every node, but {0}")]
     OlderMembers(String),
-    /// The name is that of a bucket of another owner.
+    /// A bucket of this name exists, and has another owner.
     #[error("the name {0} is taken, and all users share the names of buckets")]
     BucketTaken(String),
     #[error("the bucket {0} is being restored, and serves no objects until `holdfast restore` has ended")]
@@ -45,7 +45,7 @@ pub enum OperationError {
     NoSuchKey(String),
     #[error("the object {key} has no version {version}")]
     NoSuchVersion { key: String, version: String },
-    /// The text is another store's version id, and the bucket was not imported.
+    /// The request names a version id in another store's format, but the bucket was not imported.
     #[error("the version id {0} is neither 32 hex digits nor null")]
     InvalidVersion(String),
     /// The request has met a delete marker: as the current version, or by its id if `is_named`.
@@ -58,7 +58,7 @@ pub enum OperationError {
     },
     #[error("the upload does not exist, or was completed or aborted")]
     NoSuchUpload,
-    /// A rule of `holdfast-s3` that all front ends share, such as the comparison of digests.
+    /// The request breaks a rule of `holdfast-s3` that all front ends share, such as the comparison of digests.
     #[error("{0}")]
     Invalid(S3Error),
     #[error("the length of the body differs from the announced one")]
@@ -93,12 +93,12 @@ pub enum OperationError {
     WrongObjectSize { size: u64 },
 }
 
-/// Who may not do what.
+/// An authorization failure, with a message that says who may not do what.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Denial {
     message: String,
-    /// Only a denial for which clients have their own advice needs one.
+    /// The machine-readable reason. Only a denial for which clients have their own advice needs one.
     pub reason: Option<ErrorReason>,
 }
 
@@ -115,7 +115,7 @@ impl OperationError {
         Self::Denied(Denial { message, reason })
     }
 
-    /// Continues the message of a denial, and keeps its reason. Other errors pass unchanged.
+    /// Appends `explanation` to the message of a denial, and keeps its reason. Other errors pass unchanged.
     pub(crate) fn followed_by(mut self, explanation: &str) -> Self {
         if let Self::Denied(denial) = &mut self {
             denial.message.push_str(explanation);

@@ -10,12 +10,12 @@ pub type RequestResult<T> = Result<T, RequestError>;
 
 #[derive(Debug)]
 pub enum RequestError {
-    /// Nothing has changed.
+    /// The request was refused, and nothing has changed.
     Refused {
         status: StatusCode,
-        /// A word for programs, which stays the same between releases.
+        /// The machine-readable error code, which stays the same between releases.
         code: &'static str,
-        /// Tells apart causes that have one code.
+        /// Distinguishes the causes of errors that have the same `code`.
         reason: Option<ErrorReason>,
         message: String,
         what_to_do: &'static str,
@@ -61,7 +61,7 @@ impl RequestError {
         )
     }
 
-    /// The answer to a key with a policy that asks for anything but buckets and objects.
+    /// The error for a key with a policy or a user that asks for anything but buckets and objects.
     pub fn limited_key() -> Self {
         Self::refused(
             StatusCode::FORBIDDEN,

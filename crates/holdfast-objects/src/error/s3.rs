@@ -14,7 +14,7 @@ use holdfast_s3::error::S3Error;
 
 use super::OperationError;
 
-/// The message of a write that other writes of its key have kept from succeeding.
+/// The error message of a write that has lost to other writes of its key until its deadline.
 pub const CONTENDED_MESSAGE: &str = "Other writes of this key came first until the deadline. Please try again";
 
 /// The beginning of the message of a write that full disks have refused.
@@ -60,7 +60,7 @@ impl From<OperationError> for S3Error {
             E::WrongLength => return Self::incomplete_body(),
             E::TooLarge { bytes_max } => return Self::too_large(bytes_max),
             E::PreconditionFailed => return Self::precondition_failed(),
-            // Clients take `BucketAlreadyOwnedByYou` for success.
+            // Avoid `BucketAlreadyOwnedByYou` for these errors, because clients treat it as success.
             E::BucketNotStrict(_) | E::BucketIsReplica(_) => InvalidBucketState,
             E::BucketTaken(_) => BucketAlreadyExists,
             E::Stalled => RequestTimeout,
@@ -137,7 +137,7 @@ fn write_failed(error: &WriteError) -> S3Error {
 
 fn read_failed(fault: &ReadFault) -> S3Error {
     match fault {
-        // The read of a chunk has no quorum, so its numbers would say nothing.
+        // Omit the replica counts if only one was needed, as for a chunk, whose read has no quorum.
         ReadFault::Unavailable { needed: 1, .. } => {
             ServiceUnavailable.because("The nodes that hold the data cannot be reached.")
         }

@@ -19,7 +19,7 @@ use tracing::debug;
 use crate::backend::Backend;
 use runner::{Runner, RunningPasses};
 
-/// The jobs of this server. They run until this is dropped.
+/// The background jobs of this server. They run until this value is dropped.
 #[derive(Default)]
 pub struct Jobs {
     runners: JoinSet<()>,
@@ -27,19 +27,19 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Runs the passes of those units that are assigned to this node.
+    /// Starts a job, which runs a pass over each unit of work that is assigned to this node.
     pub(crate) fn spawn(&mut self, backend: &Arc<Backend>, job: impl Job) {
         let backend = Arc::clone(backend);
         let assignment = Arc::new(move |unit: &str| is_mine(&backend, unit));
         self.spawn_task(Runner::new(job, assignment, Arc::clone(&self.running)).run());
     }
 
-    /// Runs the passes of all units, for a job that divides each unit among the nodes itself.
+    /// Starts a job that runs a pass over every unit of work, because it divides each unit among the nodes itself.
     pub(crate) fn spawn_on_every_node(&mut self, job: impl Job) {
         self.spawn_task(Runner::new(job, Arc::new(|_: &str| true), Arc::clone(&self.running)).run());
     }
 
-    /// Runs a loop that has neither units nor passes.
+    /// Starts a plain background task, which has neither units of work nor passes.
     pub(crate) fn spawn_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         self.runners.spawn(task);
     }
@@ -53,8 +53,8 @@ impl Drop for Jobs {
     }
 }
 
-/// Whether the work of this name is assigned to this node, by rendezvous hashing. Half of a machine gets no work: it
-/// could not record its progress, and might send outdated objects to a replica (rule T5).
+/// Whether rendezvous hashing assigns this work to this node. A machine that runs on only half of its disks gets none:
+/// it could not record its progress, and might send outdated objects to a replica (rule T5).
 pub(crate) fn is_mine(backend: &Backend, work: &str) -> bool {
     let view = backend.server.view();
     if view.half.is_some() {
@@ -78,7 +78,7 @@ pub(crate) async fn await_registry(backend: &Backend, holds: impl Fn(&Registry) 
             None => false,
         };
         if !has_changed {
-            // The node is stopping.
+            // The registry will not change again because the node is stopping, so wait until this task is dropped.
             std::future::pending::<()>().await;
         }
     }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
-/// A slower step gives up its turn, so that a unit whose nodes hang does not stall the others.
+/// How long one step of a job may hold the turn, so that a unit whose nodes hang does not stall the other units.
 const TURN_MAX: Duration = Duration::from_secs(2);
 
 /// Background work that is divided into named units, such as buckets or webhooks. A pass works through
@@ -25,22 +25,22 @@ const TURN_MAX: Duration = Duration::from_secs(2);
 /// A shutdown drops a step at any await, so each step must be safe to repeat.
 pub(crate) trait Job: Send + Sync + 'static {
     const NAME: &'static str;
-    /// After each step, a pass sleeps this multiple of its duration, so that a busy cluster slows the job
-    /// down. With 0, passes neither sleep nor take turns.
+    /// After each step, a pass sleeps this multiple of the step's duration, so that a busy cluster slows the job down.
+    /// With 0, passes neither sleep nor take turns.
     const PAUSE_FACTOR: u32;
 
     /// The configuration that a pass applies, such as a bucket's rules. When it changes, a new pass is due at once.
     type Plan: Clone + PartialEq + Send + Sync + 'static;
-    /// How far a pass has come.
+    /// The progress of a pass, which each step advances.
     type Checkpoint: Send + 'static;
 
-    /// The units by name, whichever node they are assigned to. It must answer from memory.
+    /// Lists the job's units of work by name, whichever node they are assigned to. It must answer from memory.
     fn units(&self) -> Vec<(String, Self::Plan)>;
 
-    /// Resolves when there are units.
+    /// Resolves as soon as the job has any unit of work.
     fn await_units(&self) -> impl Future<Output = ()> + Send;
 
-    /// While there are units, the runner checks this often which are due.
+    /// How often the runner checks which of the job's units are due for a pass.
     fn poll_interval(&self) -> Duration;
 
     /// The time in Unix milliseconds. `None` if it cannot be trusted, and then no pass begins.
@@ -55,7 +55,7 @@ pub(crate) trait Job: Send + Sync + 'static {
     /// Does the next piece of work, and advances the checkpoint.
     fn step(&self, checkpoint: &mut Self::Checkpoint) -> impl Future<Output = ControlFlow<()>> + Send;
 
-    /// Ends a pass. Returns when the next one is due, in Unix milliseconds; 0 means at the next poll.
+    /// Ends a pass. Returns when the unit's next pass is due, in Unix milliseconds; 0 means at the next poll.
     fn finish(&self, checkpoint: Self::Checkpoint) -> impl Future<Output = u64> + Send;
 }
 
@@ -65,7 +65,7 @@ pub(crate) type Assignment = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 /// The running passes of all jobs, by job and unit, each with the steps that it has finished.
 pub(crate) type RunningPasses = Arc<Mutex<BTreeMap<(&'static str, String), u64>>>;
 
-/// Shows a pass among the running ones until it is dropped.
+/// A guard that lists a job's pass in `RunningPasses` until it is dropped.
 struct PassStatus {
     running: RunningPasses,
     key: (&'static str, String),
@@ -83,16 +83,16 @@ impl Drop for PassStatus {
     }
 }
 
-/// Dropping it ends all passes of its job.
+/// Starts and paces the passes of one job. Dropping the runner ends them all.
 pub(crate) struct Runner<J: Job> {
     job: Arc<J>,
     is_mine: Assignment,
     running: RunningPasses,
-    /// Each task returns its plan, and when the next pass is due.
+    /// The tasks of the running passes. Each returns its plan, and when the next pass of its unit is due.
     pub(crate) passes: JoinSet<(J::Plan, u64)>,
     names: HashMap<task::Id, String>,
     ended: HashMap<String, (J::Plan, u64)>,
-    /// Tokio's mutex is fair, so each pass gets one step before any gets its next.
+    /// Makes the job's passes take turns. Tokio's mutex is fair, so each gets one step before any gets its next.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -164,7 +164,7 @@ impl<J: Job> Runner<J> {
     }
 }
 
-/// Runs one step and the sleep after it, when it is that pass's turn.
+/// Waits for the pass's turn, runs one step, and then sleeps `pause_factor` times the step's duration.
 async fn paced<T>(turn: &tokio::sync::Mutex<()>, pause_factor: u32, step: impl Future<Output = T>) -> T {
     if pause_factor == 0 {
         return step.await;
@@ -174,7 +174,7 @@ async fn paced<T>(turn: &tokio::sync::Mutex<()>, pause_factor: u32, step: impl F
         let begun = Instant::now();
         let result = step.await;
         sleep(begun.elapsed() * pause_factor).await;
-        // If the step never had to wait, the other passes could not ask for their turn yet.
+        // Yield, so that the other passes can queue for their turn even if this step never had to wait.
         task::yield_now().await;
         result
     });

@@ -13,7 +13,7 @@ use crate::backend::Backend;
 /// The shards of a bucket that are assigned to this node.
 pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     let (mut view, shards) = (backend.server.view(), 0..bucket.settings.shards);
-    // An older member would leave its shards undone, so all assign whole buckets as it does. A half gets none of those.
+    // Assign whole buckets while an older member would skip its shards. A machine on half of its disks gets no work.
     if view.has_member_below(EVIDENCE_LEVEL) || view.half.is_some() || backend.client.is_planted(Planted::WorkNotShared)
     {
         return if is_mine(backend, &bucket.name) {
@@ -29,7 +29,7 @@ pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     shards.filter(|shard| owner(*shard) == Some(view.node)).collect()
 }
 
-/// Only the turns of members that are down move, so a restart does not interrupt the others.
+/// The member for a round-robin turn. Only turns of down members move, so a restart does not interrupt the others.
 fn member_in_turn(is_up: &[bool], turn: usize) -> Option<usize> {
     let regular = turn.checked_rem(is_up.len())?;
     if is_up[regular] {

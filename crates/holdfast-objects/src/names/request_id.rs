@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use holdfast_core::types::ids::{BucketId, RequestId, VersionId};
 use holdfast_node::random::{random_u128, unique_id};
 
-/// The id of a write whose client sent none.
+/// A random request id, for a write whose client has sent no invocation id.
 #[must_use]
 pub fn random() -> RequestId {
     RequestId(unique_id())
@@ -28,7 +28,7 @@ pub(crate) fn from_invocation(
     invocation: &[u8],
 ) -> RequestId {
     let mut hasher = blake3::Hasher::new();
-    // The lengths keep ("ab", "c") and ("a", "bc") apart.
+    // Hash each field's length, too, so that ("ab", "c") and ("a", "bc") give different ids.
     for field in [principal.as_bytes(), operation.as_bytes(), key.as_bytes(), invocation] {
         hasher.update(&(field.len() as u64).to_le_bytes());
         hasher.update(field);
@@ -37,7 +37,7 @@ pub(crate) fn from_invocation(
     of_hash(&hasher)
 }
 
-/// The id of the removal of one version. One call may remove several versions of a key, and each is a write of its own.
+/// Derives the request id for removing one version. One call may remove several, and each is a write of its own.
 pub(crate) fn for_removal(request: RequestId, version: VersionId) -> RequestId {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&request.0.to_le_bytes()).update(&version.0.to_le_bytes());
@@ -52,7 +52,7 @@ pub(crate) fn for_body(request: RequestId, sha256: &[u8; 32]) -> RequestId {
     of_hash(&hasher)
 }
 
-/// The name under which clients know a write. It is a hash, so that it reveals nothing that the writer has sent.
+/// The public id of a write: a hash of its request id, so that it reveals nothing that the writer has sent.
 #[must_use]
 pub fn write_name(request: RequestId) -> String {
     blake3::hash(&request.identity().to_le_bytes()).to_hex()[..32].to_owned()
@@ -80,7 +80,7 @@ pub fn next_log_id() -> String {
     format!("{:016X}", base ^ count)
 }
 
-/// The text of an id of the log that was kept as a number.
+/// Formats an `x-amz-request-id` that was kept as a number.
 pub(crate) fn log_id_text(id: u64) -> String {
     format!("{id:016X}")
 }

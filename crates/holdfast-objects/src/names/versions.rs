@@ -17,7 +17,7 @@ pub fn id_of(name: &VersionName) -> VersionId {
     }
 }
 
-/// The name of a version that a client has written.
+/// The name of a version that was written in this cluster, and not imported. It is simply the version's id.
 pub const fn own_name(id: VersionId) -> VersionName {
     VersionName::Own(id.0)
 }
@@ -34,12 +34,12 @@ pub(crate) fn sibling_name(id: VersionId, sibling: &Sibling) -> VersionName {
     stored_name(id, headers.map(|(name, value)| (name.as_str(), value.as_str())))
 }
 
-/// The name of the value or marker that a record shows.
+/// The version name of the object or delete marker that a record shows.
 pub fn record_name(record: &Record) -> Option<VersionName> {
     Some(sibling_name(record.version(), record.shown()?))
 }
 
-/// Whether a version of this bucket could have the name. Another store's id needs a bucket that was imported.
+/// Whether a version of this bucket could have the name. Only an imported bucket has another store's version ids.
 pub fn is_possible(name: &VersionName, bucket: Option<&Bucket>) -> bool {
     matches!(name, VersionName::Own(_)) || bucket.is_some_and(|bucket| bucket.settings.import != ImportState::Never)
 }

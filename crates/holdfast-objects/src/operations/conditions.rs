@@ -15,7 +15,7 @@ use super::ObjectRef;
 const _: () = assert!(CONDITION_ETAGS_MAX <= ETAGS_MAX && CONDITION_ETAG_BYTES_MAX <= ETAG_BYTES_MAX);
 
 impl ObjectRef<'_> {
-    /// The condition for a client of REST or gRPC, whose reads show siblings. `None`: a plain write.
+    /// Builds a write's condition for a client of REST or gRPC, whose reads show siblings. `None`: a plain write.
     #[must_use]
     pub fn condition(self, conditions: WriteConditions) -> Option<Box<WriteCondition>> {
         let etags = |list| match list {
@@ -34,8 +34,8 @@ impl ObjectRef<'_> {
         })
     }
 
-    /// The condition for a client of S3, whose reads show the newest sibling only. `If-None-Match`
-    /// agrees with those reads. `If-Match` still does not replace siblings that the bucket keeps.
+    /// Builds a write's condition for a client of S3, whose reads show the newest sibling only. `If-None-Match` agrees
+    /// with those reads. `If-Match` still does not replace siblings that the bucket keeps.
     #[must_use]
     pub fn s3_condition(self, conditions: WriteConditions) -> Option<Box<WriteCondition>> {
         let need_object = conditions.need_object();

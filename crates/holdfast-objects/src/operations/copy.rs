@@ -72,7 +72,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// The request was authorized with the tags in its header. The source's tags replace those, so it is checked again.
+    /// Gives a copy its source's tags, and authorizes it again, because the first check saw the request's own tags.
     pub(super) async fn inherit_tags(
         self,
         caller: &Caller,
@@ -102,13 +102,13 @@ impl ObjectRef<'_> {
         } else {
             attributes::of_copy(copy.headers, &content.headers)?
         };
-        // The copy's digests are computed anyway, so they are compared with the source's.
+        // Verify the copy against the source's checksum and MD5, because the copy's digests are computed anyway.
         let stored = Checksum::stored(&content.headers);
         let algorithm = copy.algorithm.or(stored.as_ref().map(|stored| stored.algorithm));
         let checksum = stored.filter(|stored| {
             Some(stored.algorithm) == algorithm && ChecksumType::of(&stored.value) == ChecksumType::FullObject
         });
-        // An imported ETag need not be a digest (rule M8).
+        // The source's ETag is not its MD5 if encryption hides that, and need not be if it was imported (rule M8).
         let hides_md5 =
             source.found.sibling.dot.is_imported() || source.found.key.as_ref().is_some_and(|key| key.hides_digests());
         let declared = DeclaredDigests {
@@ -149,7 +149,7 @@ impl ObjectRef<'_> {
 
 type SourceBody = IncomingBody<BoxStream<'static, BackendResult<Bytes>>>;
 
-/// The sibling that is copied.
+/// The source of a copy: the sibling that is read, with its bucket and key.
 pub(crate) struct SourceObject<'a> {
     pub(crate) backend: &'a Backend,
     pub(crate) bucket: Arc<Bucket>,
@@ -158,7 +158,7 @@ pub(crate) struct SourceObject<'a> {
 }
 
 impl<'a> SourceObject<'a> {
-    /// A copy has no 304, so an unmodified source is a failed precondition, too.
+    /// Opens a copy's source, and checks its preconditions. A copy has no 304, so "not modified" fails it, too.
     async fn find(
         backend: &'a Backend,
         caller: &Caller,
@@ -173,7 +173,7 @@ impl<'a> SourceObject<'a> {
         let encryption = from.encryption.as_ref();
         let opened = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await;
         if let Err(error) = &opened {
-            // The owner of the source cannot search the records of the target's bucket.
+            // Audit the failure in the source's bucket, because its owner cannot search the target bucket's records.
             access::audit_key(backend, caller, COPY_SOURCE, (&from.bucket, &from.key), Some(error)).await;
         }
         let (source, tags) = opened?;
@@ -241,7 +241,7 @@ impl<'a> SourceObject<'a> {
     }
 }
 
-/// The bytes of a copy come from the cluster, so a fault in them is not the client's.
+/// Turns errors about a copy's body into read faults, because the bytes come from the cluster and not the client.
 pub(super) fn blame_source(error: OperationError) -> OperationError {
     match error {
         OperationError::WrongLength

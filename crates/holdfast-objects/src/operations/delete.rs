@@ -22,14 +22,14 @@ use crate::names::versions::own_name;
 
 /// Concurrent deletions of one request: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 64;
-/// The lower limit while another tenant is active, whose requests would queue behind each burst.
+/// Concurrent deletions of one request while another tenant is active, whose requests would queue behind bursts.
 const CONCURRENT_SHARED_MAX: usize = 4;
 
 /// The result of a deletion.
 #[derive(Clone, Debug)]
 pub struct DeletedObject {
     pub outcome: PutOutcome,
-    /// The new marker, or the version that was removed. `None` in a bucket that never had versioning.
+    /// The new delete marker, or the version that was removed. `None` in a bucket that never had versioning.
     pub version: Option<VersionName>,
     pub is_marker: bool,
 }
@@ -92,15 +92,14 @@ impl ObjectRef<'_> {
         })
     }
 
-    /// `version` is the one that was removed, or the new marker.
+    /// Adds a deletion to the audit log. `version` is the one that was removed, or the new delete marker.
     fn audit_deletion(self, version: Option<&VersionName>, detail: &str) {
         if let Some(caller) = self.caller {
             AuditedKey::deletion(self.bucket, self.key, version).record_with(self.backend, caller, Ok(None), detail);
         }
     }
 
-    /// The access log has one line for a request, which does not name the keys of a batch. An expiry has
-    /// no request at all.
+    /// Logs each deleted key, because the access log does not name the keys of a batch, and has no line for an expiry.
     pub(crate) fn log_deletion(self) {
         let by = match self.caller {
             None => "(cluster)",
@@ -134,7 +133,7 @@ pub(super) async fn delete_each(
     bucket: &Bucket,
     keys: Vec<(String, Option<VersionName>, WriteOptions)>,
 ) -> Vec<BackendResult<DeletedObject>> {
-    // An event adds two writes: it is queued, and deleted after its delivery.
+    // With events, charge three writes for a deletion: its event is also queued, and deleted after delivery.
     let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
     let delete = |(key, version, options): (String, Option<VersionName>, _)| async move {
         backend.fairness.costly.charge_writes(caller.tenant(), writes);

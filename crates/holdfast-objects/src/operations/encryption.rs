@@ -1,4 +1,4 @@
-//! Finds the key of an upload or a read. `records/body_key.rs` makes that of a new body.
+//! Finds the encryption key of an upload or a read. `records/body_key.rs` makes that of a new body.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ use crate::attributes::{Attributes, KeySource, StoredHeaders};
 use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::{BackendResult, OperationError};
 
-/// The id of an encrypted upload ends in these bits. So the parts of other uploads need no read of
-/// their upload, and no outdated row of a bucket lets a part go unencrypted.
+/// The last 32 bits of an encrypted upload's id. With this mark, parts of unencrypted uploads need no read of their
+/// upload, and no outdated row of a bucket lets a part go unencrypted.
 const ENCRYPTED_UPLOAD: u32 = 0x5EA1_ED00;
 
 impl ObjectRef<'_> {
-    /// Refuses a copy onto itself that asks for no change. As in AWS, a bucket's default encryption counts as one.
+    /// Refuses a copy onto itself that asks for no change, unless the bucket has a default encryption, as in AWS.
     pub(crate) async fn require_default_encryption(self) -> BackendResult<()> {
         let rule = self.backend.rules_of::<BucketEncryption>(self.bucket).await?;
         if rule.is_some_and(|rule| rule.by_default.is_some()) {
@@ -80,7 +80,7 @@ impl ObjectRef<'_> {
             .ok_or_else(|| InvalidArgument.because(other).into())
     }
 
-    /// The key of an upload. As in AWS, another customer's key is a bad request here, and not a denial.
+    /// Derives an upload's encryption key. As in AWS, a wrong SSE-C key is a bad request here, and not a denial.
     pub(crate) async fn stored_key(self, headers: &[(String, String)]) -> BackendResult<Option<Arc<BodyKey>>> {
         match self.key_of(headers).await {
             Err(OperationError::Invalid(error)) if error.code == AccessDenied => {
@@ -91,7 +91,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// The key of a sibling or an upload. Fails if the client must send it, and has not.
+    /// Derives the encryption key of a sibling or an upload. Fails if the client has not sent a required SSE-C key.
     async fn key_of(self, headers: &[(String, String)]) -> BackendResult<Option<Arc<BodyKey>>> {
         if self.encryption.is_none() && !Attributes::new(headers).is_sealed() {
             return Ok(None);
@@ -103,13 +103,13 @@ impl ObjectRef<'_> {
         )
     }
 
-    /// Makes a sibling's body and checksums readable.
+    /// Derives the key of an encrypted sibling, so that its body and checksums can be read.
     pub async fn unlock(self, found: FoundObject) -> BackendResult<FoundObject> {
         self.unlock_if(found, true).await
     }
 
-    /// Like [`Self::unlock`], but a read of metadata alone does not need the keys that the cluster keeps, as in
-    /// AWS. If such a key is gone, the sibling shows no checksum.
+    /// Like [`Self::unlock`], but without `needs_key` a read of metadata succeeds even if the cluster lacks the
+    /// object's encryption key, as in AWS. The sibling then shows no checksum.
     pub async fn unlock_if(self, mut found: FoundObject, needs_key: bool) -> BackendResult<FoundObject> {
         let headers = &mut found.sibling.content.headers;
         if self.caller.is_some_and(|caller| caller.principal.is_empty())
@@ -136,7 +136,7 @@ impl ObjectRef<'_> {
         Ok(found)
     }
 
-    /// A hash of an unlocked sibling's body, for comparisons that its ETag cannot decide.
+    /// Hashes a sibling's plaintext, for comparisons that its ETag cannot decide. Needs [`Self::unlock`] first.
     pub(crate) async fn body_hash(self, found: &FoundObject) -> BackendResult<blake3::Hash> {
         let mut body = BodyDataStream::new(self.read(found, 0..found.sibling.content.size).await?);
         let mut hasher = blake3::Hasher::new();
@@ -146,8 +146,8 @@ impl ObjectRef<'_> {
         Ok(hasher.finalize())
     }
 
-    /// An upload with the checksums of its parts, and its key. As in AWS, a customer need not send
-    /// the key unless the upload has a checksum. The parts then show none.
+    /// Reads an upload, its encryption key, and its parts with unmasked checksums. As in AWS, an SSE-C key need not be
+    /// sent unless the upload has a checksum. Without the key, the parts show no checksums.
     pub(crate) async fn unlocked_upload(self, id: UploadId) -> BackendResult<UnlockedUpload> {
         let (info, mut parts) = self.unjudged().read_upload(id).await?;
         let is_locked = self.encryption.is_none()

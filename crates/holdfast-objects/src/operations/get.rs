@@ -32,15 +32,15 @@ pub struct FoundObject {
     pub version: VersionId,
     /// How many siblings the key has, this one included (rule Q3).
     pub sibling_count: usize,
-    /// How often those siblings have been amended in all, as a condition counts it (rule V9).
+    /// The total number of amendments of the key's siblings, as a write's condition counts them (rule V9).
     pub(super) amendments: Option<u64>,
     /// A small body, or the manifest of a large one. Empty if the read wanted no bodies.
     row: Bytes,
-    /// Set by [`ObjectRef::unlock`].
+    /// The body's encryption key, which [`ObjectRef::unlock`] sets.
     pub(crate) key: Option<Arc<BodyKey>>,
 }
 
-/// What a client that knows of siblings gets.
+/// The result of a read by a client that knows of siblings.
 #[derive(Debug)]
 #[expect(
     clippy::large_enum_variant,
@@ -82,7 +82,7 @@ impl ObjectRef<'_> {
     /// which authorizes the answer.
     pub async fn confirm_absence(self) -> BackendResult<()> {
         let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
-        // During an import, the source's answer overrules a copy (rule M6).
+        // During an import, ignore an imported copy, because the source has answered that the key is gone (rule M6).
         let is_overruled = |sibling: &Sibling| self.bucket.settings.is_importing() && sibling.dot.is_imported();
         if read.record.visible().is_none_or(is_overruled) {
             return Ok(());
@@ -92,7 +92,7 @@ impl ObjectRef<'_> {
             .into())
     }
 
-    /// Like [`Self::get`], for a request about the parts of the object. During an import, only a copy has those.
+    /// Like [`Self::get`], but imports a multipart object first, because only the cluster's copy knows its parts.
     pub async fn get_with_parts(self) -> BackendResult<FoundObject> {
         let found = self.get(WantedBodies::Newest).await?;
         if !(is_at_source(&found.sibling) && found.sibling.content.etag.contains('-')) {
@@ -149,7 +149,7 @@ impl ObjectRef<'_> {
         Ok(ResponseBody::begin(self.reader(found, range), opener, length).await?)
     }
 
-    /// Streams `range` of a sibling's body as it is stored, without opening its blocks.
+    /// Streams `range` of a sibling's body as it is stored, without decrypting it.
     pub(crate) async fn read_sealed(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
         let length = range.end - range.start;
         Ok(ResponseBody::begin(self.reader(found, range), None, length).await?)

@@ -44,7 +44,7 @@ impl<'a> KeyRange<'a> {
         !matches!(self, Self::Key(key) if key != listed_key)
     }
 
-    /// Whether one of the keys may begin with this prefix.
+    /// Whether any key in this range may begin with the prefix `other`.
     fn overlaps(self, other: &str) -> bool {
         match self {
             Self::Key(key) => key.starts_with(other),
@@ -64,9 +64,9 @@ pub struct HistoryEntry {
     pub modified_ms: u64,
     pub size: u64,
     pub etag: String,
-    /// The parts of its lock that the client may read.
+    /// The parts of the version's object lock that the client may read.
     pub lock: Lock,
-    /// A hash of its content type and other metadata.
+    /// A hash of the version's content type and other metadata.
     metadata: blake3::Hash,
 }
 
@@ -98,11 +98,11 @@ pub struct PastPage {
 /// The change that returns a key to its past state.
 #[derive(Debug)]
 pub enum RewindStep {
-    /// Copy this version over the object.
+    /// The object has changed since the rewind's time, so copy this old version over it.
     Restore(HistoryEntry),
-    /// Copy this version over the marker.
+    /// The object was deleted after the rewind's time, so copy this old version over the delete marker.
     Undelete(HistoryEntry),
-    /// Hide this object behind a marker.
+    /// The key had no object at the rewind's time, so hide this one behind a delete marker.
     Delete(HistoryEntry),
 }
 
@@ -111,15 +111,15 @@ pub enum RewindStep {
 pub struct PlannedRewind {
     pub examined: u64,
     pub steps: Vec<RewindStep>,
-    /// Objects that stay as they are, because a rule may have removed the version that they had then.
+    /// The keys that the rewind skips, because a lifecycle rule may have removed their version of that time.
     pub unknown: Vec<String>,
-    /// Lifecycle rules keep old versions only since this time, which is later than the time of the rewind.
+    /// The time since which lifecycle rules keep all old versions, if that is later than the rewind's target time.
     pub kept_since_ms: Option<u64>,
     pub next: Option<String>,
 }
 
 impl KeyStates {
-    /// Versions are compared by size, ETag and metadata, not by id, so a repeated rewind copies nothing twice.
+    /// The step that rewinds this key. It compares size, ETag and metadata, not ids, so a repeat copies nothing twice.
     fn rewind_step(self) -> Option<RewindStep> {
         match (self.then, self.now) {
             (Some(then), Some(now)) => {
@@ -132,12 +132,12 @@ impl KeyStates {
     }
 }
 
-/// An object that exists after an undelete.
+/// The result of an undelete.
 #[derive(Debug)]
 pub struct UndeletedObject {
     pub version: VersionName,
     pub markers_removed: u64,
-    /// The client may not remove markers, so the version was copied over them.
+    /// Whether the version was copied over the delete markers, because the client may not remove them.
     pub is_copy: bool,
 }
 
@@ -167,7 +167,7 @@ impl<'a> VersionHistory<'a> {
         })
     }
 
-    /// The versions of a deleted bucket.
+    /// Opens the version history of a deleted bucket, whose objects are orphans.
     pub fn of_orphans(backend: &'a Backend, caller: &'a Caller, deleted: OpenBucket, keys: KeyRange<'a>) -> Self {
         Self {
             backend,
@@ -189,7 +189,7 @@ impl<'a> VersionHistory<'a> {
         })
     }
 
-    /// Compares at most `count_max` keys and folders with what they were. A page never ends inside a key.
+    /// Lists at most `count_max` keys and folders with their states now and at `at_ms`. No page ends inside a key.
     pub async fn page_at(&self, at_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
         self.require_versions()?;
         let count_max = match self.keys {
@@ -219,7 +219,7 @@ impl<'a> VersionHistory<'a> {
         }
         let past = self.page_at(to_ms, after, count_max).await?;
         let rules = self.backend.rules_of::<LifecycleRules>(&self.bucket).await?;
-        // The clock is read after the listing, so it covers every removal that the listing can have met.
+        // Read the clock after the listing, so that the time covers every expiry that the listing can have met.
         let (now_ms, day_ms) = (unix_ms(), self.backend.lifecycle_day_ms);
         let kept_since_ms = |keys: KeyRange<'_>| {
             let since_ms = (rules.as_ref()?).versions_kept_since_ms(|prefix| keys.overlaps(prefix), now_ms, day_ms);
@@ -231,7 +231,7 @@ impl<'a> VersionHistory<'a> {
             next: past.next,
             ..PlannedRewind::default()
         };
-        // Rules remove the oldest version first, unless a lock or a filter spares it.
+        // Lifecycle rules remove the oldest version first, so a history has gaps only if a lock or a filter spares one.
         let may_have_gaps = self.bucket.settings.versioning == Versioning::Locked
             || rules.as_ref().is_some_and(|rules| rules.filters_old_versions());
         for states in past.keys {
@@ -299,7 +299,7 @@ impl<'a> VersionHistory<'a> {
         Ok(past.next.is_some() || past.keys.iter().any(|key| key.then.is_some()))
     }
 
-    /// Removes the markers above the newest version of a key. For a client that may write but not remove, it
+    /// Removes the delete markers above the newest version of a key. For a client that may write but not remove, it
     /// copies that version over them.
     ///
     /// **Weak**: while versioning is suspended, a put replaces a marker that has the null id. An undelete that races
@@ -328,7 +328,7 @@ impl<'a> VersionHistory<'a> {
             markers_removed: 0,
             is_copy: false,
         };
-        // The top marker goes last, so the object stays deleted if a removal fails.
+        // Remove the newest delete marker last, so that the object stays deleted if a removal fails.
         for marker in markers.iter().rev().map(Some) {
             let bucket = match access::open_bucket(backend, caller, bucket, WantedAction::delete(key).at(marker)).await
             {

@@ -40,7 +40,7 @@ impl ObjectRef<'_> {
         self.before_write(Some(event), None).await.map(drop)
     }
 
-    /// Copies the headers of a new object for [`Self::after_write`]. Only events read them, so no other bucket pays.
+    /// Clones a new object's headers for [`Self::after_write`], but only in a bucket with events, which need them.
     pub(super) fn headers_for_event(self, headers: &[(String, String)]) -> StoredHeaders {
         if BucketFeature::Events.is_in(self.bucket) {
             headers.to_vec()
@@ -49,7 +49,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// `content` is `None` for a deletion.
+    /// Runs the features' hook after a client's write is stored. `content` is `None` for a deletion.
     pub(crate) async fn after_write(
         self,
         event: EventName,
@@ -70,7 +70,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// Like [`Self::after_write`], for a sibling that was read before the write.
+    /// Like [`Self::after_write`], for a change of an existing sibling, such as new tags.
     pub(super) async fn after_change(
         self,
         event: EventName,
@@ -86,7 +86,7 @@ impl ObjectRef<'_> {
             .await
     }
 
-    /// What a reader of this version calls when it meets a lost range.
+    /// Returns the callback by which a reader of this version reports a range of the body that no member has.
     pub(super) fn on_loss(self, version: VersionId) -> impl FnOnce(ReadChunk) + Send + Sync + use<> {
         let (hooks, bucket, key) = (
             Arc::clone(&self.backend.hooks),

@@ -18,7 +18,7 @@ use crate::storage::listing::{
     versions_listed_by,
 };
 
-/// Open uploads in order of key and id.
+/// One page of a bucket's open multipart uploads, in order of key and id.
 #[derive(Clone, Debug, Default)]
 pub struct UploadPage {
     pub uploads: Vec<UploadInfo>,
@@ -27,7 +27,7 @@ pub struct UploadPage {
     pub next: Option<String>,
 }
 
-/// One page of at most 1,000 keys and common prefixes. It may be short or empty although `next` names another.
+/// Lists one page of at most 1,000 keys and common prefixes. It may be short or empty even if more pages follow.
 pub async fn list(backend: &Backend, bucket: &OpenBucket, mut list: List) -> BackendResult<ListOutcome> {
     if list.count_max == 0 {
         return Ok(ListOutcome::default());
@@ -46,7 +46,7 @@ pub async fn list_versions(
     versions_page(backend, bucket, query, false).await
 }
 
-/// Like [`list_versions`], but a slow page may be short or empty although `next` names another.
+/// Like [`list_versions`], but a slow listing may return a short or empty page even if more pages follow.
 pub async fn list_versions_in_time(
     backend: &Backend,
     bucket: &OpenBucket,
@@ -55,7 +55,7 @@ pub async fn list_versions_in_time(
     versions_page(backend, bucket, query, true).await
 }
 
-/// A whole page of the keys that this cluster stores. Unlike [`list`], it does not ask the source of an import.
+/// Lists a full page of the keys that this cluster stores. Unlike [`list`], it does not ask the source of an import.
 pub async fn stored_keys(
     backend: &Backend,
     bucket: &OpenBucket,
@@ -168,7 +168,7 @@ pub async fn list_uploads(backend: &Backend, bucket: &OpenBucket, query: &Upload
     }
 }
 
-/// During an import, the page includes the keys of the source (rule M6).
+/// Lists one page as a client must see it. During an import, that includes the keys of the source (rule M6).
 async fn list_for_client(backend: &Backend, bucket: &Bucket, list: List) -> BackendResult<ListOutcome> {
     if bucket.settings.is_importing() {
         return backend.hooks.list_on_miss(backend, bucket, list).await;
@@ -185,8 +185,8 @@ fn group<'k>(list: &PageQuery, key: &'k str) -> Option<&'k str> {
     Some(&key[..list.prefix.len() + rest.find(&list.delimiter)? + list.delimiter.len()])
 }
 
-/// A marker after all keys of a group. It is as long as a key can be, because a key may contain the
-/// highest character, too.
+/// A listing marker that sorts after all keys with the prefix `group`. It is as long as a key can be, because a key may
+/// contain the highest character, too.
 fn past(group: &str) -> String {
     group.to_owned() + &"\u{10FFFF}".repeat(KEY_BYTES_MAX.saturating_sub(group.len()).div_ceil(4))
 }

@@ -15,13 +15,13 @@ use crate::backend::records::side_records::has_tag_lines;
 use crate::error::{BackendResult, OperationError};
 
 impl ObjectRef<'_> {
-    /// What the client may read of this object, which a listing has shown with this content.
+    /// Returns the metadata and tags of a listed object, as far as the client may read them.
     pub async fn listed_details(self, caller: &Caller, listed: &ContentView<'_>) -> BackendResult<ListedDetails> {
         let open = |action| {
             let wanted = WantedAction::on_object(action, self.key).at(self.name);
             access::open_object(self.backend, caller, &self.bucket.name, wanted)
         };
-        // The entries that an import lists from its source have no headers.
+        // Read the object if its rights depend on it, or if the bucket has a source, whose listings lack headers.
         let needs_read = |object: ObjectRef<'_>| object.pending.is_some() || self.bucket.settings.has_source();
         let headers = async {
             let opened = open("GetObject").await?;
@@ -46,7 +46,7 @@ impl ObjectRef<'_> {
             Ok(Attributes::listed(listed).get())
         };
         let headers = if_readable(caller, headers.await)?.filter(|headers| {
-            // As for a HEAD: a named key needs a signature, and a customer's key must be sent, which no listing does.
+            // Hide the headers where a HEAD would fail: SSE-KMS needs a signature, and no listing sends an SSE-C key.
             match Attributes::new(headers).key_source() {
                 KeySource::Cluster => true,
                 KeySource::Named(_) => !caller.principal.is_empty(),
@@ -58,7 +58,8 @@ impl ObjectRef<'_> {
     }
 }
 
-/// Any other failure fails the listing, because a client may delete the objects that seem to lack a tag.
+/// Maps "denied" and "not found" to `None`. Any other error fails the listing, because a client may delete the objects
+/// that seem to lack a tag.
 fn if_readable<T>(caller: &Caller, read: BackendResult<T>) -> BackendResult<Option<T>> {
     match read {
         Err(OperationError::Denied(_)) if !caller.source.steps.has_denied() => Ok(None),

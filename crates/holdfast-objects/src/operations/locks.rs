@@ -27,7 +27,7 @@ use crate::names::versions::sibling_name;
 use crate::operations::write::CONTENDED;
 
 impl ObjectRef<'_> {
-    /// Adds the lock that a request gives a new object to the headers that are stored.
+    /// Authorizes the object lock that a request gives a new object, and adds it to the headers that are stored.
     pub async fn add_lock(
         self,
         caller: &Caller,
@@ -87,7 +87,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// Replaces the retention, or removes it.
+    /// Replaces the version's retention, or removes it.
     pub async fn set_retention(self, retention: Option<Retention>, asks_bypass: bool) -> BackendResult<VersionName> {
         self.require_lock_bucket()?;
         let lock = Lock {
@@ -114,7 +114,7 @@ impl ObjectRef<'_> {
         Ok(self.change_lock(Change::LegalHold(is_on), false).await?.version_name())
     }
 
-    /// Records what the client asks for. The record's status tells whether it got that.
+    /// Audits the change of a lock that the client asks for. The audit record's status shows whether it succeeded.
     fn audit_lock(self, detail: impl FnOnce() -> String) {
         if let Some(caller) = self.caller {
             caller.source.audit(|record| record.detail = detail());
@@ -137,7 +137,7 @@ impl ObjectRef<'_> {
                 if !locks {
                     return Ok(found);
                 }
-                // An older coordinator would set the lock without its fence.
+                // A null version's first lock needs upgraded members: an older coordinator would omit its fence.
                 if self.backend.server.view().has_member_below(EVIDENCE_LEVEL) {
                     let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
                     return Err(WriteError { state, fault }.into());
@@ -182,7 +182,7 @@ impl ObjectRef<'_> {
     }
 }
 
-/// The usual message counts the replicas of the key, which may all be up.
+/// Rewords the failure of a null version's first lock: the usual message counts replicas, which may all be up.
 fn needs_absent_nodes(error: OperationError) -> OperationError {
     let message = "The first lock of a null version needs a node that is down; nothing was changed. Try again \
                    later, or copy the version onto its key and lock the copy.";

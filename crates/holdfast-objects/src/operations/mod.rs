@@ -57,7 +57,7 @@ use crate::backend::records::{RecordRef, is_shown, named_version, shown_version}
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::{own_name, record_name};
 
-/// The object that a request is about. Other crates cannot set its fields, or they could put in a bucket that nobody opened.
+/// The object that a request is about. Its fields are private, so other crates cannot insert an unopened bucket.
 #[derive(Clone, Copy)]
 pub struct ObjectRef<'a> {
     pub(crate) backend: &'a Backend,
@@ -69,20 +69,20 @@ pub struct ObjectRef<'a> {
     name: Option<&'a VersionName>,
     /// The authorization that depends on the object's ACL or tags, and must pass before a read returns anything.
     pending: Option<&'a PendingRuling<'a>>,
-    /// Events name this client. `None`: a job of the cluster.
+    /// The client of the request, which events name. `None` for a job of the cluster.
     caller: Option<&'a Caller>,
-    /// What the request says of encryption.
+    /// The encryption that the request asks for, or its SSE-C key.
     encryption: Option<&'a Encryption>,
 }
 
 impl<'a> ObjectRef<'a> {
-    /// The object with this key, which the caller has validated. It need not exist.
+    /// Refers to the object with this key, which need not exist. The caller must have validated the key.
     #[must_use]
     pub fn new(backend: &'a Backend, bucket: &'a OpenBucket, key: &'a str) -> Self {
         Self::unchecked(backend, bucket, key)
     }
 
-    /// Like [`Self::new`], for code that has judged its client itself, or works for no client.
+    /// Like [`Self::new`], for code that has authorized its client itself, or has no client.
     pub(crate) const fn unchecked(backend: &'a Backend, bucket: &'a Bucket, key: &'a str) -> Self {
         Self {
             backend,
@@ -96,7 +96,7 @@ impl<'a> ObjectRef<'a> {
         }
     }
 
-    /// The object that a client has opened.
+    /// Refers to an object that a client has opened, with any authorization that is still pending.
     #[must_use]
     pub fn of(opened: &'a OpenObject<'_>) -> Self {
         Self {
@@ -117,7 +117,7 @@ impl<'a> ObjectRef<'a> {
         self.key
     }
 
-    /// `None`: the current version.
+    /// The selected version of the object, or `None` for the current one.
     pub const fn version(self) -> Option<VersionId> {
         self.version
     }
@@ -158,12 +158,12 @@ impl<'a> ObjectRef<'a> {
         self.name.cloned().or(self.version.map(own_name))
     }
 
-    /// The name to report to clients. `None` in a bucket that never had versioning.
+    /// The version name to report to clients. `None` in a bucket that never had versioning.
     pub fn shown_name(self, name: VersionName) -> Option<VersionName> {
         is_shown(self.bucket, &name).then_some(name)
     }
 
-    /// The name of the version that a write to this object has made or removed, if clients learn it.
+    /// The name of the version that a write has made or removed. `None` in a bucket that never had versioning.
     pub fn written_name(self, outcome: &PutOutcome) -> Option<VersionName> {
         let removed = self.name.filter(|_| self.version == Some(outcome.version));
         self.shown_name(removed.cloned().unwrap_or(own_name(outcome.version)))
@@ -174,12 +174,12 @@ impl<'a> ObjectRef<'a> {
         shown_version(self.bucket, version)
     }
 
-    /// The name of the value or marker that a record of this object shows, if clients learn it.
+    /// The version name of the object or delete marker in `record`. `None` in a bucket that never had versioning.
     pub fn version_of(self, record: &Record) -> Option<VersionName> {
         self.shown_name(record_name(record)?)
     }
 
-    /// The error for a record of this object that shows no value.
+    /// The error for a read of this object that has found nothing, or a delete marker.
     pub fn absence(self, record: &Record) -> OperationError {
         self.unjudged().absence(record)
     }
@@ -209,7 +209,7 @@ impl<'a> ObjectRef<'a> {
         Ok(Some(confirmed_part(&claimed, got.record.context())))
     }
 
-    /// Access to the record that skips the client's pending ruling, for steps that reveal nothing of the record.
+    /// Gives access to the record without the pending authorization, for steps that reveal nothing to the client.
     pub(crate) const fn unjudged(self) -> RecordRef<'a> {
         RecordRef {
             version: self.version,
@@ -218,7 +218,7 @@ impl<'a> ObjectRef<'a> {
         }
     }
 
-    /// Who is charged for the memory of the object's body.
+    /// The tenant that is charged for the memory of the object's body.
     fn tenant(self) -> Tenant {
         self.caller.map(Caller::tenant).unwrap_or_default()
     }

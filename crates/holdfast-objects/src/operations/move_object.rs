@@ -34,15 +34,15 @@ pub struct ObjectMove<'a> {
     pub replaces: bool,
 }
 
-/// How far a move came. The source is kept in each case, unless the outcome of its deletion is unknown.
+/// Why a move has failed, and how far it came. The source is kept, unless the outcome of its deletion is unknown.
 #[derive(Debug)]
 pub enum MoveError {
-    /// The new key has an object. Nothing was changed.
+    /// The target key already has an object. Nothing was changed.
     TargetExists,
     NotCopied(OperationError),
     /// The copy exists, but the source was overwritten meanwhile.
     SourceChanged,
-    /// The copy exists.
+    /// The copy exists, but the deletion of the source has failed.
     NotDeleted(OperationError),
 }
 
@@ -52,7 +52,7 @@ impl From<OperationError> for MoveError {
     }
 }
 
-/// Needs the rights to read and delete the source and to write the target. All are checked before the copy begins.
+/// Moves one object. The rights to read and delete the source and to write the target are checked before the copy.
 pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<'_>) -> Result<(), MoveError> {
     let (source, tags) = open_for_move(backend, caller, wanted).await?;
     let content = &source.found.sibling.content;
@@ -62,8 +62,8 @@ pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<
     };
     let deletion = WantedAction::delete(wanted.key).with_conditions(&unchanged);
     let from_bucket = access::open_bucket(backend, caller, wanted.bucket, deletion).await?;
-    // This condition always holds, but makes the copy a round. A plain write could be concurrent with the deletion
-    // of an opposite move, which would hide it.
+    // An empty `If-None-Match` always holds, but makes the copy a Paxos round. A plain write could be concurrent with
+    // the deletion of an opposite move, which would hide it.
     let always = (!backend.client.is_planted(Planted::MoveCopiesWithoutRound)).then(|| EtagList::OneOf(Vec::new()));
     let free = WriteConditions {
         if_none_match: if wanted.replaces { always } else { Some(EtagList::Any) },
@@ -73,7 +73,7 @@ pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<
     let put = WantedAction::put_with(wanted.to_key, &request).with_conditions(&free);
     let to_bucket = access::open_bucket(backend, caller, wanted.to_bucket, put).await?;
     let target = ObjectRef::new(backend, &to_bucket, wanted.to_key).by(caller);
-    // This read only saves a useless copy. A move has no request id, so it is never the retry of rule C8.
+    // Read the target only to save a useless copy. That is safe: a move has no request id, so is no retry (rule C8).
     if !wanted.replaces && target.has_value().await? {
         return Err(MoveError::TargetExists);
     }
@@ -119,7 +119,7 @@ async fn open_for_move<'a>(
     };
     let (mut source, mut tags) = open().await?;
     if source.bucket.settings.is_importing() {
-        // During an import, only a copy has the object's parts and its key.
+        // Import the source object first, because only the cluster's copy has its parts and its encryption key.
         ObjectRef::unchecked(backend, &source.bucket, wanted.key)
             .unjudged()
             .copy_first()

@@ -1,5 +1,5 @@
-//! The ACLs of objects. The first one of a sibling is among its headers, and a later one amends it
-//! (rule V6). Earlier releases may have stored that in a side record.
+//! Reads and sets the ACLs of objects. A sibling's first ACL is among its headers, and a later one amends it (rule V6).
+//! Earlier releases may have stored the later one in a side record.
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::record::Sibling;
@@ -64,7 +64,7 @@ impl ObjectRef<'_> {
     }
 
     async fn check_acl(self, caller: &Caller, acl: &Acl) -> BackendResult<()> {
-        // The answer would tell a stranger which users exist.
+        // An unsigned request may name no user in an ACL, because the response would reveal which users exist.
         if caller.principal.is_empty() && !acl.named_ids().is_empty() {
             return Err(OperationError::Denied(
                 "a request that is not signed may not name users in an ACL".into(),
@@ -83,7 +83,7 @@ impl ObjectRef<'_> {
         Ok((found.version_name(), changed.of(&found.sibling)))
     }
 
-    /// How often the sibling was amended, if a confirmed read shows this ACL on it. Only buckets with events ask.
+    /// The sibling's revision number, if a confirmed read shows this ACL on it. `None` in a bucket without events.
     async fn revision_with(self, sibling: &Sibling, acl: &Acl) -> Option<u32> {
         if !BucketFeature::Events.is_in(self.bucket) {
             return None;
@@ -114,13 +114,13 @@ impl ObjectRef<'_> {
                 .await?;
             let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
             let version = got.record.version();
-            // The owner never changes, so the one in the stored header is always correct.
+            // Read the object's owner from its stored header, which is always correct because the owner never changes.
             let acl = requested.resolve(Attributes::of(sibling).get::<Acl>().owner, bucket_owner)?;
             self.check_acl(caller, &acl).await?;
             let before = Box::pin(self.revision_with(sibling, &acl)).await;
             self.before_change(EventName::PUT_ACL).await?;
             if self.amend((version, sibling), Change::Acl(acl.encode()), false).await? {
-                // A request that changes nothing is no event, unless another change has come in between.
+                // Emit no event if the ACL stays the same, unless another change has come in between.
                 let is_unchanged = match before {
                     Some(before) => Box::pin(self.revision_with(sibling, &acl))
                         .await

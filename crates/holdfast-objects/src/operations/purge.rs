@@ -19,7 +19,7 @@ use crate::error::BackendResult;
 use crate::storage::listing::{VersionPosition, VersionQuery};
 
 impl ObjectRef<'_> {
-    /// MinIO also destroys the folder of the key's name, without a check of the rights on its keys.
+    /// Refuses a forced deletion if the key also names a folder, which MinIO would destroy without checking rights.
     pub async fn refuse_purge_of_folder(self) -> BackendResult<()> {
         let folder = format!("{}/", self.key.strip_suffix('/').unwrap_or(self.key));
         let mut query = VersionQuery::first_under(&folder);
@@ -32,7 +32,7 @@ impl ObjectRef<'_> {
         Ok(())
     }
 
-    /// `wanted` is the plain deletion of the key.
+    /// Removes all versions of the key. `wanted` is the action of a plain deletion of the key.
     pub async fn purge(self, caller: &Caller, wanted: WantedAction<'_>) -> BackendResult<()> {
         if self.bucket.settings.versioning == Versioning::Locked {
             let message = "A bucket with object lock takes no forced deletion. Delete each version by its id.";

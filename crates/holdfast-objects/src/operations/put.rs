@@ -28,7 +28,7 @@ use crate::operations::ingest::{IncomingBody, ReceivedBody};
 #[derive(Clone, Debug)]
 pub struct CommittedObject {
     pub outcome: PutOutcome,
-    /// `None` in a bucket that never had versioning.
+    /// The new object's version id. `None` in a bucket that never had versioning.
     pub version: Option<VersionId>,
     /// The version that a copy has read.
     pub source_version: Option<VersionName>,
@@ -39,11 +39,11 @@ pub struct CommittedObject {
 }
 
 impl ObjectRef<'_> {
-    /// The default options. `invocation` is the id that a client sends with every attempt of one
-    /// call. Without it, every attempt is a write of its own.
+    /// The default options of a write to this object. `invocation` is the id that a client sends with every attempt of
+    /// one call. Without it, every attempt is a write of its own.
     #[must_use]
     pub fn write_options(self, principal: &str, operation: &str, invocation: Option<&[u8]>) -> WriteOptions {
-        // An empty id is a variable that was never set, and would make all calls one write.
+        // Ignore an empty invocation id: it comes from an unset variable, and would make all calls one write.
         let invocation = invocation.filter(|id| !id.is_empty());
         let derive = |id| request_id::from_invocation(principal, operation, self.bucket.settings.id, self.key, id);
         WriteOptions {
@@ -58,7 +58,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// Refuses an object of this size if it cannot fit, before any of it is sent.
+    /// Refuses an object of this size if a quota has no room for it, before any of it is sent.
     pub async fn check_room_for(self, size: u64) -> BackendResult<()> {
         self.before_body(WriteDemand::Object(size, None)).await
     }
@@ -79,7 +79,7 @@ impl ObjectRef<'_> {
         Ok(self.commit(received, headers, options).await?)
     }
 
-    /// The first half of a put, for a caller that has more to check after the body.
+    /// Receives and verifies a put's body without committing it, for a caller that has more to check after the body.
     pub async fn receive<S, E>(self, body: IncomingBody<S>) -> Result<ReceivedBody, E>
     where
         S: Stream<Item = Result<Bytes, E>> + Unpin,
@@ -88,7 +88,7 @@ impl ObjectRef<'_> {
         self.receive_for(body, None).await
     }
 
-    /// The options tell a quota which siblings the body will replace.
+    /// Receives a put's body. From `options`, a quota learns which siblings the body will replace.
     async fn receive_for<S, E>(self, body: IncomingBody<S>, options: Option<&WriteOptions>) -> Result<ReceivedBody, E>
     where
         S: Stream<Item = Result<Bytes, E>> + Unpin,
@@ -108,7 +108,7 @@ impl ObjectRef<'_> {
         .await
     }
 
-    /// A put without a client is not recorded, because the log itself is written by such puts.
+    /// Adds a client's put to the audit log. Puts without a client are left out: they write the log itself.
     pub(super) fn audit_put(self, outcome: &PutOutcome, size: u64) {
         if let Some(caller) = self.caller.filter(|caller| caller.source.is_audited()) {
             AuditedKey {
@@ -121,7 +121,7 @@ impl ObjectRef<'_> {
         }
     }
 
-    /// The second half of a put.
+    /// Finishes a put by committing a body from [`Self::receive`] as the object.
     pub async fn commit(
         self,
         received: ReceivedBody,

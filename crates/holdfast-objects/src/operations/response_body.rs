@@ -20,8 +20,8 @@ use crate::encryption::blocks::BlockOpener;
 /// The bytes of an object, with their announced length.
 pub struct ResponseBody {
     first: Option<Bytes>,
-    /// HTTP bodies must be `Sync`, and boxed streams are not. The mutex is never locked, because
-    /// polling needs `&mut self`.
+    /// The body after its first piece. The mutex only makes the boxed stream `Sync`, as HTTP bodies must be. It is
+    /// never locked, because polling needs `&mut self`.
     rest: Mutex<BoxStream<'static, Result<Bytes, ReadFault>>>,
     remaining: u64,
 }
@@ -31,7 +31,7 @@ pub struct ResponseBody {
 #[error("the body could not be read to its end: {0:?}")]
 pub struct BodyInterrupted(pub ReadFault);
 
-/// Reads a body, and opens it if it is sealed.
+/// Reads a body, and decrypts it if it is encrypted.
 struct PlainReader {
     stored: BodyReader,
     opener: Option<Box<BlockOpener>>,
@@ -71,7 +71,7 @@ impl ResponseBody {
             0 => Bytes::new(),
             _ => reader.next().await.ok_or(ReadFault::Damaged)??,
         };
-        // Most bodies have one piece. An empty stream has no size, so its box allocates nothing.
+        // Use an empty stream if the first piece is the whole body, as it mostly is: that box allocates nothing.
         let rest = if first.len() as u64 == length {
             stream::empty().boxed()
         } else {
@@ -84,7 +84,7 @@ impl ResponseBody {
         })
     }
 
-    /// A body of `length` bytes whose sender has already answered.
+    /// Wraps a stream of `length` bytes whose sender, such as the source of an import, has already answered.
     pub(super) const fn streamed(pieces: BoxStream<'static, Result<Bytes, ReadFault>>, length: u64) -> Self {
         Self {
             first: None,

@@ -52,7 +52,7 @@ pub async fn open_bucket_for_restore(
 }
 
 impl ObjectRef<'_> {
-    /// The bucket must come from [`open_bucket_for_restore`]. This method authorizes the read of the old version.
+    /// Copies an old version back as current, and authorizes its read. Needs [`open_bucket_for_restore`] first.
     pub async fn restore(
         self,
         caller: &Caller,
@@ -68,7 +68,7 @@ impl ObjectRef<'_> {
                 ))
                 .into());
         }
-        // During an import, only a copy has the version's parts and its key.
+        // Import the version first, because only the cluster's copy has its parts and its encryption key.
         self.unjudged().named(Some(version)).copy_first().await?;
         let wanted = WantedAction::get(self.key).at(Some(version));
         let (source, tags) =
@@ -140,7 +140,7 @@ impl ObjectRef<'_> {
         };
         let outcome = copy.await;
         if outcome.is_err() {
-            // The client does not know this upload, so it could not abort it.
+            // Abort the failed restore's upload, because the client does not know it, and so could not abort it.
             let _ = self.abort_upload(UploadId(upload.id)).await;
         }
         outcome.map(|outcome| CommittedObject {

@@ -1,5 +1,5 @@
-//! The tags of objects. Those of a put are among the sibling's headers, and later ones amend those
-//! (rule V6). Earlier releases may have stored them in a side record.
+//! Reads and sets the tags of objects. A put's tags are among the sibling's headers, and later ones amend those (rule
+//! V6). Earlier releases may have stored the later ones in a side record.
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
@@ -44,7 +44,7 @@ impl ObjectRef<'_> {
         self.require(caller, wanted)
     }
 
-    /// Judges a further action of a request on this object.
+    /// Authorizes a further action of a request on this object.
     pub(crate) fn require(self, caller: &Caller, wanted: WantedAction<'_>) -> BackendResult<()> {
         access::authorize(self.backend, caller, &self.bucket.name, Some(self.bucket), wanted).map(drop)
     }
@@ -92,7 +92,7 @@ impl ObjectRef<'_> {
         if self.version.is_some() || !self.bucket.settings.versioning.has_versions() {
             return false;
         }
-        // The amendment has taken effect, so a failed read must not fail the request.
+        // Ignore a failed read of the current version, because the change of tags has already taken effect.
         let current = self.get(WantedBodies::None).await;
         current.is_ok_and(|now| now.version != found.version && now.sibling.content.size == found.sibling.content.size)
     }

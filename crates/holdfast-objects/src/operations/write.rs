@@ -1,7 +1,7 @@
 //! The last step of a client's write, which depends on the bucket's versioning and object lock.
 //!
-//! Those may change while a body arrives. Homes then refuse the write (rule V4), and it is made once more by the new
-//! settings. A job must not do that, because it has decided by the old ones, so it writes to the record directly.
+//! Those settings may change while a body arrives. Homes then refuse the write (rule V4), and it is retried once with
+//! the new settings. A job must not retry, because it has decided by the old ones, so it writes the record directly.
 
 use std::sync::Arc;
 
@@ -33,8 +33,8 @@ pub(crate) const CONTENDED: OperationError = OperationError::Write(WriteError {
     fault: WriteFault::Contended,
 });
 
-/// Chunks that a first attempt may have named are committed once more only this soon, because garbage collection relies on
-/// all siblings of a body being written within a minute (rule X1). Afterwards the client retries with a new body.
+/// How soon after a first attempt with an unknown outcome the same chunks may be committed again. Garbage collection
+/// relies on all siblings of a body being written within a minute (rule X1). Later, the client resends the body.
 const RECOMMIT_WITHIN: Duration = Duration::from_secs(10);
 
 impl ObjectRef<'_> {
@@ -71,7 +71,7 @@ impl ObjectRef<'_> {
         if let Some(write) = options.if_write.take() {
             options.context = Some(Box::pin(self.context_of_write(&write)).await?);
         }
-        // The homes can judge a write only by what they hold (rule M6).
+        // During an import, copy the affected version first: the homes judge a write only by what they hold (rule M6).
         let record = self.unjudged();
         match &value {
             PutValue::Amendment(amendment) => record.at(Some(amendment.version)).copy_first().await?,
@@ -87,8 +87,8 @@ impl ObjectRef<'_> {
         record.write(value, options).await
     }
 
-    /// The context that covers the object if this write has made it, and nothing otherwise. A round refuses to replace
-    /// what its context does not cover. Only the round may refuse, because the request may be a retry (rule C8).
+    /// A context that covers the object if the write with the id `write` has made it, else an empty one. A round
+    /// refuses to replace what its context does not cover. Only it may refuse, as the request may be a retry (rule C8).
     async fn context_of_write(self, write: &str) -> BackendResult<Context> {
         self.unjudged().copy_first().await?;
         let mut bucket = self.bucket.clone();
@@ -106,7 +106,7 @@ impl ObjectRef<'_> {
         Ok(context)
     }
 
-    /// A context says which siblings a write replaces, and versions are not replaced.
+    /// Refuses a write with a context in a bucket with versioning, where a write replaces no siblings.
     pub(super) fn refuse_context(self, options: &WriteOptions) -> BackendResult<()> {
         if options.context.is_some() && self.bucket.settings.versioning.has_versions() {
             let message = "A write to a bucket with versioning cannot have a context. Send it without one, or with \
@@ -116,7 +116,7 @@ impl ObjectRef<'_> {
         Ok(())
     }
 
-    /// The bucket as a majority knows it, after a home has refused its older settings.
+    /// Reads the bucket from a majority, after a home has refused a write because of outdated bucket settings.
     pub(super) async fn changed_bucket(self, refusal: &WriteError) -> BackendResult<Arc<Bucket>> {
         let Ok(bucket) = self.backend.client.read_bucket(&self.bucket.name).await else {
             return Err(refusal.clone().into());
@@ -124,7 +124,7 @@ impl ObjectRef<'_> {
         let (state, fault) = (refusal.state, WriteFault::BucketDeleted);
         let same = bucket.filter(|bucket| bucket.settings.id == self.bucket.settings.id);
         let bucket = same.ok_or(WriteError { state, fault })?;
-        // A failback has demoted the bucket since this write was admitted (rule M14). The client's retry learns that.
+        // Do not retry if a failback has made the bucket a replica meanwhile (rule M14). The client's retry learns why.
         if bucket.settings.import == ImportState::Replica {
             return Err(refusal.clone().into());
         }
@@ -139,7 +139,7 @@ impl ObjectRef<'_> {
         bypasses_governance: bool,
     ) -> BackendResult<bool> {
         if let Some(caller) = self.caller.filter(|_| self.bucket.settings.versioning.has_versions()) {
-            // A retry may find another current version, so the last attempt counts.
+            // Overwrite the audit record's version on each attempt, because a retry may find another current one.
             caller
                 .source
                 .audit(|record| record.version = sibling_name(version, sibling).to_string());
@@ -161,7 +161,7 @@ impl ObjectRef<'_> {
     }
 }
 
-/// The error of a second attempt must not claim that nothing has changed if the first one may still take effect.
+/// Marks the outcome of a write's second attempt as unknown if the first attempt may still take effect.
 pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> OperationError {
     if let OperationError::Write(second) = &mut error
         && refusal.state == StateChange::Unknown
@@ -171,7 +171,7 @@ pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> 
     error
 }
 
-/// Amended headers have the same limit as those of a put. Migrated ones may exceed it, and can still be made smaller.
+/// Refuses tags or an ACL that make the headers larger than a put's limit. Oversized migrated ones may still shrink.
 fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
     let (name, text) = match change {
         Change::Tags(text) => (Tags::HEADER, text),

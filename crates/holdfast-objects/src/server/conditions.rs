@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// The clock is far from the last stored time. The count is the distance in milliseconds, and the detail its direction.
+/// The condition that the clock is far from the last stored time. Count: the distance in ms. Detail: its direction.
 pub const CLOCK_JUMPED: &str = "clock_jumped";
 
-/// A report is one datagram, so a detail is cut to this length, and further if the report is too long.
+/// Most bytes of a condition's detail, because a member's report is one datagram. A long report cuts it further.
 const DETAIL_BYTES_MAX: usize = 160;
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RaisedCondition {
-    /// How many things it concerns. The kind says what is counted.
+    /// How many things the condition concerns. The condition's kind defines what is counted.
     pub count: u64,
-    /// Names or figures for the finding. It may arrive cut or empty, and must hold no secret.
+    /// Names or figures for the health finding. The text may arrive truncated or empty, and must hold no secret.
     pub detail: String,
 }
 
@@ -38,8 +38,7 @@ impl RaisedCondition {
 pub struct MemberConditions(Mutex<BTreeMap<String, RaisedCondition>>);
 
 impl MemberConditions {
-    /// Replaces an earlier condition of this kind. Returns whether there was none, so that the caller
-    /// can log it once.
+    /// Raises a condition, or replaces the one of its kind. Returns whether it is new, so the caller can log it once.
     pub fn raise(&self, kind: &str, count: u64, detail: impl Into<String>) -> bool {
         let mut condition = RaisedCondition {
             count,
@@ -49,7 +48,7 @@ impl MemberConditions {
         self.0.lock().insert(kind.to_owned(), condition).is_none()
     }
 
-    /// Returns whether the condition was raised.
+    /// Clears a condition, and returns whether it had been raised.
     pub fn clear(&self, kind: &str) -> bool {
         self.0.lock().remove(kind).is_some()
     }

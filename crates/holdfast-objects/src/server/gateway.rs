@@ -1,5 +1,5 @@
-//! What a gateway tells its front ends: itself and the few nodes that it keeps connections to. Only
-//! nodes know the state and the events of members.
+//! What a gateway reports to its front ends: itself and the few nodes that it keeps connections to. Only nodes know the
+//! state and the events of members.
 
 use async_trait::async_trait;
 use futures_util::StreamExt;

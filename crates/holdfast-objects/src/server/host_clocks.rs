@@ -29,7 +29,7 @@ impl HostClocks {
         Self(hosts.into_values().collect())
     }
 
-    /// Whether this holds for a majority of all hosts. One that is down counts against it.
+    /// Whether the clock offset of a majority of all hosts satisfies `holds`. A host that is down counts against it.
     pub(crate) fn most_are(&self, holds: impl Fn(u64) -> bool) -> bool {
         let holds_for = |members: &&Vec<Option<u64>>| {
             2 * members

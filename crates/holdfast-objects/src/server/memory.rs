@@ -48,7 +48,7 @@ const PARTITION_BITS: u8 = 10;
 /// How often the core may run its timers.
 const TICK: Duration = Duration::from_millis(10);
 
-/// The only node of its cluster. Clones share it.
+/// An in-memory node for tests, and the only member of its cluster. Clones refer to the same node.
 #[derive(Clone)]
 pub struct MemoryNode {
     core: Arc<SharedCore>,
@@ -106,7 +106,7 @@ impl MemoryNode {
         Self { core, client }
     }
 
-    /// Makes all writes fail. `None` ends that.
+    /// Makes all writes fail with this fault. `None` lets them succeed again.
     pub fn fail_writes(&self, fault: Option<WriteFault>) {
         let state = StateChange::Unchanged;
         self.core.lock().write_error = fault.map(|fault| WriteError { state, fault });
@@ -118,7 +118,7 @@ impl MemoryNode {
         self.core.lock().write_error = Some(WriteError { state, fault });
     }
 
-    /// Makes all reads fail, and the node not ready. `None` ends that.
+    /// Makes all reads fail with this fault, and the node not ready. `None` lets them succeed again.
     pub fn fail_reads(&self, fault: Option<ReadFault>) {
         self.core.lock().read_fault = fault;
     }
@@ -212,7 +212,7 @@ impl Core {
         let registry = self.node.registry();
         while let Some(input) = inputs.pop_front() {
             self.node.handle(self.now(), input, &mut self.store, &mut effects);
-            // All rows are in memory already.
+            // Complete each `Load` at once, because all rows are in memory already.
             effects.retain(|effect| {
                 let Effect::Load(token, _) = effect else { return true };
                 inputs.push_back(Input::Loaded(*token, Ok(())));
@@ -291,7 +291,7 @@ impl RequestHandler for SharedCore {
         self.lock().node.registry()
     }
 
-    /// No gateway or other node can hold a lease, and this node's own copy is always current.
+    /// Confirms a registry change at once: no other server can hold a lease, and this node's copy is always current.
     async fn confirm_change(&self, _: &str, _: Tick) -> bool {
         true
     }

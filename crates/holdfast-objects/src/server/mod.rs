@@ -1,10 +1,9 @@
 //! The server that the front ends run in: a node or a gateway.
 //!
-//! Requests for objects work alike on both, because both have a [`ClusterClient`]. Questions about the server
-//! itself do. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends.
-//! Tests pass a `MemoryNode`, which needs the Cargo feature `memory-node`.
-//! `view.rs`, `readiness.rs`, `runtime.rs`, [`conditions`], [`load`] and [`samples`] hold what
-//! a server reports. [`fairness`] shares it between tenants.
+//! Requests for objects work alike on both, because both have a [`ClusterClient`]. Questions about the server itself
+//! differ. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends. Tests
+//! pass a `MemoryNode`, which needs the Cargo feature `memory-node`. `view.rs`, `readiness.rs`, `runtime.rs`,
+//! [`conditions`], [`load`] and [`samples`] hold what a server reports. [`fairness`] shares a server between tenants.
 
 pub mod conditions;
 pub mod fairness;
@@ -57,20 +56,20 @@ pub(crate) use readiness::SharedReadiness;
 pub use runtime::NodeRuntime;
 pub use view::{ClusterView, MemberStatus, PreferenceLists};
 
-/// What both a node and a gateway can tell about themselves.
+/// What both a node and a gateway can report about themselves.
 #[async_trait]
 pub trait Server: Send + Sync + 'static {
-    /// The client that sends this server's requests to the cluster. The bound keeps it from handlers, which have only a
-    /// `dyn Server`.
+    /// The client that sends this server's requests to the cluster. The bound `Sized` hides it from handlers, which
+    /// have only a `dyn Server`.
     fn client(&self) -> &ClusterClient
     where
         Self: Sized;
-    /// `None` on a gateway.
+    /// This server's node-only interface. `None` on a gateway.
     fn node(&self) -> Option<&dyn NodeControl>;
     /// The members, as this server sees them.
     fn view(&self) -> ClusterView;
 
-    /// The garbage on this node. A node answers without building the whole view.
+    /// The dead bodies on this node that wait for garbage collection. A node answers without building the whole view.
     fn garbage(&self) -> GarbageStats {
         self.view().forgetting
     }
@@ -85,7 +84,7 @@ pub trait Server: Send + Sync + 'static {
         None
     }
 
-    /// What carries requests to other stores. `None`: the network.
+    /// A substitute transport for requests to other stores. `None`: they use the network.
     fn remote_transport(&self) -> Option<Arc<dyn RemoteTransport>> {
         None
     }
@@ -100,19 +99,19 @@ pub trait Server: Send + Sync + 'static {
     async fn chord_lookup(&self, to: Position) -> Option<LookupResult>;
 }
 
-/// What only a node can tell or do.
+/// What only a node, and no gateway, can report or do.
 #[async_trait]
 pub trait NodeControl: Send + Sync {
     /// The newest layout that this node has adopted.
     fn layout(&self) -> Arc<Layout>;
 
-    /// The layout that a change would give now. Nothing changes.
+    /// Computes the layout that a change would give now, without applying the change.
     fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal>;
 
     /// Has the members choose the next layout. The data move afterwards.
     async fn change_layout(&self, _: Operator, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal>;
 
-    /// How far this node's data have followed the layout.
+    /// This node's progress in moving data after a layout change.
     fn move_progress(&self) -> (HandoverStage, MoveStats);
     /// The node's runtime. `None` if the node has no network.
     fn running(&self) -> Option<NodeRuntime<'_>> {
@@ -124,20 +123,20 @@ pub trait NodeControl: Send + Sync {
         Some(self.running()?.unchecked().message_life_ms())
     }
 
-    /// Changes whenever this node's copy of the registry does.
+    /// A channel that is notified whenever this node's copy of the registry changes.
     fn registry_changes(&self) -> tokio::sync::watch::Receiver<()>;
     fn chord_table(&self) -> ChordTable;
-    /// `None` if the node keeps its data in memory.
+    /// The gauge of this node's disk space. `None` if the node keeps its data in memory.
     fn disk(&self) -> Option<DiskGauge>;
-    /// Marks a member as in maintenance, or no longer. Gossip tells the other nodes.
+    /// Turns a member's maintenance mark on or off. Gossip spreads the change to the other nodes.
     fn set_maintenance(&self, _: Operator, member: NodeId, on: bool);
     /// Starts to check and repair everything on this node, unless that is already running.
     fn start_repair(&self, _: Operator);
     /// Progress of the running repair, or the result of the last one.
     fn repair_report(&self) -> RepairReport;
-    /// What this node has done in Paxos rounds since its start.
+    /// This node's counters of Paxos rounds since its start.
     fn rounds(&self) -> RoundStats;
-    /// What this node has done with the pieces of coded chunks since its start.
+    /// This node's counters for the pieces of erasure-coded chunks since its start.
     fn piece_stats(&self) -> PieceStats;
     /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read. Blocks.
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>>;
@@ -146,7 +145,7 @@ pub trait NodeControl: Send + Sync {
     fn free_space(&self, _: Operator) -> u64;
     /// The homes of a chunk's copies, in order of preference, or of its data fragments.
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId, chunk_length: u32) -> Vec<NodeId>;
-    /// The message authentication code of a grant. Only members can compute it.
+    /// The message authentication code of a grant for a direct transfer. Only members can compute it.
     fn grant_code(&self, grant: &[u8]) -> [u8; 16];
     /// Sends a datagram to the front end of one member, or of all others. It may be lost.
     fn send_datagram(&self, to: Option<NodeId>, message: &[u8]);
@@ -156,12 +155,11 @@ pub trait NodeControl: Send + Sync {
     fn peers(&self) -> Vec<PeerStatus>;
 }
 
-/// An item of an event stream.
+/// An item of the stream of cluster events: an event, or a count of missed ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EventNotice {
-    /// An event.
     Happened {
-        /// Time in Unix milliseconds.
+        /// When the event happened, in Unix milliseconds.
         at_ms: u64,
         event: ClusterEvent,
     },
@@ -169,7 +167,7 @@ pub enum EventNotice {
     Missed(u64),
 }
 
-/// Events in order. The stream ends only with the server.
+/// A server's cluster events, in order. The stream ends only when the server stops.
 pub type EventStream = BoxStream<'static, EventNotice>;
 
 fn event_stream(events: Receiver<(u64, ClusterEvent)>) -> EventStream {

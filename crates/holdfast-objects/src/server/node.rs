@@ -1,4 +1,4 @@
-//! What a node tells its front ends about itself and the other members.
+//! What a node reports to its front ends about itself and the other members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use super::{
     event_stream, lossy_stream,
 };
 
-/// S3 refuses signatures that differ by 15 minutes from the server's clock. One minute is left for the client's own error.
+/// The largest clock error with which a node is ready. S3 allows signatures 15 minutes; one is left to the client.
 const SERVING_CLOCK_OFF_MS_MAX: u64 = 14 * 60_000;
 
-/// A member of the cluster.
+/// The `Server` of a node, that is, of a member of the cluster.
 pub struct NodeServer {
     pub running: RunningNode,
     /// Whether the store acknowledges writes before they are on disk.
@@ -116,8 +116,8 @@ impl Server for NodeServer {
         self.running.members_without_versions()
     }
 
-    /// Without a majority of the members a node still takes writes, but other nodes can do more. Half of a single
-    /// machine is ready, because no other node could serve its reads (rule T5).
+    /// Whether load balancers should use this node. Without a majority it is not ready: it accepts writes, but other
+    /// nodes can do more. Half of a single machine is ready, because no other node could serve its reads (rule T5).
     fn ready(&self) -> Result<(), NotReady> {
         let node = &self.running;
         let (layout, up) = (node.layout(), node.members_up());
@@ -126,7 +126,7 @@ impl Server for NodeServer {
         if reached < members / 2 + 1 && node.half().is_none() {
             return Err(NotReady::Minority { reached, members });
         }
-        // A node abstains from reads until its disk is confirmed (rule S1), and scripts read as soon as all nodes are ready.
+        // Not ready while the unconfirmed disk abstains from reads (rule S1): scripts read once all nodes are ready.
         if node.trust() == Trust::Unconfirmed && (node.half().is_none() || node.is_awaiting_guarantors()) {
             return Err(NotReady::Unconfirmed);
         }

@@ -30,9 +30,9 @@ pub enum NotReady {
     /// This node reaches no majority of the members.
     #[error("this node reaches only {reached} of {members} members, and needs {}", .members / 2 + 1)]
     Minority {
-        /// Members that it reaches, itself included.
+        /// The number of members that this node reaches, itself included.
         reached: usize,
-        /// All members.
+        /// The number of all members.
         members: usize,
     },
     /// The members have not answered the announcement of this node's start, so it abstains from reads (rule S1).
@@ -56,13 +56,13 @@ pub enum NotReady {
     /// This gateway reaches none of the nodes that it knows.
     #[error("this gateway reaches none of the {known} nodes that it knows")]
     NoNode {
-        /// How many it knows.
+        /// The number of nodes that the gateway knows.
         known: usize,
     },
 }
 
 impl NotReady {
-    /// Judges the disk without the core's lock, which a hung disk may block.
+    /// Checks whether the disk is full, failed or hung, without the core's lock, which a hung disk may block.
     pub(crate) fn of_disk(node: NodeRuntime<'_>) -> Option<Self> {
         match node.store_failure() {
             Some(failure) if failure.is_disk_full => Some(Self::DiskFull),
@@ -71,7 +71,7 @@ impl NotReady {
         }
     }
 
-    /// What the client or the operator should do about it.
+    /// What the client or the operator should do about a server that is not ready for this reason.
     #[must_use]
     pub const fn advice(self) -> &'static str {
         match self {

@@ -11,7 +11,7 @@ use holdfast_store::{Statistics, StoreFailure};
 
 use super::Operator;
 
-/// Each figure comes from the method of [`RunningNode`] that has the same name.
+/// A node's runtime, restricted to its figures. Each method calls that of [`RunningNode`] with the same name.
 #[derive(Clone, Copy)]
 pub struct NodeRuntime<'a>(pub(super) &'a RunningNode);
 
@@ -69,7 +69,7 @@ impl<'a> NodeRuntime<'a> {
         self.0.refill_waits()
     }
 
-    /// This takes no `Operator`, because the order may arrive in a datagram from the member that has authorised it.
+    /// Gives up this node's refill. It takes no `Operator`, because another member may have authorised the order.
     pub fn give_up_refill(self) {
         self.0.give_up_refill();
     }
@@ -78,7 +78,7 @@ impl<'a> NodeRuntime<'a> {
         self.0.returning_nodes()
     }
 
-    /// Like [`Self::give_up_refill`], this takes no `Operator`, because another member may have authorised the request.
+    /// Approves a node's return. It takes no `Operator`, because another member may have authorised the request.
     pub fn approve_return(self, id: NodeId) {
         self.0.approve_return(id);
     }

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 
 use super::lossy_stream;
 
-/// Samples kept for a slow watcher.
+/// Most request samples that are buffered for a slow watcher in the console.
 const BUFFERED_MAX: usize = 64;
-/// Most samples in one time slot.
+/// Most requests that are sampled in one window of a quarter of a second.
 const PER_SLOT: u64 = 5;
 const SLOT_MS: u64 = 250;
 
-/// A sample of the answered requests.
+/// A stream of samples of the answered requests.
 pub type RequestSampleStream = BoxStream<'static, RequestSample>;
 
 /// The operation of a sampled request.
@@ -34,7 +34,6 @@ pub enum SampledOperation {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestSample {
     pub verb: SampledOperation,
-    /// Name of the bucket.
     pub bucket: String,
     pub key: String,
     /// The ring position of the key.
@@ -49,16 +48,16 @@ pub struct RequestSample {
     pub down: Vec<NodeId>,
     /// Homes whose write another node holds as a hint: the home, then that node.
     pub hinted: Vec<(NodeId, NodeId)>,
-    /// Duration in microseconds.
+    /// The request's duration in microseconds.
     pub took_us: u64,
 }
 
 pub struct RequestSamples {
     sender: broadcast::Sender<RequestSample>,
     started: Instant,
-    /// The number of the present time slot.
+    /// The number of the current sampling window.
     slot: AtomicU64,
-    /// The samples taken in the present time slot.
+    /// The number of samples taken in the current window.
     taken: AtomicUsize,
 }
 
@@ -72,7 +71,7 @@ impl RequestSamples {
         }
     }
 
-    /// Begins a sample, unless nobody watches or the time slot has enough of them.
+    /// Begins to sample a request, unless nobody watches or the current window has enough samples.
     pub fn begin(&self) -> Option<Instant> {
         if self.sender.receiver_count() == 0 {
             return None;
@@ -123,7 +122,7 @@ impl RequestSamples {
     }
 
     fn publish(&self, sample: RequestSample) {
-        // The send fails if the last watcher has left, which is harmless.
+        // Ignore a failed send of the sample: it only means that the last watcher has left.
         let _ = self.sender.send(sample);
     }
 

@@ -11,21 +11,21 @@ use holdfast_core::types::scrub::DiskHealth;
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
-    /// The node that answers.
+    /// The node whose view this is.
     pub node: NodeId,
-    /// Id of the cluster.
+    /// The cluster's id.
     pub cluster: String,
     /// Version of the layout.
     pub epoch: u64,
     /// Number of partitions: equal arcs of the ring.
     pub partitions: u32,
-    /// All members, including the node that answers.
+    /// All members, including the node whose view this is.
     pub members: Vec<MemberStatus>,
-    /// The founder with which this node registered, and its address. The founder has its own. Known
-    /// only for the node that answers.
+    /// The founder with which this node registered, and its address. The founder names itself. A view has this only for
+    /// its own node.
     pub registered_with: Option<(NodeId, String)>,
-    /// Whether this node acknowledges writes before they are on disk, so that a power cut can lose
-    /// them. Known only for the node that answers.
+    /// Whether this node acknowledges writes before they are on disk, so that a power cut can lose them. A view has
+    /// this only for its own node.
     pub unsafe_no_sync: bool,
     /// How far this node's clock is ahead of most members', in milliseconds (negative: behind).
     /// `None` if that is within the limit (rule S4).
@@ -36,7 +36,7 @@ pub struct ClusterView {
     pub checked: DiskHealth,
     /// Whether this node may answer for the data on its disk.
     pub soundness: Trust,
-    /// Set while half of a single machine serves reads without the other half (rule T5).
+    /// Set while half of a single machine's disks serve reads without the other half (rule T5).
     pub half: Option<Half>,
     /// Requests that this node is working on.
     pub load: NodeLoad,
@@ -66,30 +66,30 @@ pub struct MemberStatus {
     pub name: String,
     /// Failure zone. Placement spreads copies over zones.
     pub zone: String,
-    /// Address for other nodes.
+    /// The address at which other nodes reach the member.
     pub address: String,
     /// S3 endpoint, if the member announced one.
     pub s3: String,
     /// REST endpoint, if the member announced one.
     pub rest: String,
-    /// Bytes that it offers to store.
+    /// The bytes that the member offers to store.
     pub capacity_bytes: u64,
-    /// Whether this node uses it: there is a connection, and gossip does not report it as down.
+    /// Whether this node uses the member: there is a connection, and gossip does not report it as down.
     pub up: bool,
-    /// Its state according to gossip.
+    /// The member's state according to gossip.
     pub state: MemberState,
-    /// Since when it has this state, in Unix milliseconds. 0 if unknown.
+    /// Since when the member has had its gossip state, in Unix milliseconds. 0 if unknown.
     pub since_ms: u64,
-    /// Whether an operator marked it as in maintenance.
+    /// Whether an operator has marked the member as in maintenance.
     pub maintenance: bool,
-    /// How far its clock is ahead of this node's, in milliseconds (negative: behind). `None` if it
-    /// was not heard from recently.
+    /// How far the member's clock is ahead of this node's, in milliseconds (negative: behind). `None` if the member was
+    /// not heard from recently.
     pub clock_ahead_ms: Option<i64>,
-    /// What it last reported about itself.
+    /// What the member has last reported about itself.
     pub facts: Option<NodeFacts>,
-    /// Hints that this node holds for it, for records and chunks together.
+    /// The number of hints that this node holds for the member, for records and chunks together.
     pub hints_owed: u64,
-    /// For how many seconds without a break this node has held hints for it.
+    /// For how many seconds without a break this node has held hints for the member.
     pub hints_owed_for_s: u64,
 }
 

@@ -49,20 +49,20 @@ impl HiddenBucket {
         }
     }
 
-    /// Creates the bucket, or returns the existing one.
+    /// Creates this hidden bucket, or returns the existing one.
     pub async fn create(self, client: &ClusterClient) -> Result<Arc<Bucket>, WriteError> {
         let mut new = CreateBucket::default();
         match self {
-            // Side records and marks are changed by conditional writes, and must not be read stale.
+            // Strict, because side records and marks of lost objects need conditional writes and no stale reads.
             Self::Side => new.strict = true,
-            // Without stand-ins there are no hints, which the status would report as writes that wait for a node.
+            // Use no stand-ins for usage data, or the status would report their hints as writes that wait for a node.
             Self::Usage => new.sloppy = Some(false),
             Self::Events | Self::Imports | Self::Replication | Self::Audit => {}
         }
         Ok(client.create_bucket(self.name(), new).await?.bucket)
     }
 
-    /// `None`: the bucket has not been created.
+    /// Looks up this hidden bucket. `None` if it has not been created.
     pub(crate) async fn find(self, client: &ClusterClient) -> Result<Option<Arc<Bucket>>, ReadFault> {
         client.bucket(self.name()).await
     }
@@ -79,7 +79,7 @@ impl HiddenBucket {
             .ok_or(OperationError::NoHiddenBucket(self.name()))
     }
 
-    /// Replaces whatever the key holds.
+    /// Writes a key of this hidden bucket, and replaces whatever the key holds.
     pub(crate) async fn write(self, client: &ClusterClient, key: &str, value: PutValue) -> BackendResult<()> {
         let settings = self.open(client).await?.settings;
         let put = Put {

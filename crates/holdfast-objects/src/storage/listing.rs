@@ -43,7 +43,7 @@ pub fn visible_in(page: &ListOutcome) -> impl Iterator<Item = ListedObject<'_>> 
     })
 }
 
-/// A whole page of the keys with a prefix.
+/// Lists one full page of the keys with a prefix.
 pub(crate) async fn page_of_keys(
     client: &ClusterClient,
     bucket: &Bucket,
@@ -80,11 +80,11 @@ pub(crate) fn key_listing(bucket: &Bucket, prefix: &str, after: &str) -> List {
     }
 }
 
-/// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is
-/// wasted on other keys.
+/// The page size for listing the versions of one key. It is small, because most keys have few versions, and the rest of
+/// the page is wasted on other keys.
 pub(crate) const SINGLE_KEY_ENTRIES: u32 = 64;
 
-/// A rank above those of all versions.
+/// A rank above those of all versions, from which a listing starts at a key's newest version.
 pub(crate) const TOP_RANK: VersionRank = VersionRank {
     dot: Dot {
         actor: ActorId(u64::MAX),
@@ -98,7 +98,7 @@ pub(crate) const TOP_RANK: VersionRank = VersionRank {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct VersionPosition {
     pub key: String,
-    /// `None`: the listing continues after all versions of the key.
+    /// The rank below which the key's versions continue. `None`: the listing continues after all of them.
     pub below: Option<VersionRank>,
 }
 
@@ -133,12 +133,12 @@ pub struct VersionQuery<'a> {
     pub prefix: &'a str,
     pub delimiter: &'a str,
     pub after: VersionPosition,
-    /// Versions, markers and common prefixes together. A page has at most 1,000.
+    /// Most versions, delete markers and common prefixes on the page together. A page has at most 1,000.
     pub count_max: u32,
 }
 
 impl<'a> VersionQuery<'a> {
-    /// Asks whether any version or marker has this prefix.
+    /// Builds a query that finds out whether any version or delete marker has this prefix.
     pub(crate) fn first_under(prefix: &'a str) -> Self {
         Self {
             prefix,
@@ -149,11 +149,11 @@ impl<'a> VersionQuery<'a> {
     }
 }
 
-/// Versions and markers by key, the newest of a key first.
+/// One page of versions and delete markers, sorted by key, and the newest of a key first.
 #[derive(Default, Debug)]
 pub struct VersionPage {
     pub next: Option<VersionPosition>,
-    /// Stand-ins answered for a shard. What only its homes know may be missing (rule Q4).
+    /// Whether stand-ins answered for a shard, so that writes known only to its homes may be missing (rule Q4).
     pub by_stand_ins: bool,
     entries: Vec<PageEntry>,
     /// The key whose latest version was on an earlier page.
@@ -250,7 +250,7 @@ pub(crate) async fn page_of_shard(
 }
 
 /// Like [`page_of_versions`], but the page has every write that was acknowledged before the call, or something newer
-/// (rule M11). Otherwise it also returns the members whose silence may hide one. It fails if no home of a shard answers.
+/// (rule M11), unless members are returned: their silence may hide one. It fails if no home of a shard answers.
 pub(crate) async fn whole_page_of_versions(
     client: &ClusterClient,
     bucket: &Bucket,
@@ -345,8 +345,8 @@ where
     });
     let continued_key = match page.entries.first() {
         Some(PageEntry::Object { key, record }) if below.is_some_and(|rank| rank != TOP_RANK) && *key == after.key => {
-            // The client may have removed all versions of the earlier pages, so we check whether this one is now
-            // current.
+            // Check whether the page's first version is now current, because the client may have removed the key's
+            // versions on earlier pages.
             let current = current(key.clone()).await?.record.rank();
             (current.map(|rank| rank.version) != Some(record.version())).then_some(after.key)
         }

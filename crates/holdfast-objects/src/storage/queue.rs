@@ -24,11 +24,11 @@ use super::listing::{page_of_keys, visible_in};
 use crate::attributes::{self, Attribute, Attributes};
 use crate::error::{BackendResult, OperationError};
 
-/// What the entries of one kind of queue say.
+/// The payload of the entries in one kind of durable queue.
 pub(crate) trait QueueItem: Sized {
     const BUCKET: HiddenBucket;
 
-    /// Reads an entry of the first format. `None` if it is malformed.
+    /// Parses a queue entry in format 1. `None` if it is malformed.
     fn parse(key: &str, attributes: &Attributes<'_>) -> Option<Self>;
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn item_of<T: QueueItem>(key: &str, content: &ContentView<'_>) -> Opt
 pub(crate) struct StoredEntry<T> {
     pub(crate) key: String,
     pub(crate) modified_ms: u64,
-    /// `None`: the entry cannot be parsed.
+    /// The queue entry's payload, or `None` if it cannot be parsed.
     pub(crate) item: Option<T>,
 }
 
@@ -98,7 +98,7 @@ impl<'a, T: QueueItem> DurableQueue<'a, T> {
         }
     }
 
-    /// The keys of all entries begin with this.
+    /// The prefix of the keys of all entries in this queue.
     pub(crate) fn prefix(&self) -> &str {
         &self.prefix
     }
@@ -108,7 +108,7 @@ impl<'a, T: QueueItem> DurableQueue<'a, T> {
         format!("{}{at_ms:015}", self.prefix)
     }
 
-    /// Adds an entry. `id` distinguishes it from the others of this millisecond.
+    /// Adds an entry to the queue. `id` distinguishes it from other entries of the same millisecond.
     pub(crate) async fn push(&self, at_ms: u64, id: &str, entry: PutValue) -> BackendResult<()> {
         let key = format!("{}-{id}", self.position(at_ms));
         T::BUCKET.write(self.client, &key, entry).await
@@ -118,14 +118,14 @@ impl<'a, T: QueueItem> DurableQueue<'a, T> {
         T::BUCKET.delete(self.client, key).await
     }
 
-    /// A page of entries, and the key after which the next one begins.
+    /// Reads a page of the queue's entries, and returns the key after which the next page begins.
     pub(crate) async fn page(&self, after: &str) -> BackendResult<(Vec<StoredEntry<T>>, Option<String>)> {
         let bucket = T::BUCKET.open(self.client).await?;
         let page = page_of_keys(self.client, &bucket, &self.prefix, after).await?;
         Ok((entries_in(&page), page.next))
     }
 
-    /// Reads from this key to the page that reaches `end_ms`. Entries that keep coming must not keep a reader from ending.
+    /// Returns a reader from the key `after` to the page that reaches `end_ms`, so that new entries cannot prolong it.
     pub(crate) fn read(self, after: String, end_ms: u64) -> QueueReader<'a, T> {
         QueueReader {
             queue: self,
@@ -134,7 +134,7 @@ impl<'a, T: QueueItem> DurableQueue<'a, T> {
         }
     }
 
-    /// Like [`Self::read`], from the position of a time.
+    /// Like [`Self::read`], but starts at the entries that were added at `from_ms`.
     pub(crate) fn read_from(self, from_ms: u64, end_ms: u64) -> QueueReader<'a, T> {
         let after = self.position(from_ms);
         self.read(after, end_ms)
@@ -149,7 +149,7 @@ pub(crate) struct QueueReader<'a, T> {
 }
 
 impl<T: QueueItem> QueueReader<'_, T> {
-    /// `None`: the reader has ended. A page may be empty, and the last one may have entries from after the end.
+    /// Reads the queue's next page, or `None` at the end. A page may be empty, and the last may go beyond `end_ms`.
     pub(crate) async fn next_page(&mut self) -> BackendResult<Option<Vec<StoredEntry<T>>>> {
         let Some(after) = &self.next else { return Ok(None) };
         let (entries, last) = self.queue.page(after).await?;
@@ -168,7 +168,7 @@ impl<T: QueueItem> QueueReader<'_, T> {
     }
 }
 
-/// An empty object that has only this attribute.
+/// Builds a queue entry: an empty object that has only this attribute.
 pub(crate) fn queue_entry(value: &impl Attribute) -> PutValue {
     PutValue::Object {
         etag: format!("{:032X}", unique_id()),
@@ -190,7 +190,7 @@ pub(crate) fn unqueued(error: OperationError) -> OperationError {
             synced: answered,
         },
         OperationError::Read(ReadFault::Damaged) => WriteFault::Damaged,
-        // For example, the bucket of the queue is not visible here yet. A retry can succeed.
+        // Report any other error as retryable, such as the queue's bucket not being visible on this server yet.
         _ => WriteFault::Overloaded,
     };
     let state = StateChange::Unknown;

@@ -1,18 +1,16 @@
-//! The claims of a provider's token that a temporary key carries, for the variables and conditions
-//! `jwt:NAME` of policies.
+//! The claims of an ID token that a temporary key carries, for the variables and conditions `jwt:NAME` of policies.
 //!
-//! **Invariant**: a role never judges a key by a claim that was left out for lack of room, because a
-//! `Deny` would miss. The claims that its policy names are carried first, and a key that lacks one
-//! does not have the role.
+//! **Invariant**: a role never judges a key by a claim that was left out for lack of room, because a `Deny` would miss.
+//! The claims that its policy names are carried first, and a key that lacks one does not have the role.
 //!
-//! **Weak**: the policies of buckets are unknown when a key is issued. They see only what fitted.
+//! **Weak**: the policies of buckets are unknown when a key is issued. They see only the claims that fitted.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// These describe the token and not its subject, so they are carried only if a policy names them.
+/// Claims that describe the ID token and not its subject. A temporary key carries them only if a policy names them.
 const PROTOCOL_CLAIMS: [&str; 11] = [
     "at_hash",
     "auth_time",
@@ -26,24 +24,24 @@ const PROTOCOL_CLAIMS: [&str; 11] = [
     "session_state",
     "sid",
 ];
-/// Policies of buckets most likely name these, so they come before the rest.
+/// The claims that bucket policies most likely name. A temporary key carries them in preference to other claims.
 const COMMON_CLAIMS: [&str; 5] = ["sub", "iss", "preferred_username", "email", "groups"];
-/// Enough for Keycloak's `resource_access.CLIENT.roles`.
+/// How deep nested claims are flattened: enough for Keycloak's `resource_access.CLIENT.roles`.
 const DEPTH_MAX: usize = 3;
 
 type ValuesByName = BTreeMap<String, Vec<String>>;
 
 #[derive(Serialize, Deserialize, Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct CarriedClaims {
-    /// No values: a policy has named the claim, and the token did not have it.
+    /// The values of each claim. An empty list means that a policy names the claim, and the ID token lacks it.
     values: ValuesByName,
-    /// Whether nothing was left out for lack of room.
+    /// Whether all claims of the ID token fitted into the temporary key.
     complete: bool,
 }
 
 impl CarriedClaims {
-    /// As many claims as fit into this much JSON. The error is a claim that a policy names and that
-    /// does not fit.
+    /// Selects as many claims as fit into `bytes_max` of JSON. Fails with a claim that a policy names and that does not
+    /// fit.
     pub(crate) fn select(claims: &Value, policies: &[&str], bytes_max: usize) -> Result<Self, String> {
         let mut all = ValuesByName::new();
         flatten(claims, "", DEPTH_MAX, &mut all);
@@ -122,7 +120,7 @@ fn claim_name(key: &str) -> Option<String> {
 
 /// Collects the claims by name. Members of nested objects get dotted names, such as `a.b`.
 fn flatten(object: &Value, prefix: &str, depth: usize, into: &mut ValuesByName) {
-    // An empty text would turn `home/${jwt:name}*` into all homes.
+    // Drop empty claims, which would make `home/${jwt:name}*` match every user's folder.
     let text = |value: &Value| match value {
         Value::String(text) if !text.is_empty() => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),

@@ -14,10 +14,10 @@ use crate::backend::oidc::jwt::{Jwt, texts};
 use crate::backend::oidc::providers::StoredProvider;
 
 const CLOCK_SKEW_S: f64 = 30.0;
-/// OpenID Connect Core §2.
+/// The maximum length of an ID token's `sub` claim (OpenID Connect Core §2).
 const SUBJECT_BYTES_MAX: usize = 255;
 
-/// A person or program for which a provider vouches.
+/// A person or program that an OpenID Connect provider has authenticated.
 pub struct WebIdentity {
     pub(crate) provider_name: String,
     pub provider: StoredProvider,
@@ -26,7 +26,7 @@ pub struct WebIdentity {
 }
 
 impl WebIdentity {
-    /// Verifies a token of one of these providers.
+    /// Verifies a JWT that one of `providers` has issued, and returns the identity in it.
     pub async fn verify(
         backend: &Backend,
         providers: impl IntoIterator<Item = (String, StoredProvider)>,
@@ -34,7 +34,7 @@ impl WebIdentity {
     ) -> S3Result<Self> {
         let jwt = Jwt::parse(token).ok_or_else(|| invalid("it is no signed JWT, or has critical extensions"))?;
         let claims = &jwt.claims;
-        // Keycloak's access tokens name the client only in `azp`.
+        // Also accept a token that names our client id only in `azp`, as Keycloak's access tokens do.
         let takes_it = |provider: &StoredProvider| {
             let config = &provider.config;
             claims["iss"] == config.issuer
@@ -42,7 +42,7 @@ impl WebIdentity {
                     || (provider.is_strict() && claims["azp"] == config.client_id))
         };
         let found = providers.into_iter().filter(|(_, provider)| takes_it(provider));
-        // Among the clients of one issuer, prefer an audience, and then the one that asked for the token.
+        // If several providers share the issuer, prefer the one whose client id is in `aud`, and then the one in `azp`.
         let found = found.min_by_key(|(_, provider)| {
             let is_for_another = provider.is_strict() && claims["azp"] != provider.config.client_id;
             (!has_audience(claims, &provider.config.client_id), is_for_another)
@@ -80,7 +80,7 @@ impl WebIdentity {
         ))
     }
 
-    /// The console takes neither access tokens nor those of other trusted clients.
+    /// Whether the token was issued to our own client id. The console refuses access tokens and other clients' tokens.
     pub fn is_id_token_of_this_client(&self) -> bool {
         let client_id = &self.provider.config.client_id;
         has_audience(&self.claims, client_id) && self.claims.get("azp").is_none_or(|party| party == client_id)
@@ -92,12 +92,12 @@ impl WebIdentity {
 
     pub(crate) fn groups(&self) -> Vec<&str> {
         let name = self.groups_claim();
-        // Try the literal name first: it may be a URL, and URLs contain dots.
+        // Try the groups claim's literal name before treating it as a dotted path: it may be a URL, which has dots.
         let nested = || name.split('.').fold(&self.claims, |value, name| &value[name]);
         let claim = self.claims.get(name).unwrap_or_else(nested);
         let mut groups: Vec<&str> = texts(claim).collect();
         if self.provider.is_strict() {
-            // Zitadel sends `{"ROLE": {"ORGANISATION": "DOMAIN"}}`. In `{"name": "GROUP"}`, `name` is no group.
+            // Only names with an object as their value are groups, as in Zitadel's `{"ROLE": {"ORG": "DOMAIN"}}`.
             let objects = claim.as_array().into_iter().flatten().chain([claim]);
             let members = objects.filter_map(Value::as_object).flatten();
             groups.extend(
@@ -128,7 +128,7 @@ fn check_purpose(jwt: &Jwt<'_>, provider_name: &str, provider: &StoredProvider, 
     Ok(())
 }
 
-/// The subject of claims that are valid at this time.
+/// Returns a token's subject, after checking that the token is valid at `now_s`.
 fn subject_at(claims: &Value, now_s: f64) -> S3Result<&str> {
     let time = |name: &str| {
         claims[name]

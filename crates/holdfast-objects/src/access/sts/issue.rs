@@ -27,14 +27,14 @@ use crate::backend::Backend;
 use crate::backend::oidc::new_stamp;
 use crate::error::OperationError;
 
-/// With more roles, a console session would not fit into a cookie.
+/// Most roles of one temporary key. With more, a console session would not fit into a cookie.
 const ROLES_MAX: usize = 10;
-/// Each group of a token that may name a policy costs a read of the registry.
+/// Most groups of an ID token that are looked up as policy names, because each costs a read of the registry.
 const GROUPS_LOOKED_UP_MAX: usize = 1_000;
 
-/// What a client asks for.
+/// A client's request to STS for a temporary key.
 pub struct WantedKey<'a> {
-    /// Whether the request is `AssumeRole`, which may name no role.
+    /// Whether the request is `AssumeRole`, which need not name a role.
     pub is_assume_role: bool,
     pub role: Option<&'a str>,
     pub name: &'a str,
@@ -42,7 +42,7 @@ pub struct WantedKey<'a> {
     pub policy: Option<&'a str>,
 }
 
-/// The names under which a role may trust an access key, each with the stamp of its present life (rule I4).
+/// The names under which a role may trust an access key, each with the stamp of that user or key (rule I4).
 pub(crate) fn names_of(parent: &Caller) -> Vec<(String, u64)> {
     let user = (parent.user.iter()).map(|user| (format!("user:{user}"), parent.user_stamp()));
     let key = (format!("key:{}", parent.key_id()), parent.key_stamp());
@@ -65,7 +65,7 @@ impl WantedKey<'_> {
             Some(role) => self.token(origin, &stored(client, role).await?, &names_of(parent)),
             None => self.token(origin, &[], &[]),
         };
-        // Tools written for MinIO invent an ARN. Where no role was ever stored, none can be meant.
+        // Refuse an unknown role only if the cluster has ever had roles, because tools written for MinIO invent an ARN.
         if let Some(role) = self.role.filter(|_| token.roles.is_empty())
             && !stored(client, "").await?.is_empty()
         {
@@ -85,7 +85,7 @@ impl WantedKey<'_> {
         Ok(token)
     }
 
-    /// Reads the session's policy in the dialects of the client's named policies, or without any in the server's.
+    /// Parses the session policy in the dialects of the client's named policies, or else in the server's default.
     fn session_policy(&self, backend: &Backend, mut dialects: Vec<Dialect>) -> S3Result<Option<String>> {
         let Some(text) = self.policy else { return Ok(None) };
         if dialects.is_empty() {
@@ -96,8 +96,9 @@ impl WantedKey<'_> {
         Ok(Some(text))
     }
 
-    /// Without a role, the key gets all roles that trust the identity, and the policies that its groups name. With one,
-    /// it gets that role, and only the denials of those policies. It never gets a role that they deny.
+    /// Builds the session token for a web identity. If the request names no role, the key gets all roles that trust the
+    /// identity, and the policies that its groups name. If it names one, the key gets that role, and only the denials
+    /// of those policies. The key never gets a role that those policies deny.
     pub async fn for_web(
         &self,
         verifier: &Authenticator,
@@ -153,7 +154,7 @@ impl WantedKey<'_> {
                 && token.roles.iter().any(|[held, _]| held == name)
             {
                 texts.push(&role.policy);
-                // `Authenticator::issue` refuses the key if one of these is gone.
+                // Skip a role's missing named policy here, because `Authenticator::issue` then refuses the key.
                 let of_role = roles::resolve(backend, &role.policies).await;
                 named.extend(of_role.map_err(OperationError::Read)?.into_iter().flatten());
             }
@@ -165,7 +166,7 @@ impl WantedKey<'_> {
         with_claims(token, who, &texts)
     }
 
-    /// If no role is left, it refuses a client that is denied the role that it has named, or else all roles.
+    /// Removes the roles that the client's policies deny. If none is left, fails if they deny the named role, or all.
     fn drop_denied_roles(&self, backend: &Backend, client: &Caller, token: &mut SessionToken) -> S3Result<()> {
         let judge = |role: &str| client.require_undenied(backend, IdentityAction::AssumeRoleWithWebIdentity, role);
         token.roles.retain(|[role, _]| judge(role).is_ok());
@@ -193,7 +194,7 @@ impl WantedKey<'_> {
         )
     }
 
-    /// A token with those of the roles that are wanted, and that trust one of the client's names.
+    /// Builds a session token with the requested roles that trust one of the client's `names`.
     fn token(
         &self,
         origin: KeyOrigin,
@@ -228,7 +229,7 @@ impl WantedKey<'_> {
     }
 }
 
-/// The client with a new translation of its key's policy, because release 0.4.0 has stored one without the denials of STS.
+/// Returns the client with its key's MinIO policy translated anew: release 0.4.0 left the denials of STS out.
 async fn with_current_translation(client: &ClusterClient, parent: &Caller) -> S3Result<Caller> {
     let mut judged = parent.clone();
     if let Some(policies) = &mut judged.policies {
@@ -239,7 +240,7 @@ async fn with_current_translation(client: &ClusterClient, parent: &Caller) -> S3
     Ok(judged)
 }
 
-/// The holder of an ID token before it has a key, with the policies that its groups name.
+/// The `Caller` for the holder of an ID token before it has a temporary key, with the policies that its groups name.
 fn web_client(who: &WebIdentity, named: &[Arc<NamedPolicy>], source: &RequestSource) -> Caller {
     Caller {
         principal: format!("{}:{}", who.provider_name, who.subject),
@@ -249,7 +250,7 @@ fn web_client(who: &WebIdentity, named: &[Arc<NamedPolicy>], source: &RequestSou
     }
 }
 
-/// The policies that are named like groups of the token. None is left out for lack of room, because it may have a `Deny`.
+/// The policies named like the ID token's groups. None is left out for lack of room, because it may have a `Deny`.
 async fn policies_of_groups(backend: &Backend, who: &WebIdentity) -> S3Result<Vec<Arc<NamedPolicy>>> {
     let mut names = BTreeSet::from_iter(who.groups());
     names.retain(|name| check_policy_name(name).is_ok());
@@ -265,7 +266,7 @@ async fn policies_of_groups(backend: &Backend, who: &WebIdentity) -> S3Result<Ve
     Ok(policies)
 }
 
-/// Adds the claims that these policies name, and as many others as fit.
+/// Adds to a session token the claims that `policies` name, and as many other claims as fit.
 fn with_claims(mut token: SessionToken, who: &WebIdentity, policies: &[&str]) -> S3Result<SessionToken> {
     let room = token.room_for_claims();
     let claims = CarriedClaims::select(&who.claims, policies, room).map_err(|name| {

@@ -21,12 +21,11 @@ use crate::access::{Authenticator, Caller, RequestSource};
 use crate::backend::Backend;
 use crate::backend::oidc::providers;
 
-/// The subject of a temporary key is this prefix followed by its token.
+/// Begins the `Caller::subject` of a temporary key. The session token follows.
 pub(crate) const SUBJECT_PREFIX: &str = "sts/";
 pub(crate) const PARENT_TICKETS: &str = "parents of temporary keys";
 const TOKENS: &str = "session tokens";
 
-/// The temporary key of a client.
 #[derive(Debug)]
 pub struct TemporaryKey {
     pub subject: String,
@@ -34,7 +33,7 @@ pub struct TemporaryKey {
 }
 
 impl Authenticator {
-    /// Makes the key of a token. Also returns the client that has it.
+    /// Issues the temporary key for a session token, and also returns the `Caller` that holds this key.
     pub async fn issue(&self, token: SessionToken) -> Result<(IssuedKey, Caller), SignerError> {
         let key = token.seal(&self.backend().client.token_key(TOKENS).await?);
         let caller = self.token_holder(token, &key.token, RequestSource::default()).await?;
@@ -64,8 +63,8 @@ impl Authenticator {
         ))
     }
 
-    /// The client of a session, grant or link that a temporary key has begun. The future is boxed because it is
-    /// recursive: it resumes the parent key, too.
+    /// Rebuilds the client of a console session, grant or link that a temporary key has created. The future is boxed
+    /// because it is recursive: it rebuilds the parent key's client, too.
     pub(crate) fn resume_temporary<'a>(
         &'a self,
         text: &'a str,
@@ -79,7 +78,7 @@ impl Authenticator {
         })
     }
 
-    /// `None` if the token has lost its parent, its provider, its last role or a named policy.
+    /// Builds the `Caller` of a session token. `None` if its parent key, provider, last role or a named policy is gone.
     async fn token_holder(
         &self,
         token: SessionToken,
@@ -145,7 +144,7 @@ impl Authenticator {
             manages_keys: false,
             is_admin_token: false,
             claims: claims.for_policies(),
-            // Without a date, a key counts as the oldest that it can be, so that revoking by date ends it.
+            // A token without an issue time counts as the oldest that it can be, so that revoking by date ends it.
             token_issued_s: Some(details.map_or_else(
                 || token.until_s.saturating_sub(DURATION_S_MAX),
                 |details| details.issued_s,
@@ -166,8 +165,8 @@ struct HeldRoles {
 }
 
 impl HeldRoles {
-    /// `parent_names` is `None` for a key from a provider. The result is `None` if no role is left, or if one has lost
-    /// a named policy.
+    /// Looks up the roles that a session token still has. `None` if no role is left, or one has lost a named policy.
+    /// `parent_names` is `None` for a key that was issued for an ID token.
     async fn of(
         backend: &Backend,
         token: &SessionToken,
@@ -180,7 +179,7 @@ impl HeldRoles {
                 continue;
             };
             let is_trusted = match parent_names {
-                // A key may have left the user that the role trusts.
+                // Check the trust again, because the parent key may have left the user that the role trusts.
                 Some(names) => names.iter().any(|(who, life)| role.trust_in(who, *life) == Some(stamp)),
                 None => role.trusted.values().any(|its| its == stamp),
             };
@@ -190,7 +189,7 @@ impl HeldRoles {
             let Some(named) = roles::resolve(backend, &role.policies).await? else {
                 return Ok(None);
             };
-            // An access key has no claims, so none is unknown.
+            // Only a key from an ID token can lack a claim that the role's policies need. An access key has no claims.
             if parent_names.is_some() || (claims.suffice_for(&role.policy) && suffice_for_all(claims, &named)) {
                 held.names.push(name.as_str().into());
                 held.named_policies.extend(named);

@@ -23,15 +23,15 @@ const DELETED: &str = IDENTITY_TOMBSTONE;
 #[derive(Serialize, Deserialize, Clone)]
 #[serde(deny_unknown_fields)]
 pub struct StoredRole {
-    /// Its own policy. Empty if it has only named ones.
+    /// The role's inline policy. Empty if the role has only named policies.
     pub policy: String,
-    /// Its named policies, each with its stamp. Older releases refuse a role that has this field (rule I7).
+    /// The role's named policies, each with its stamp. Older releases refuse a role that has this field (rule I7).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: BTreeMap<String, u64>,
-    /// Names such as `key:ID` and `group:PROVIDER:GROUP`, each with its stamp.
+    /// The clients that may assume the role, such as `key:ID` and `group:PROVIDER:GROUP`, each with its stamp.
     pub trusted: BTreeMap<String, String>,
-    /// The stamps of the trusted users and keys, by their names in `trusted`. The stamp 0 of a first life is left out,
-    /// so older releases refuse only a role that trusts a later life (rule I4).
+    /// The stamps of the trusted users and keys, by their names in `trusted`. The stamp 0 of a name's first holder is
+    /// left out, so older releases refuse only a role that trusts a re-created user or key (rule I4).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub trusted_lives: BTreeMap<String, u64>,
     pub duration_s_max: u64,
@@ -45,14 +45,14 @@ impl StoredRole {
         self.until_s.is_none_or(|until_s| now_s < until_s)
     }
 
-    /// The stamp under which it trusts a client. `life` is the stamp of that user or key, and 0 for other clients.
+    /// The stamp of the role's trust in the client `who`, if any. `life` is the stamp of that user or key, else 0.
     pub(crate) fn trust_in(&self, who: &str, life: u64) -> Option<&String> {
         let trusted_life = self.trusted_lives.get(who).copied().unwrap_or(0);
         self.trusted.get(who).filter(|_| trusted_life == life)
     }
 }
 
-/// Resolves references to named policies. `None` if one is gone or in another life, because it may have had a `Deny`
+/// Resolves references to named policies. `None` if one was deleted or re-created, because it may have had a `Deny`
 /// (rule I3).
 pub(super) async fn resolve(
     backend: &Backend,
@@ -78,7 +78,7 @@ pub(crate) async fn get(client: &ClusterClient, name: &str) -> Result<Option<Sto
     )
 }
 
-/// The roles whose names begin with `start`. `None` for one that was deleted.
+/// Lists the roles whose names begin with `start`. A deleted role is listed with `None`.
 pub async fn list(client: &ClusterClient, start: &str) -> Result<Vec<(String, Option<StoredRole>)>, ReadFault> {
     let settings = client.settings(&[PREFIX, start].concat()).await?;
     settings
@@ -121,7 +121,7 @@ fn with_new_stamps(mut role: StoredRole) -> RequestResult<StoredRole> {
     Ok(role)
 }
 
-/// Returns whether the role has ever existed.
+/// Deletes a role, and returns whether the role has ever existed.
 pub async fn delete(backend: &Backend, _: Operator, name: &str) -> RequestResult<bool> {
     let left = backend
         .client

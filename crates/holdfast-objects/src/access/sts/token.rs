@@ -15,23 +15,23 @@ use serde_json::json;
 use super::claims::CarriedClaims;
 
 const VERSION: u8 = 1;
-/// Begins the input from which the keystream of the details derives.
+/// The first byte of the hash input from which the keystream that encrypts a token's details is derived.
 const KEYSTREAM: u8 = 2;
-/// Begins a token that has named policies. Older releases refuse it whole, and so cannot miss a `Deny` (rule I7).
+/// The first byte of a token with named policies. Older releases refuse it, and so cannot miss a `Deny` (rule I7).
 const VERSION_WITH_POLICIES: u8 = 3;
-/// The largest token, not counting its MAC and its policy. A larger one would not fit into the console's cookie.
+/// Most bytes of a session token, without its MAC and its policy. More would not fit into the console's cookie.
 const BYTES_MAX: usize = 2100;
-/// The length of the details, and their JSON around the claims.
+/// The bytes that a session token's details need besides the claims: their length field and the surrounding JSON.
 const DETAILS_OVERHEAD_BYTES: usize = 48;
-/// Longer tokens are refused unread.
+/// Session tokens with more characters are refused without being decoded.
 pub const TOKEN_CHARS_MAX: usize = 6 * 1024;
 
-/// The name of a role or provider, and the stamp under which it has let the client in.
+/// The name of a role or provider, and the stamp that it had for the client when the temporary key was issued.
 pub type Stamped = [String; 2];
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyOrigin {
-    /// The ticket of an access key.
+    /// The temporary key was issued to an access key, whose ticket this is.
     Parent(String),
     Web {
         provider: Stamped,
@@ -43,36 +43,36 @@ pub enum KeyOrigin {
 pub struct SessionToken {
     pub key_id: String,
     pub until_s: u64,
-    /// For people: the name of the session, or of the person in the console.
+    /// A display name: that of the session, or of the person signed in to the console.
     pub name: String,
     pub origin: KeyOrigin,
-    /// Empty: the key has the rights of its parent, or only `named_policies`.
+    /// The roles that the temporary key has assumed. If empty, it has its parent's rights, or only `named_policies`.
     pub roles: Vec<Stamped>,
-    /// The policies that the groups of a provider's token have named, each with its stamp.
+    /// The policies that are named like the groups of the ID token, each with its stamp.
     pub named_policies: BTreeMap<String, u64>,
     pub policy: Option<String>,
-    /// `None` in a token of release 0.2.0, which also ignores them when it reads.
+    /// The token's encrypted part. `None` in a token of release 0.2.0, which also ignores this part when it reads.
     pub(crate) details: Option<TokenDetails>,
 }
 
-/// What policies may ask about a key.
+/// The encrypted part of a session token: facts about the temporary key that policies can test.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TokenDetails {
     pub(crate) issued_s: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claims: Option<CarriedClaims>,
-    /// For a key that has asked for one role: the policies with a `Deny` that its groups name, each with its stamp.
+    /// If the client asked for one role: the policies with a `Deny` that its groups name, each with its stamp.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) denials_of: BTreeMap<String, u64>,
 }
 
 impl SessionToken {
-    /// How many bytes of JSON are left for claims. 0: the token is too large even without them.
+    /// How many bytes of JSON the session token has left for claims. 0: it is too large even without claims.
     pub(crate) fn room_for_claims(&self) -> usize {
         let used = self.encode(None).len() - self.policy.as_ref().map_or(0, String::len);
         let denials = (self.details.as_ref().map(|details| &details.denials_of)).filter(|names| !names.is_empty());
         let denials_bytes = denials.map_or(0, |names| json!({ "denials_of": names }).to_string().len());
-        // The details are in base64.
+        // Only three quarters of the free space are usable, because the details are stored in base64.
         (BYTES_MAX.saturating_sub(used) / 4 * 3).saturating_sub(DETAILS_OVERHEAD_BYTES + denials_bytes)
     }
 
@@ -91,14 +91,14 @@ impl SessionToken {
         }
     }
 
-    /// `None` if the token is forged or damaged. It may have expired.
+    /// Verifies and decodes a session token. `None` if it is forged or damaged. Its expiry is not checked.
     pub fn open(key: &[u8; 32], token: &str) -> Option<Self> {
         if token.len() > TOKEN_CHARS_MAX {
             return None;
         }
         let bytes = URL_SAFE_NO_PAD.decode_to_vec(token).ok()?;
         let (content, code) = bytes.split_last_chunk::<32>()?;
-        // Hashes compare in constant time.
+        // Compare the MAC as a `blake3::Hash`, whose comparison takes constant time.
         (blake3::keyed_hash(key, content) == *code).then(|| Self::decode(key, content))?
     }
 
@@ -193,8 +193,8 @@ fn take_text(from: &mut &[u8]) -> Option<String> {
     Some(str::from_utf8(from.split_off(..length)?).ok()?.to_owned())
 }
 
-/// The secret can equal neither a MAC nor a keystream: their inputs begin with a version and [`KEYSTREAM`], and
-/// the secret's input begins with a letter.
+/// Derives a temporary key's secret from its session token. The secret can equal neither a MAC nor a keystream: their
+/// inputs begin with a version and [`KEYSTREAM`], and the secret's input begins with a letter.
 pub(crate) fn secret_of(key: &[u8; 32], token: &str) -> String {
     blake3::keyed_hash(key, token.as_bytes()).to_hex()[..40].to_owned()
 }

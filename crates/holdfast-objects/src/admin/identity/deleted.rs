@@ -1,4 +1,4 @@
-//! Lists the names that were deleted, so that an import can plan around them.
+//! Lists the names of deleted users, groups, policies and keys, so that an import can plan around them.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::error::AdminResult;
 use super::{Identities, rows};
 use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX};
 
-/// The names and ids that were deleted, and have not been used again.
+/// The names of users, groups and policies, and the ids of keys, that were deleted and have not been used again.
 pub struct Tombstones {
     pub users: BTreeSet<String>,
     pub groups: BTreeSet<String>,

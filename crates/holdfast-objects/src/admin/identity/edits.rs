@@ -1,4 +1,4 @@
-//! Edits the row of a user or a group, and checks its limits.
+//! Edits the registry row of a user or a group, and checks its limits.
 //!
 //! **Invariant**: applying a change twice gives the same row as applying it once, because a round may be retried.
 
@@ -12,7 +12,7 @@ use super::error::{AdminError, AdminResult};
 use crate::access::identity::{Grants, Labels, StoredGroup, StoredUser};
 use crate::access::policy_review::require_enforceable;
 
-// The limits of labels are those of AWS's IAM API. All but the first count characters.
+// The limits on tags, paths and descriptions are those of AWS's IAM API.
 const TAGS_MAX: usize = 50;
 const TAG_KEY_CHARS_MAX: usize = 128;
 const TAG_VALUE_CHARS_MAX: usize = 256;
@@ -33,7 +33,7 @@ pub struct IdentityChange {
     pub is_enabled: Option<bool>,
     pub policies: NameChange,
     pub groups: NameChange,
-    /// Inline policies in AWS's dialect, by name. `None` removes one, if it exists.
+    /// The inline policies to set, by name, in AWS's dialect. `None` removes the policy of that name, if it exists.
     pub inline: BTreeMap<String, Option<String>>,
     pub boundary: Option<Option<String>>,
     pub labels: Option<Labels>,
@@ -47,7 +47,7 @@ pub(super) struct Targets {
 }
 
 impl NameChange {
-    /// The names that the set has afterwards, whatever it had before.
+    /// The names that the set is sure to contain after this change, whatever it contained before.
     pub(super) fn wanted(&self) -> BTreeSet<&str> {
         let mut wanted: BTreeSet<&str> = self
             .replace
@@ -74,7 +74,7 @@ impl NameChange {
 }
 
 impl IdentityChange {
-    /// Checks all that does not depend on the row, so that an oversized change costs no reads.
+    /// Validates the change as far as that needs no stored row, so that an oversized change costs no reads.
     pub(super) fn check(&self) -> AdminResult<()> {
         check_counts(self.policies.wanted().len(), self.groups.wanted().len())?;
         check_inline_size(self.inline.values().flatten())?;
@@ -90,7 +90,7 @@ impl IdentityChange {
         self.labels.as_ref().map_or(Ok(()), check_labels)
     }
 
-    /// Whether the change says which policies its holder gets.
+    /// Whether the change specifies the policies of its user or group, directly or through groups.
     pub(super) fn names_policies(&self) -> bool {
         self.policies.replace.is_some()
             || !self.policies.add.is_empty()
@@ -176,7 +176,7 @@ pub(super) fn check_labels(labels: &Labels) -> AdminResult<()> {
     check_description(&labels.description)
 }
 
-/// Descriptions that come from files of Terraform have line breaks.
+/// Validates a description. Tabs and line breaks are allowed, because descriptions from Terraform's files have them.
 pub(super) fn check_description(text: &str) -> AdminResult<()> {
     check_text(
         "a description",

@@ -18,12 +18,12 @@ pub enum Kind {
     Key,
 }
 
-/// Nothing has changed, unless [`AdminError::Request`] says otherwise.
+/// Why a change of a user, group, policy or key failed. Nothing has changed, unless [`Self::Request`] says so.
 #[derive(Debug)]
 pub enum AdminError {
     NoSuch(Kind, String),
     Exists(Kind, String),
-    /// `by` completes the sentence, as in `the user ada`.
+    /// The user, group or policy cannot be deleted, because it is in use by `by`, such as `the user ada`.
     InUse {
         kind: Kind,
         name: String,
@@ -145,7 +145,7 @@ impl From<WriteError> for AdminError {
     }
 }
 
-/// Marks the failure of a step that follows a write.
+/// Marks an error as having left a change unfinished, for a step that fails after an earlier step has written.
 pub(super) fn unfinished(error: AdminError) -> AdminError {
     match error {
         AdminError::Request(cause @ RequestError::Failed(_)) => {

@@ -17,7 +17,7 @@ impl Identities<'_> {
         rows::live(rows::leased(self.backend, name).await?, name)
     }
 
-    /// This reads all users. For the members of many groups, use [`Self::users`].
+    /// Lists a group's members by reading all users. For the members of many groups, use [`Self::users`].
     pub async fn members(&self, group: &str) -> AdminResult<Vec<String>> {
         let stamp = self.group(group).await?.stamp;
         let mut users = rows::all::<StoredUser>(self.backend).await?;
@@ -25,7 +25,7 @@ impl Identities<'_> {
         Ok(users.into_iter().map(|(name, _)| name).collect())
     }
 
-    /// The group is enabled, unless `change` says otherwise.
+    /// Creates a group, which is enabled unless `change` disables it.
     pub async fn create_group(&self, name: &str, change: &IdentityChange) -> AdminResult<StoredGroup> {
         let exists = || AdminError::Exists(Kind::Group, name.to_owned());
         match self.group(name).await {
@@ -87,7 +87,7 @@ impl Identities<'_> {
     /// Deletes a group that has no members.
     pub async fn delete_group(&self, name: &str) -> AdminResult<()> {
         let stamp = self.group(name).await?.stamp;
-        // The first check only spares a group that is in use the write of a mark.
+        // Check for members before marking the group, only to save that write. The check after the mark decides.
         self.require_empty(name).await?;
         let token = mark::<StoredGroup>(self.backend, name, stamp).await?;
         self.require_empty(name).await?;

@@ -27,7 +27,7 @@ pub struct KeyChange {
     pub expires_s: Option<Option<u64>>,
 }
 
-/// An enabled key that is not stored yet. A missing id or secret is drawn at random.
+/// Builds an enabled access key, without storing it. A missing id or secret is drawn at random.
 pub fn new_key(id: Option<String>, secret: Option<String>, user: Option<&str>) -> AdminResult<AccessKey> {
     user.map_or(Ok(()), check_user_name).map_err(AdminError::invalid)?;
     let key = AccessKey {
@@ -51,7 +51,7 @@ pub(super) fn check_credentials(key: &AccessKey, secret: &str) -> AdminResult<()
         .map_err(|why| AdminError::Invalid(why.to_owned()))
 }
 
-/// Refuses a key whose texts cannot be enforced, or do not fit its row. Such an `old` key can still be changed otherwise.
+/// Refuses a key whose policies cannot be enforced, or whose texts exceed its row. Faults that `old` has are allowed.
 pub(super) fn check_texts(key: &AccessKey, old: Option<&AccessKey>) -> AdminResult<()> {
     require_enforceable(key.policy.as_deref(), old.and_then(|old| old.policy.as_deref()))
         .and_then(|()| require_enforceable(key.boundary.as_deref(), old.and_then(|old| old.boundary.as_deref())))
@@ -71,7 +71,7 @@ pub(super) fn check_texts(key: &AccessKey, old: Option<&AccessKey>) -> AdminResu
 }
 
 impl KeyChange {
-    /// Edits a stored key, or fills a new one. After an error the key may be edited in part.
+    /// Applies the change to a stored or a new access key. After an error the key may be changed in part.
     pub fn apply(&self, key: &mut AccessKey) -> AdminResult<()> {
         let mut details = KeyDetails::of(key);
         if let Some(secret) = &self.secret {

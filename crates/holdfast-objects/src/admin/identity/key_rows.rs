@@ -19,7 +19,7 @@ use crate::access::keys::{belongs_to, is_alive, is_user, keys_where};
 use crate::backend::Backend;
 use crate::error::RequestError;
 
-/// Each write waits for all members, so several run at once.
+/// Most concurrent writes of a user's keys. They run concurrently because each waits for all members.
 const WRITES_AT_ONCE: usize = 8;
 
 /// Whether a new key may take the id of a deleted one.
@@ -34,7 +34,7 @@ pub(super) fn named_like_user(id: &str) -> AdminError {
     RequestError::conflict("key_exists", message, "choose another id").into()
 }
 
-/// Stores a new key, which has the stamp of its user already.
+/// Stores a new access key. The caller must already have set the stamp of the key's user in it.
 pub(in crate::admin) async fn insert(
     backend: &Backend,
     key: AccessKey,
@@ -53,13 +53,13 @@ pub(in crate::admin) async fn insert(
         return Err(taken());
     }
     let mut stored = if is_plain && key.user.is_none() {
-        // Servers look up an unknown id of this form, and no user's change depends on the key, so no lease is awaited.
+        // Do not wait for leases: servers look up an unknown id of the random form, and no user depends on this key.
         client.create_access_key_once(key.clone()).await?
     } else {
         let create = |stored: Option<AccessKey>| stored.is_none().then(|| key.clone());
         client.change_access_key(id, create).await?.ok_or_else(taken)?
     };
-    // A retried round finds its own write, so only the stored key tells whether the id was free.
+    // Compare the stored key with ours to learn whether the id was free, because a retried round finds its own write.
     let is_own_write = stored.state != KeyState::Deleted
         && stored.created_ms >= key.created_ms
         && is_same_life(&stored, &key)
@@ -71,7 +71,7 @@ pub(in crate::admin) async fn insert(
         }
         stored = replace_dead(backend, &stored, key.clone()).await?;
     }
-    // A user of this name may have been created meanwhile.
+    // Delete the new key again if a user named like its id was created concurrently.
     if !is_key_id(id) && key.user.as_deref() != Some(id) && is_user(client, id).await? {
         delete(backend, &stored).await.map_err(unfinished)?;
         return Err(named_like_user(id));
@@ -79,7 +79,8 @@ pub(in crate::admin) async fn insert(
     settle(backend, stored).await
 }
 
-/// The new stamp ends the sessions, links and role trusts of the dead key (rule I4), and voids its makers.
+/// Replaces a deleted key with a new key of the same id. The new stamp ends the old key's sessions, links and role
+/// trusts (rule I4), and voids the record of who created it.
 async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -> AdminResult<AccessKey> {
     key.identity.get_or_insert_default().stamp = rows::later_stamp();
     let replace = |stored: Option<AccessKey>| {
@@ -90,7 +91,7 @@ async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -
     (stored.filter(|stored| is_same_life(stored, &key))).ok_or_else(|| AdminError::Exists(Kind::Key, key.id.clone()))
 }
 
-/// Follows the write that has given a key to its user. The key is deleted if that user has gone meanwhile.
+/// Checks a key against its user's row after the key was given to that user. Deletes the key if the user is gone.
 pub(super) async fn settle(backend: &Backend, key: AccessKey) -> AdminResult<AccessKey> {
     let Some(user) = key.user.clone() else { return Ok(key) };
     let row = user_row(&backend.client, &user).await;
@@ -99,14 +100,14 @@ pub(super) async fn settle(backend: &Backend, key: AccessKey) -> AdminResult<Acc
     aligned.ok_or_else(|| AdminError::NoSuch(Kind::User, user.to_string()))
 }
 
-/// Follows a write of a user's row. Returns whether the user's name had any key that is not deleted.
+/// Updates or deletes a user's keys after the user's row was written. Returns whether the name had any live key.
 pub(super) async fn align_keys(backend: &Backend, user: &str) -> AdminResult<bool> {
     let is_its_key = |key: &AccessKey| key.state != KeyState::Deleted && key.user.as_deref() == Some(user);
     let keys = keys_where(backend, &is_its_key).await?;
     if keys.is_empty() {
         return Ok(false);
     }
-    // The row is read after the keys, so none of them can belong to a later user than the row's.
+    // Read the user's row after its keys, so that no key can belong to a later user of this name than the row does.
     let row = rows::confirmed::<StoredUser>(backend, user).await?;
     for batch in keys.chunks(WRITES_AT_ONCE) {
         let mut writes = Vec::new();
@@ -119,7 +120,7 @@ pub(super) async fn align_keys(backend: &Backend, user: &str) -> AdminResult<boo
 }
 
 /// Deletes a key of an earlier user, and rewrites one of a user with a row so that older gateways refuse it (rule I7).
-/// `None`: the key is gone.
+/// Returns `None` if the key is gone.
 async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> AdminResult<Option<AccessKey>> {
     let add_identity = |key: &mut AccessKey| -> AdminResult<()> {
         key.identity.get_or_insert_default();
@@ -146,7 +147,7 @@ pub(in crate::admin) async fn delete(backend: &Backend, seen: &AccessKey) -> Adm
     edit(backend, seen, &delete).await
 }
 
-/// Edits the key that the caller has seen. `NoSuch`: it was deleted, replaced or given to another user since.
+/// Edits the stored key `seen`. Fails with `NoSuch` if it was deleted, replaced or reassigned since it was read.
 pub(in crate::admin) async fn edit(
     backend: &Backend,
     seen: &AccessKey,
@@ -169,7 +170,7 @@ pub(in crate::admin) async fn edit(
     let outcome = Mutex::new(Err::<AccessKey, _>(missing()));
     let attempt = |stored: Option<AccessKey>| -> Option<AccessKey> {
         let mut outcome = outcome.lock();
-        // A retried round may find its own write.
+        // Do not apply the edit twice if a retried Paxos round finds its own earlier write.
         if !outcome.as_ref().is_ok_and(|last| stored.as_ref() == Some(last)) {
             *outcome = edited(stored.as_ref());
         }

@@ -19,7 +19,7 @@ use crate::admin::secrets::end_sessions;
 use crate::error::RequestError;
 
 impl Identities<'_> {
-    /// All keys but the root key. This asks a majority, because a lease may lack a new key that has no user.
+    /// Lists all keys but the root key. Reads from a majority, because the cache may lack a new key without a user.
     pub async fn keys(&self) -> AdminResult<Vec<AccessKey>> {
         let client = &self.backend.client;
         let mut keys = client.stored_access_keys().await?;
@@ -35,7 +35,7 @@ impl Identities<'_> {
         Ok(keys)
     }
 
-    /// From memory, where a lease allows it. A user that does not exist has no keys.
+    /// Lists a user's keys, from the cached registry if its lease is valid. A user that does not exist has no keys.
     pub async fn keys_of(&self, user: &str) -> AdminResult<Vec<AccessKey>> {
         if check_user_name(user).is_err() {
             return Ok(Vec::new());
@@ -47,32 +47,32 @@ impl Identities<'_> {
         Ok(keys_where(self.backend, &is_its_key).await?)
     }
 
-    /// The root key is not found here.
+    /// Looks up an access key by its id. The root key counts as missing.
     pub async fn key(&self, id: &str) -> AdminResult<AccessKey> {
         let client = &self.backend.client;
         let (key, root) = (live_key(client, id).await?, client.root_key().await?);
         (key.filter(|key| key.id != root.id)).ok_or_else(|| AdminError::NoSuch(Kind::Key, id.to_owned()))
     }
 
-    /// Stores a key, which may take the id of a deleted one. A user that does not exist becomes a tenant.
+    /// Stores a new access key, which may reuse a deleted key's id. If its user does not exist, a tenant is created.
     pub async fn create_key(&self, key: AccessKey) -> AdminResult<AccessKey> {
         self.create_with_user(key, DeletedId::Reuse).await
     }
 
-    /// Like [`Self::create_key`], but the id of a deleted key is refused. Repeated imports rely on that to revive none.
+    /// Like [`Self::create_key`], but refuses a deleted key's id, so that a repeated import revives no deleted key.
     pub async fn create_key_once(&self, key: AccessKey) -> AdminResult<AccessKey> {
         self.create_with_user(key, DeletedId::Refuse).await
     }
 
     /// Like [`Self::create_key`], for a user that the caller has read. If that user is deleted meanwhile, the key is
-    /// refused instead of founding a tenant.
+    /// refused instead of creating a new tenant.
     pub async fn create_key_of(&self, user: &StoredUser, mut key: AccessKey) -> AdminResult<AccessKey> {
         self.require_free_id(&key, user.kind == UserKind::Shared).await?;
         stamp_for(&mut key, Some(user));
         Box::pin(key_rows::insert(self.backend, key, DeletedId::Reuse)).await
     }
 
-    /// The id is checked first, so that a refused key founds no tenant.
+    /// Stores a key, and creates its user if needed. Checks the id first, so that a refused key creates no tenant.
     async fn create_with_user(&self, mut key: AccessKey, deleted_id: DeletedId) -> AdminResult<AccessKey> {
         let name = key.user.clone();
         let mut is_shared = false;
@@ -100,7 +100,7 @@ impl Identities<'_> {
         let names_user = if key.user.as_deref() == Some(id) {
             !is_of_shared_user
         } else if is_key_id(id) {
-            // Nearly all such ids are random, which is not worth a listing of the buckets.
+            // For an id of the random form, skip listing the buckets: it is hardly ever the name of a former user.
             is_user(client, id).await?
         } else {
             is_user_name(self.backend, id).await?
@@ -129,7 +129,7 @@ impl Identities<'_> {
         Ok(Some(user))
     }
 
-    /// Creates a user, or returns the one of this kind that has the name.
+    /// Creates a user, or returns the existing user of this name if that has the same kind.
     async fn user_or_create(&self, name: &str, kind: UserKind, change: &IdentityChange) -> AdminResult<StoredUser> {
         match self.create_user(name, kind, change).await {
             Err(exists @ AdminError::Exists(..)) => {
@@ -149,7 +149,7 @@ impl Identities<'_> {
             ..IdentityChange::default()
         };
         let mut user = Box::pin(self.user_or_create(name, UserKind::Shared, &state)).await?;
-        // A user is disabled before its secret is replaced, and enabled afterwards, so a crash lets no wrong secret in.
+        // Disable a user before replacing its secret, and enable it afterwards, so a crash lets no wrong secret in.
         if user.is_enabled && !is_enabled {
             user = self.change_user(name, &state).await?.after;
         }
@@ -170,7 +170,7 @@ impl Identities<'_> {
         if is_secret_of(&old, &key.secret) {
             return Ok(());
         }
-        // A repeat with the new secret ends no session, so they are also ended first, in case the last step fails.
+        // End the sessions before replacing the secret, too: if ending them afterwards fails, a retry would skip it.
         end_sessions(&self.backend.client, &key.id).await?;
         let change = KeyChange {
             secret: Some(key.secret),
@@ -179,7 +179,7 @@ impl Identities<'_> {
         self.change_seen_key(&old, &change).await.map(drop)
     }
 
-    /// A change with a secret ends the key's sessions, links and temporary keys.
+    /// Changes an access key. A new secret also ends the key's sessions, share links and temporary keys.
     pub async fn change_key(&self, id: &str, change: &KeyChange) -> AdminResult<AccessKey> {
         let seen = self.changeable_key(id).await?;
         self.change_seen_key(&seen, change).await
@@ -215,7 +215,7 @@ impl Identities<'_> {
         key_rows::edit(self.backend, &seen, &edit).await
     }
 
-    /// Gives a key to a user, or to none. A user that does not exist becomes a tenant.
+    /// Gives an access key to a user, or to none. If the user does not exist, a tenant of that name is created.
     pub async fn set_key_user(&self, id: &str, user: Option<&str>) -> AdminResult<AccessKey> {
         let seen = self.changeable_key(id).await?;
         if seen.user.as_deref() == Some(id) && user != Some(id) {
@@ -248,7 +248,7 @@ impl Identities<'_> {
     }
 }
 
-/// Binds a key to this life of its user. A key that needs no identity gets none, so that older releases accept it.
+/// Stores the user's stamp in a key. A key that needs no `identity` gets none, so that older releases accept it.
 fn stamp_for(key: &mut AccessKey, user: Option<&StoredUser>) {
     let row = user.filter(|user| **user != StoredUser::implied_tenant());
     let mut identity = key.identity.take().unwrap_or_default();

@@ -71,7 +71,7 @@ impl<'a> Identities<'a> {
         }
     }
 
-    /// With `false`, the name of a deleted user, group or policy counts as taken, so that an import revives none.
+    /// Sets whether the name of a deleted user, group or policy may be reused. Imports forbid it, to revive none.
     #[must_use]
     pub const fn reusing_names(self, reuses_names: bool) -> Self {
         Self { reuses_names, ..self }

@@ -15,7 +15,7 @@ use super::{Identities, IfExists, rows};
 use crate::access::identity::{Labels, Row, StoredGroup, StoredPolicy, StoredUser};
 use crate::access::sts::roles;
 
-/// The names of those that a policy is attached to.
+/// The names of the users, groups and roles that a policy is attached to.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct PolicyUses {
     pub users: Vec<String>,
@@ -39,7 +39,7 @@ impl Identities<'_> {
         (stored.or_else(|| StoredPolicy::built_in(name))).ok_or_else(|| rows::missing::<StoredPolicy>(name))
     }
 
-    /// Creates a policy, or replaces its text for all who hold it. `None` keeps its labels.
+    /// Creates a policy, or replaces its text for all who hold it. If `labels` is `None`, the labels stay.
     pub async fn put_policy(
         &self,
         name: &str,
@@ -50,7 +50,7 @@ impl Identities<'_> {
     ) -> AdminResult<StoredPolicy> {
         require_changeable(name)?;
         let translation = check_text(text, dialect)?;
-        // A member that cannot translate a policy refuses every request of its holders.
+        // Require upgraded members, because one that cannot translate this policy would refuse all its holders.
         if dialect == Dialect::Minio && tests_versions_or_locks(text) {
             self.backend.require_level(DAMAGE_LEVEL)?;
         }
@@ -118,7 +118,7 @@ impl Identities<'_> {
             return Err(AdminError::BuiltIn(name.to_owned()));
         }
         let stamp = self.policy(name).await?.stamp;
-        // The first check only spares a policy that is in use the write of a mark.
+        // Check for holders before marking the policy, only to save that write. The check after the mark decides.
         self.require_unattached(name, stamp).await?;
         let token = mark::<StoredPolicy>(self.backend, name, stamp).await?;
         self.require_unattached(name, stamp).await?;
@@ -136,7 +136,7 @@ impl Identities<'_> {
         require_unused(Kind::Policy, name, &holders)
     }
 
-    /// Has an entry for every policy. A reference to an earlier policy of the same name does not count.
+    /// Maps every policy to its holders. A reference to an earlier policy of the same name does not count.
     pub async fn policy_uses(&self) -> AdminResult<BTreeMap<String, PolicyUses>> {
         self.uses_of(&self.policies().await?).await
     }
@@ -180,7 +180,7 @@ impl Identities<'_> {
     }
 }
 
-/// Tenants without a row rely on `full-access`, and tools that know AWS also on `read-access`.
+/// Refuses changes of `full-access`, on which tenants without a row rely, and `read-access`, on which AWS tools do.
 fn require_changeable(name: &str) -> AdminResult<()> {
     if [FULL_ACCESS, READ_ACCESS].contains(&name) {
         return Err(AdminError::BuiltIn(name.to_owned()));

@@ -19,10 +19,10 @@ use super::rows::{self, Stored};
 use crate::access::identity::{Row, StoredGroup, StoredPolicy};
 use crate::backend::Backend;
 
-/// An error names this many holders of a policy, or members of a group.
+/// Most holders of a policy, or members of a group, that an `InUse` error lists by name.
 const NAMED_HOLDERS_MAX: usize = 5;
 
-/// A row that others refer to.
+/// The row of a policy or a group, which users, groups or roles refer to.
 pub(super) trait Target: Stored {
     fn stamp(&self) -> u64;
     fn mark(&mut self) -> &mut Option<u64>;
@@ -66,7 +66,7 @@ pub(super) async fn targets_of(backend: &Backend, change: &IdentityChange) -> Ad
     Ok(targets)
 }
 
-/// Keeps a policy from being deleted, after a reference to it was written. `NoSuch`: the reference must be taken back.
+/// Cancels a concurrent deletion of a policy after a reference to it was written. On `NoSuch`, undo the reference.
 pub async fn confirm_policy(backend: &Backend, name: &str, stamp: u64) -> AdminResult<()> {
     if built_in(name).is_some() {
         return Ok(());
@@ -90,7 +90,7 @@ async fn confirm<T: Target>(backend: &Backend, name: &str, stamp: u64) -> AdminR
     rows::change::<T>(backend, name, &clear).await.map(drop)
 }
 
-/// The targets that were deleted while they were being attached.
+/// The policies and groups that were deleted while a change was attaching them.
 async fn lost_targets(backend: &Backend, targets: &Targets) -> AdminResult<Targets> {
     let is_lost = |confirmed: AdminResult<()>| match confirmed {
         Ok(()) => Ok(false),
@@ -111,8 +111,8 @@ async fn lost_targets(backend: &Backend, targets: &Targets) -> AdminResult<Targe
     Ok(lost)
 }
 
-/// Completes a change that has written references. If a target has gone, the whole change is undone, because the rest of
-/// it could allow what the lost policy was to deny. If the row was changed since, `detach` removes only the lost targets.
+/// Completes a change that has attached policies or groups. If one was deleted, the whole change is undone: the rest
+/// could allow what the lost policy was to deny. If the row has changed since, `detach` removes only the lost ones.
 pub(super) async fn confirm_or_undo<T: Stored>(
     backend: &Backend,
     name: &str,
@@ -146,8 +146,8 @@ pub(super) fn remove_references(references: &mut BTreeMap<String, u64>, lost: &B
     references.retain(|name, stamp| lost.get(name) != Some(&*stamp));
 }
 
-/// Begins a deletion, and returns its token. It keeps the token of a concurrent or crashed deletion: references that were
-/// confirmed before that token are stored by now, and later ones clear it.
+/// Marks a policy or group for deletion, and returns the mark's token. The token of a concurrent or crashed deletion is
+/// kept: references that were confirmed before that token are stored by now, and later ones clear it.
 pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -> AdminResult<u64> {
     let token = random_u64();
     let mark = |row: Row<T>| -> AdminResult<Row<T>> {
@@ -160,7 +160,7 @@ pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -
     Ok(marked.mark().unwrap_or(token))
 }
 
-/// Ends a deletion that has found no reference since it got its token.
+/// Writes the tombstone of a marked policy or group, unless a new reference has cleared the mark's `token`.
 pub(super) async fn delete_marked<T: Target>(backend: &Backend, name: &str, token: u64) -> AdminResult<()> {
     let delete = |row: Row<T>| -> AdminResult<Row<T>> {
         if row.live().is_some_and(|mut target| *target.mark() != Some(token)) {
@@ -171,7 +171,7 @@ pub(super) async fn delete_marked<T: Target>(backend: &Backend, name: &str, toke
     rows::change::<T>(backend, name, &delete).await.map(drop)
 }
 
-/// Refuses a deletion unless `holders` is empty. Each reads like `the user ada`.
+/// Refuses to delete a user, group or policy unless `holders` is empty. Each holder reads like `the user ada`.
 pub(super) fn require_unused(kind: Kind, name: &str, holders: &[String]) -> AdminResult<()> {
     let (named, others) = holders.split_at(holders.len().min(NAMED_HOLDERS_MAX));
     let by = match (named.len(), others.len()) {

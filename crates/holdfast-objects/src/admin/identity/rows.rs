@@ -1,4 +1,4 @@
-//! Reads and changes the rows of users, groups and named policies.
+//! Reads and changes the registry rows of users, groups and named policies.
 //!
 //! **Invariant**: an edit runs again if another change comes first, and a retried round may find its own write. The
 //! caller gets the outcome of the attempt that took effect.
@@ -24,10 +24,10 @@ use crate::backend::Backend;
 
 const TOMBSTONE: &str = holdfast_core::registry::IDENTITY_TOMBSTONE;
 
-/// The value of a setting. `None`: it has none.
+/// The value of a registry setting, or `None` if the setting does not exist.
 type Text = Option<Arc<str>>;
 
-/// What a row can hold.
+/// A user, group or named policy, as a row of the registry stores it.
 pub(super) trait Stored: Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync {
     const KIND: Kind;
     const PREFIX: &'static str;
@@ -60,13 +60,13 @@ pub(super) fn missing<T: Stored>(name: &str) -> AdminError {
     AdminError::NoSuch(T::KIND, name.to_owned())
 }
 
-/// A malformed name has no row, and must not become the key of a read.
+/// The name of the setting that holds a row. A malformed name is `NoSuch`, so it never becomes the key of a read.
 fn setting_of<T: Stored>(name: &str) -> AdminResult<String> {
     (T::CHECK_NAME)(name).map_err(|_| missing::<T>(name))?;
     Ok([T::PREFIX, name].concat())
 }
 
-/// The row as this server's lease has it. Every change waits for the leases, so it has all that have returned.
+/// Reads a row from this server's cached registry. That has all completed changes, because each waits for the leases.
 pub(super) async fn leased<T: Stored>(backend: &Backend, name: &str) -> AdminResult<Row<T>> {
     let setting = setting_of::<T>(name)?;
     let text = backend.client.setting(&setting).await?;
@@ -80,7 +80,7 @@ pub(super) async fn confirmed<T: Stored>(backend: &Backend, name: &str) -> Admin
     Ok(Row::<T>::decode(text.as_deref())?)
 }
 
-/// All rows that are not deleted, by name.
+/// All users, groups or policies (as `T` selects) that are not deleted, by name.
 pub(super) async fn all<T: Stored>(backend: &Backend) -> AdminResult<Vec<(String, T)>> {
     let mut rows = Vec::new();
     for (name, text) in backend.client.leased_settings(T::PREFIX).await? {
@@ -90,7 +90,7 @@ pub(super) async fn all<T: Stored>(backend: &Backend) -> AdminResult<Vec<(String
     Ok(rows)
 }
 
-/// The names of the deleted rows of one kind.
+/// The names of the deleted users, groups or policies, as `prefix` selects.
 pub(super) async fn deleted(backend: &Backend, prefix: &str) -> AdminResult<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for (name, text) in backend.client.leased_settings(prefix).await? {
@@ -99,7 +99,7 @@ pub(super) async fn deleted(backend: &Backend, prefix: &str) -> AdminResult<BTre
     Ok(names)
 }
 
-/// Refuses a new row whose name is malformed, or that the cluster has no room for.
+/// Refuses a new user, group or policy if its name is malformed, or if the cluster has the maximum number.
 pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> AdminResult<()> {
     (T::CHECK_NAME)(name).map_err(AdminError::invalid)?;
     backend.require_level(IDENTITY_LEVEL)?;
@@ -112,7 +112,7 @@ pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> Ad
     Ok(())
 }
 
-/// The stamp of a name that has been used before. Only a name's first life has the stamp 0 (rule I4).
+/// Draws the random stamp for a reused name. Only a name's first holder has the stamp 0 (rule I4).
 pub(super) fn later_stamp() -> u64 {
     random_u64().max(1)
 }
@@ -151,7 +151,7 @@ async fn change_text(
     edit: &(dyn Fn(Option<&Arc<str>>) -> AdminResult<Text> + Sync),
 ) -> AdminResult<Changed<Text>> {
     backend.require_level(IDENTITY_LEVEL)?;
-    // `change_setting` calls `attempt` before it succeeds, so this first value is never returned.
+    // The initial error is a placeholder that is never returned: `change_setting` calls `attempt` before it succeeds.
     let outcome = Mutex::new(Err::<Changed<Text>, _>(AdminError::Invalid(String::new())));
     let attempt = |stored: Option<&Arc<str>>| -> Text {
         let mut outcome = outcome.lock();
@@ -169,7 +169,7 @@ async fn change_text(
     outcome.into_inner()
 }
 
-/// The value that a row must have.
+/// Returns a row's value, or `NoSuch` if the row is deleted or was never written.
 pub(super) fn live<T: Stored>(row: Row<T>, name: &str) -> AdminResult<T> {
     row.live().ok_or_else(|| missing::<T>(name))
 }

@@ -48,14 +48,14 @@ impl Identities<'_> {
             || !self.owned_buckets(name).await?.is_empty())
     }
 
-    /// Each entry reads like `the bucket photos`.
+    /// Lists the buckets that a user owns, for an error message. Each entry reads like `the bucket photos`.
     async fn owned_buckets(&self, name: &str) -> AdminResult<Vec<String>> {
         let mut buckets = self.backend.client.buckets().await?;
         buckets.retain(|bucket| bucket.access.ownership.user.as_deref() == Some(name));
         Ok(buckets.iter().map(|it| format!("the bucket {}", it.name)).collect())
     }
 
-    /// Policies name users and keys alike, so their names must stay apart.
+    /// Refuses a user name that is the id of someone else's access key, because policies name users and keys alike.
     pub(super) async fn require_free_name(&self, name: &str) -> AdminResult<()> {
         check_user_name(name).map_err(AdminError::invalid)?;
         let key = live_key(&self.backend.client, name).await?;
@@ -66,11 +66,11 @@ impl Identities<'_> {
         Ok(())
     }
 
-    /// The user is enabled, unless `change` says otherwise. A tenant for which it names neither a policy nor a group gets
-    /// `full-access` (rule I2).
+    /// Creates a user, which is enabled unless `change` disables it. A tenant for which `change` names neither a policy
+    /// nor a group gets `full-access` (rule I2).
     pub async fn create_user(&self, name: &str, kind: UserKind, change: &IdentityChange) -> AdminResult<StoredUser> {
         check_user_name(name).map_err(AdminError::invalid)?;
-        // The key of a shared user takes its name, and policies give this id to unsigned requests.
+        // Reserve `anonymous`: a shared user's key has the user's name, and policies give this id to unsigned requests.
         if kind == UserKind::Shared && name == "anonymous" {
             let why = "anonymous is reserved for unsigned requests, so choose another name for the user";
             return Err(AdminError::Invalid(why.to_owned()));
@@ -102,7 +102,7 @@ impl Identities<'_> {
             rows::change::<StoredUser>(self.backend, name, &create).await?.after,
             name,
         )?;
-        // A key may have been created meanwhile, with this name as its id or as its implied tenant.
+        // Check the name again: a key with this name as its id or its implied tenant may have been created meanwhile.
         if let Err(taken @ AdminError::Invalid(_)) = self.require_free_name(name).await {
             self.write_tombstone(name, user.stamp).await.map_err(unfinished)?;
             return Err(taken);
@@ -116,7 +116,7 @@ impl Identities<'_> {
         Ok(user)
     }
 
-    /// Refuses a name that is in use, and completes the deletion of its last user. Returns whether the name is new.
+    /// Refuses a user name that is in use, and finishes deleting its last holder. Returns whether it was never used.
     async fn vacate(&self, name: &str) -> AdminResult<bool> {
         let exists = || AdminError::Exists(Kind::User, name.to_owned());
         let row = rows::leased::<StoredUser>(self.backend, name).await?;
@@ -140,7 +140,7 @@ impl Identities<'_> {
         Ok(is_new)
     }
 
-    /// A tenant without a row gets one with its first change. A user's kind never changes.
+    /// Changes a user, but never its kind. A tenant without a registry row gets one with its first change.
     pub async fn change_user(&self, name: &str, change: &IdentityChange) -> AdminResult<Changed<StoredUser>> {
         let is_implied = self.user(name).await? == StoredUser::implied_tenant();
         let (targets, now_ms) = (targets_of(self.backend, change).await?, unix_ms());
@@ -162,7 +162,7 @@ impl Identities<'_> {
         let changed = rows::change::<StoredUser>(self.backend, name, &edit).await?;
         let [before, after] =
             [changed.before, changed.after].map(|row| row.live().unwrap_or_else(StoredUser::implied_tenant));
-        // Only a tenant's first life has keys from before its row. Every change checks them, so that a repeat completes it.
+        // Only a tenant with stamp 0 has keys older than its row. Each change updates them, so a retry completes that.
         if after.kind == UserKind::Tenant && after.stamp == 0 {
             align_keys(self.backend, name).await.map_err(unfinished)?;
         }
@@ -187,7 +187,7 @@ impl Identities<'_> {
             self.write_tombstone(name, stamp).await?;
             self.remove_leftovers(name).await.map_err(unfinished)?;
         }
-        // The user is deleted by now, so a read that fails only costs the warnings.
+        // Ignore a failed read of the buckets: the user is already deleted, and only the warnings are lost.
         let mut buckets = self.backend.client.buckets().await.unwrap_or_default();
         buckets.retain(|bucket| names_client(self.backend, bucket, name));
         let warnings = buckets.iter().map(|bucket| {
@@ -200,7 +200,7 @@ impl Identities<'_> {
         Ok(warnings.collect())
     }
 
-    /// Leaves a later user of the same name as it is.
+    /// Deletes the row of the user with this stamp. A later user of the same name stays as it is.
     async fn write_tombstone(&self, name: &str, stamp: u64) -> AdminResult<()> {
         let delete = |row: Row<StoredUser>| -> AdminResult<Row<StoredUser>> {
             Ok(match row {
@@ -216,7 +216,7 @@ impl Identities<'_> {
         let had_keys = align_keys(self.backend, name).await?;
         let (client, setting) = (&self.backend.client, [QUOTA_PREFIX, name].concat());
         let quota = client.setting(&setting).await?;
-        // The quota is read before the row, so it cannot be that of a later user.
+        // Read the user's row after the quota, so that the quota we delete cannot be that of a later user of this name.
         if quota.is_none() || !matches!(rows::confirmed::<StoredUser>(self.backend, name).await?, Row::Deleted) {
             return Ok(had_keys);
         }
@@ -226,7 +226,7 @@ impl Identities<'_> {
         Ok(true)
     }
 
-    /// What keeps an enabled user from doing anything (rules I2 and I3).
+    /// Warns about what makes all requests of an enabled user fail, such as a deleted policy (rules I2 and I3).
     pub async fn warnings(&self, user: &StoredUser) -> AdminResult<Vec<String>> {
         let (client, mut faults) = (&self.backend.client, Vec::new());
         let mut holders = vec![("the user".to_owned(), user.grants.clone())];

@@ -12,8 +12,8 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
-/// The numbers are part of the format. A release that knows none of them cannot read such a bucket,
-/// and so neither serves sealed bytes nor writes past a quota.
+/// A feature's bit in a bucket's row. The numbers are part of the format. A release that knows none of them cannot read
+/// such a bucket, and so neither serves encrypted bytes nor writes past a quota.
 #[derive(Clone, Copy)]
 pub enum BucketFeature {
     Lifecycle = 1,
@@ -22,9 +22,9 @@ pub enum BucketFeature {
     Events = 8,
     /// A release up to 0.4.0 has stored changed tags in side records.
     ChangedTags = 16,
-    /// Setting it also fences off earlier writes, which would not be queued.
+    /// The bucket has used replication. Setting this bit also fences off earlier writes, which would not be queued.
     Replication = 32,
-    /// An operator has turned on unsigned writes. Unlike the others, this bit can be cleared again.
+    /// An operator has turned on unsigned writes. Unlike the other feature bits, this one can be cleared again.
     UnsignedWrites = 128,
 }
 

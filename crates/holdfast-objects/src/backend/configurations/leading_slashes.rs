@@ -43,7 +43,7 @@ impl Backend {
         Ok(())
     }
 
-    /// Exempts a bucket from the cluster's default, so that it can take the keys of an origin that kept their slashes.
+    /// Exempts a bucket from the default of dropping leading slashes, so it can receive keys that begin with one.
     pub(crate) async fn keep_leading_slashes(&self, bucket: &Bucket) -> BackendResult<()> {
         if self.follows_default(bucket).await? && self.cluster_defaults().await?.drop_leading_slashes {
             self.store_configuration(bucket, COMPATIBILITY, Some(KEEPS_SLASHES))
@@ -65,7 +65,7 @@ impl Backend {
         if !self.drops_leading_slashes(own).await? {
             return Ok(());
         }
-        // An older member would store `/a` as a key of its own.
+        // Require upgraded members, because an older one would store `/a` as a key of its own instead of as `a`.
         self.require_level(EVIDENCE_LEVEL)?;
         if self.has_keys_with_slashes(bucket).await? {
             let message = "The bucket has keys that begin with a slash, and S3 could no longer address them. First \

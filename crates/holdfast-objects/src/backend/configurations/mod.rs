@@ -24,7 +24,7 @@ use crate::error::BackendResult;
 
 const _: () = assert!(CONFIGURATION_BYTES_MAX <= SETTING_BYTES_MAX);
 
-/// A batch of deletions that has begun under the old lifecycle rules gets this long to end before their change is answered.
+/// How long a change of lifecycle rules delays its response, so that deletions begun under the old rules can end.
 const EXPIRY_STEP_MAX: Duration = Duration::from_secs(1);
 
 impl Backend {
@@ -90,7 +90,7 @@ impl Backend {
         Ok(())
     }
 
-    /// Refuses a default encryption whose named key does not exist. S3's own call does not, as in AWS.
+    /// Refuses a default encryption whose named key does not exist. `PutBucketEncryption` skips this, as in AWS.
     pub async fn check_named_key(&self, kind: &ConfigurationKind, document: &str) -> BackendResult<()> {
         if let Some(BucketEncryption {
             by_default: Some(Encryption::NamedKey { id, .. }),
@@ -102,7 +102,7 @@ impl Backend {
         Ok(())
     }
 
-    /// Must succeed before a version under this named key is locked. The key then stays while the bucket exists.
+    /// Protects a named key from deletion while the bucket exists. Must succeed before a version under it is locked.
     pub(crate) async fn note_locked_key(&self, bucket: &Bucket, key_id: &str) -> BackendResult<()> {
         // The box keeps this rarely used future from enlarging the future of every put.
         Box::pin(self.keyring.pin(key_id, bucket.settings.id)).await
@@ -111,7 +111,7 @@ impl Backend {
     /// Creates what later writes under this configuration will need.
     async fn prepare_for(&self, parsed: AnyConfiguration) -> BackendResult<()> {
         if parsed.is::<BucketEncryption>() {
-            // This creates the first cluster key now. That needs a majority, which a later put may not have.
+            // Create the first cluster key now, because that needs a majority, which a later put may not have.
             self.keyring.newest().await?;
         }
         Ok(())

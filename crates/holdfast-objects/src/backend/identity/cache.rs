@@ -1,4 +1,4 @@
-//! Keeps resolved users, so that a request costs one lookup however many groups and policies its user has.
+//! Caches the rights of users, so that a request costs one lookup however many groups and policies its user has.
 //!
 //! **Invariant**: nothing here is staler than the registry's lease allows (rules B4, B7). A resolved user is used only
 //! while the lease lasts and no row has changed since. Otherwise each of its rows is looked up again, and parsed again
@@ -19,7 +19,7 @@ use parking_lot::RwLock;
 use super::resolution::{NamedPolicy, ParsedRow, References, ResolvedUser, RightsOfKey, UserRights};
 use super::rows::{GROUP_PREFIX, POLICY_PREFIX, Row, StoredGroup, StoredPolicy, StoredUser, USER_PREFIX};
 
-/// Enough for the greatest number of users, unless many have inline policies.
+/// The memory limit of the identity cache: enough for the maximum number of users, unless many have inline policies.
 const BYTES_MAX: usize = 256 << 20;
 /// Estimates of memory: for an entry of either table, for a byte of a row once it is parsed, and for a user's reference
 /// to a policy.
@@ -32,28 +32,28 @@ pub(crate) struct IdentityCache(RwLock<Kept>);
 
 #[derive(Default)]
 struct Kept {
-    /// By name, each with the version of the registry from which it was resolved.
+    /// The resolved users by name, each with the version of the registry from which it was resolved.
     users: HashMap<Arc<str>, (u64, ResolvedUser)>,
-    /// By the name of the setting. All users share these.
+    /// The parsed rows of users, groups and policies, by the name of their setting. All resolved users share them.
     rows: HashMap<String, KeptRow>,
-    /// A replaced row still counts, because users that were not resolved again hold its policies.
+    /// The cache's estimated memory. A replaced row still counts, because resolved users may still hold its policies.
     bytes: usize,
 }
 
 struct KeptRow {
     value: Option<Arc<str>>,
-    /// A `Parsed<T>`, whose `T` follows from the prefix of the setting.
+    /// The parsed row, as a `Parsed<T>` whose `T` follows from the prefix of the setting.
     parsed: Box<dyn Any + Send + Sync>,
 }
 
-/// Failures are kept, too, so that an unreadable row is parsed and logged only once.
+/// The result of parsing a row. Failures are cached, too, so that an unreadable row is parsed and logged only once.
 type Parsed<T> = Result<Row<Arc<T>>, ReadFault>;
 
 impl IdentityCache {
     /// The rights of this key's user, or why the key is locked out.
     pub(crate) async fn rights_of(&self, client: &ClusterClient, key: &AccessKey) -> Result<RightsOfKey, ReadFault> {
         let Some(name) = &key.user else { return Ok(Ok(None)) };
-        // The version is taken before the rows. If one changes in between, the result is kept under an outdated version.
+        // Read the registry's version before the rows, so that a change in between invalidates the cached result.
         let version = client.leased_version();
         if let Some(rights) = version.and_then(|version| self.known_rights(name, version, key)) {
             return Ok(rights);
@@ -68,7 +68,7 @@ impl IdentityCache {
         Ok(rights)
     }
 
-    /// `None` unless the user has a row, and is not locked out. The result is not cached.
+    /// Resolves a user's rights, without caching the result. `None` if the user has no row, or is locked out.
     pub(crate) async fn rights_of_user(
         &self,
         client: &ClusterClient,
@@ -142,11 +142,11 @@ impl Kept {
     }
 }
 
-/// Looks up rows under their leases.
+/// Reads and parses the rows of users, groups and policies, from the cached registry where its lease allows.
 struct RowReader<'a> {
     cache: &'a IdentityCache,
     client: &'a ClusterClient,
-    /// Whether the lease of the registry has covered every row. Only then does a change of one change its version.
+    /// Whether all rows came from the leased registry. Only then does its version change whenever one of them does.
     is_covered: bool,
 }
 

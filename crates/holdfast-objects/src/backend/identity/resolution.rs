@@ -18,13 +18,13 @@ use super::rows::{Grants, Row, StoredGroup, StoredUser, UserKind};
 pub(crate) struct NamedPolicy {
     pub name: Arc<str>,
     pub stamp: u64,
-    /// The dialect of the text that was translated.
+    /// The dialect in which the policy was written, before its translation.
     pub dialect: Dialect,
     pub translation: Translation,
 }
 
 impl NamedPolicy {
-    /// A stored policy that cannot be parsed is one of a newer release.
+    /// Parses a stored policy. A failure is logged: it means that a newer release has stored the policy.
     pub(crate) fn parse(name: &str, stamp: u64, text: &str, dialect: Dialect) -> Result<Arc<Self>, ReadFault> {
         let translation = translate_stored(text, dialect).map_err(|error| {
             warn!(
@@ -71,7 +71,7 @@ pub(super) struct References {
     pub(super) policies: BTreeMap<String, Arc<NamedPolicy>>,
 }
 
-/// A policy of a user, and how the user came by it.
+/// A policy of a user, and whether it is inline or comes through a group.
 #[derive(Debug)]
 pub(crate) struct HeldPolicy {
     pub(crate) policy: Arc<NamedPolicy>,
@@ -80,35 +80,37 @@ pub(crate) struct HeldPolicy {
 }
 
 impl HeldPolicy {
-    /// That policy cannot be changed, and allows everything.
+    /// Whether this is the built-in policy `full-access`, which allows everything and cannot be changed.
     pub(crate) fn is_full_access(&self) -> bool {
         !self.is_inline && *self.policy.name == *FULL_ACCESS
     }
 }
 
-/// What the row of an enabled user gives to all its keys.
+/// The rights that an enabled user's row, groups and policies give to all its keys.
 #[derive(Debug)]
 pub(crate) struct UserRights {
     pub(crate) stamp: u64,
     pub(crate) kind: UserKind,
-    /// Its own and those of its groups, each once. One must allow a request, and none deny it (rule I1).
+    /// The policies of the user and its groups, each once. One must allow a request, and none deny it (rule I1).
     pub(crate) policies: Vec<HeldPolicy>,
     pub(crate) boundary: Option<Arc<str>>,
     admin: AdminRights,
 }
 
 impl UserRights {
-    /// Rule I6. A `Deny` in AWS's dialect may have conditions, so it is judged for each request (rule I8).
+    /// Whether the user has all admin rights and no boundary (rule I6). A `Deny` in AWS's dialect may have conditions,
+    /// so it is evaluated for each request instead (rule I8).
     pub(crate) fn is_operator(&self) -> bool {
         self.admin == AdminRights::All && self.boundary.is_none()
     }
 
-    /// Whether it has less than a tenant without a row.
+    /// Whether the user's rights differ from plain `full-access`, which a tenant without a row has.
     pub(crate) fn is_restricted(&self) -> bool {
         self.boundary.is_some() || !matches!(&self.policies[..], [only] if only.is_full_access())
     }
 
-    /// A user without policies may do nothing (rule I2). In MinIO, a denied admin action may be the making of keys.
+    /// Whether the user may manage its own keys: it has a policy (rule I2), and none denies an admin action. In MinIO,
+    /// the denied action may be the creation of keys.
     pub(crate) fn may_manage_own_keys(&self) -> bool {
         !self.policies.is_empty() && self.admin != AdminRights::Denied
     }
@@ -153,7 +155,7 @@ impl UserRights {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Lockout {
     DisabledUser,
-    /// Its user was deleted. Another user may have the name by now.
+    /// The key's user was deleted. Another user may have the name by now.
     DeletedUser,
     DisabledGroup(String),
     MissingGroup(String),
@@ -164,7 +166,7 @@ pub(crate) enum Lockout {
 }
 
 impl Lockout {
-    /// Whether the client gets the answer of a disabled key, which tells it nothing.
+    /// Whether the client gets the same error as for a disabled key, which does not reveal the cause.
     pub(crate) const fn disables_key(&self) -> bool {
         matches!(self, Self::DisabledUser | Self::DeletedUser)
     }
@@ -189,10 +191,10 @@ impl fmt::Display for Lockout {
     }
 }
 
-/// The rights of a key's user. `None`: it has no user, or a tenant without a row.
+/// The rights of a key's user, or why the key is locked out. `None`: it has no user, or a tenant without a row.
 pub(crate) type RightsOfKey = Result<Option<Arc<UserRights>>, Lockout>;
 
-/// What the registry says of a user's name.
+/// The result of looking up a user's name: the user's stamp, its kind, and its rights or lockout.
 pub(super) struct ResolvedUser {
     stamp: u64,
     kind: UserKind,
@@ -209,7 +211,8 @@ impl ResolvedUser {
         Self { stamp, kind, rights }
     }
 
-    /// Refuses a key of another life of the name (rule I4). A key without an identity can only be a tenant's.
+    /// The user's rights for `key`. Locks out a key of another holder of the user's name (rule I4), and a key without
+    /// an `identity` unless the user is a tenant.
     pub(super) fn rights_of_key(&self, key: &AccessKey) -> RightsOfKey {
         if key.user_stamp() != self.stamp || (key.identity.is_none() && self.kind != UserKind::Tenant) {
             return Err(Lockout::DeletedUser);

@@ -1,7 +1,7 @@
 //! The settings `user/NAME`, `group/NAME` and `policy/NAME`, and the details of an access key.
 //!
 //! **Invariant**: a row with an unknown field cannot be read, so what a later release restricts is never ignored. A
-//! deleted row leaves a tombstone, by which the next life of its name knows that it needs a new stamp (rule I4).
+//! deleted row leaves a tombstone, so that the next holder of its name gets a new stamp (rule I4).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ pub(crate) const POLICY_PREFIX: &str = "policy/";
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UserKind {
-    /// Owns its buckets, and is a guest in all others.
+    /// A user that owns its buckets, and is a guest in all others.
     Tenant,
-    /// Works in the buckets without an owner, and creates such buckets.
+    /// A user that works in the buckets without an owner, and creates such buckets.
     Shared,
 }
 
-/// What people have noted on a row. It never affects rights.
+/// The path, description and tags of a user, group or policy. They never affect rights.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Labels {
@@ -52,14 +52,14 @@ pub struct Grants {
 #[serde(deny_unknown_fields)]
 pub struct StoredPolicy {
     pub stamp: u64,
-    /// As it was sent (rule I5).
+    /// The policy's text exactly as the client has sent it (rule I5).
     pub text: String,
     pub dialect: Dialect,
     pub labels: Labels,
     pub created_ms: u64,
-    /// When its text was last replaced, to the second. See [`Self::version`].
+    /// When the policy's text was last replaced, to the second. See [`Self::version`].
     pub updated_ms: u64,
-    /// The token of a deletion that is looking for references. It does not affect rights.
+    /// The token of a deletion that is checking whether the policy is still attached. It does not affect rights.
     pub deletion: Option<u64>,
 }
 
@@ -72,7 +72,7 @@ pub struct StoredGroup {
     pub labels: Labels,
     pub created_ms: u64,
     pub updated_ms: u64,
-    /// The token of a deletion that is looking for members. It does not affect rights.
+    /// The token of a deletion that is checking whether the group still has members. It does not affect rights.
     pub deletion: Option<u64>,
 }
 
@@ -83,7 +83,7 @@ pub struct StoredUser {
     pub kind: UserKind,
     pub is_enabled: bool,
     pub grants: Grants,
-    /// The names of its groups, each with its stamp.
+    /// The names of the user's groups, each with its stamp.
     pub groups: BTreeMap<String, u64>,
     /// A policy in AWS's dialect that must allow every request of the user's keys, too.
     pub boundary: Option<String>,
@@ -93,7 +93,7 @@ pub struct StoredUser {
 }
 
 impl StoredUser {
-    /// What a user without a row is (rule I2).
+    /// The values of a user that has no registry row: an enabled tenant with `full-access` (rule I2).
     #[must_use]
     pub fn implied_tenant() -> Self {
         Self {
@@ -114,10 +114,10 @@ impl StoredUser {
 }
 
 impl StoredPolicy {
-    /// 1 for the first text, and greater for each later one. Release 0.4.0 could not read a row with a counter, so a
-    /// replacement is dated a whole number of seconds after the creation. The version is 1 plus that number.
+    /// The policy's version: 1 for its first text, and greater for each later one. Release 0.4.0 cannot read a row with
+    /// a counter, so a replacement is dated a whole number of seconds after the creation: the version minus 1.
     ///
-    /// Any other date is from that release. It also dated changes of tags, and called every text version 1.
+    /// Any other date is from release 0.4.0, which also dated changes of tags, and called every text version 1.
     #[must_use]
     pub const fn version(&self) -> u64 {
         let age_ms = self.updated_ms.saturating_sub(self.created_ms);
@@ -135,7 +135,7 @@ impl StoredPolicy {
         self.updated_ms = self.created_ms.saturating_add(age_s.saturating_mul(1_000));
     }
 
-    /// The policy that this name has without a row.
+    /// The built-in policy of this name, which exists without a registry row.
     #[must_use]
     pub fn built_in(name: &str) -> Option<Self> {
         built_in(name).map(|policy| Self {
@@ -150,11 +150,11 @@ impl StoredPolicy {
     }
 }
 
-/// What the registry has under a name.
+/// The state of a user's, group's or policy's row in the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Row<T> {
     Unwritten,
-    /// The tombstone `null`.
+    /// The row was deleted, and holds the tombstone `null`.
     Deleted,
     Live(T),
 }
@@ -196,20 +196,20 @@ pub(crate) async fn group_row(client: &ClusterClient, name: &str) -> Result<Row<
     Row::decode(client.setting(&[GROUP_PREFIX, name].concat()).await?.as_deref())
 }
 
-/// A built-in policy counts as live.
+/// Reads the row of a named policy. A built-in policy counts as live.
 pub(crate) async fn policy_row(client: &ClusterClient, name: &str) -> Result<Row<StoredPolicy>, ReadFault> {
     let value = client.setting(&[POLICY_PREFIX, name].concat()).await?;
     Ok(Row::<StoredPolicy>::decode(value.as_deref())?.or_built_in(name))
 }
 
-/// What an access key has beyond the fields that the core knows. No request of S3 is judged by it.
+/// The fields of an access key that the core does not interpret. They play no part in authorizing S3 requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeyDetails {
     pub description: String,
     /// The text in MinIO's dialect from which the key's policy was translated.
     pub minio_policy: Option<String>,
-    /// Whether its user made it, and no operator has set its state, policy or expiry since. Only then may the user lift them.
+    /// Whether the user may lift the key's limits: it made the key, and no operator has set state, policy or expiry.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_self_managed: bool,
 }
@@ -222,7 +222,7 @@ impl KeyDetails {
             .unwrap_or_default()
     }
 
-    /// Empty details give the key no identity, so that older releases can still read it (rule I7).
+    /// Stores the details in a key. Empty ones add no `identity`, so older releases can still read the key (rule I7).
     pub fn store_in(&self, key: &mut AccessKey) {
         let text = (*self != Self::default()).then(|| Arc::<str>::from(json!(self).to_string()));
         if text.is_some() || key.identity.is_some() {

@@ -24,14 +24,14 @@ use super::providers::ProviderConfig;
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 const JSON: &str = "application/json";
-/// Kubernetes serves its keys only as the first (RFC 7517 §8.5.1).
+/// The `Accept` header for a provider's keys. Kubernetes serves them only as the first type (RFC 7517 §8.5.1).
 const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json";
 /// The advice for a provider that serves its keys only to authenticated clients.
 const KUBERNETES_ADVICE: &str = "For Kubernetes, save `kubectl get --raw /openid/v1/jwks` and give it with --keys-file, or \
                                  bind the cluster role system:service-account-issuer-discovery to the group \
                                  system:unauthenticated";
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
-/// Anybody can send a made-up code, and each one costs a request to the provider.
+/// Most concurrent redemptions of authorization codes. Anybody can invent a code, and each costs the provider a call.
 const REDEEMING_MAX: usize = 8;
 const KEYS_MAX: usize = 100;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -41,12 +41,12 @@ const FRESH_FOR: Duration = Duration::from_secs(5 * 60);
 /// While the provider does not answer, its cached keys are used for this long.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
 
-/// Why a provider cannot be used. Texts that it has sent are cut, because it chooses their length.
+/// Why an OpenID Connect provider cannot be used. Texts from it are truncated, because it chooses their length.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// An error status, or no JSON. The text has the URL, the status and any advice.
+    /// The provider has answered with an error status, or without JSON. The text has the URL, status and any advice.
     #[error("{0}")]
     Answered(String),
     #[error("{0} sends more than 256 KiB")]
@@ -71,7 +71,7 @@ pub enum ProviderError {
     NoIdToken,
 }
 
-/// What a provider has published.
+/// The discovery document and the public keys of an OpenID Connect provider.
 pub struct ProviderMetadata {
     http: Client,
     document: Value,
@@ -81,15 +81,15 @@ pub struct ProviderMetadata {
 }
 
 impl ProviderMetadata {
-    /// Reads a provider that is being set. If its issuer is the URL of the discovery document, as in
-    /// MinIO's settings, it becomes the issuer that this document names.
+    /// Fetches the metadata of a provider that is being configured. If `config.issuer` is the URL of the discovery
+    /// document, as in MinIO's settings, it is replaced by the issuer that this document names.
     pub async fn discover(config: &mut ProviderConfig) -> Result<Self, ProviderError> {
         let Some(issuer) = config.issuer.trim_end_matches('/').strip_suffix(DISCOVERY_PATH) else {
             return Self::fetch(config).await;
         };
         config.issuer = issuer.to_owned();
         match Self::fetch(config).await {
-            // An issuer with a slash at its end has the same document.
+            // Retry with a trailing slash, because such an issuer has its discovery document at the same URL.
             Err(ProviderError::OtherIssuer(_)) => {
                 config.issuer.push('/');
                 Self::fetch(config).await
@@ -139,7 +139,7 @@ impl ProviderMetadata {
         Ok(metadata)
     }
 
-    /// Only browsers go there, so it may be at any origin.
+    /// The URL of the provider's sign-in page. Only browsers go there, so it may be at any origin.
     pub fn authorization_endpoint(&self) -> Result<Url, ProviderError> {
         secure_url(
             self.document["authorization_endpoint"]
@@ -148,7 +148,7 @@ impl ProviderMetadata {
         )
     }
 
-    /// The ID token for an authorization code.
+    /// Exchanges an authorization code for an ID token at the provider's token endpoint.
     pub async fn redeem(&self, config: &ProviderConfig, grant: &[(&str, &str)]) -> Result<String, ProviderError> {
         let _turn = self.redeeming.try_acquire().map_err(|_| ProviderError::Busy)?;
         let mut request = self.http.post(endpoint(config, &self.document, "token_endpoint")?);
@@ -185,7 +185,7 @@ pub struct MetadataCache(Mutex<HashMap<String, Arc<CachedMetadata>>>);
 struct CachedMetadata {
     config: ProviderConfig,
     metadata: Mutex<Option<Arc<ProviderMetadata>>>,
-    /// When the last fetch ended. It is locked during a fetch.
+    /// When the last fetch of the provider's metadata ended. The mutex is held during a fetch.
     tried: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
@@ -197,8 +197,8 @@ impl CachedMetadata {
 }
 
 impl MetadataCache {
-    /// `is_doubted`: no known key fits a token, so the provider may have a new one. `None`: the
-    /// provider cannot be read, and the log says why.
+    /// Returns a provider's metadata, or `None` if the provider cannot be read; the log says why. `is_doubted` asks for
+    /// a new fetch, because no cached key fits a token.
     pub async fn get(&self, name: &str, config: &ProviderConfig, is_doubted: bool) -> Option<Arc<ProviderMetadata>> {
         let cached = self.entry(name, config);
         if !is_doubted && let Some(metadata) = cached.younger_than(FRESH_FOR) {
@@ -207,7 +207,7 @@ impl MetadataCache {
         let mut tried = Arc::clone(&cached.tried).lock_owned().await;
         if tried.is_none_or(|tried| tried.elapsed() >= FETCH_INTERVAL) {
             let cached = Arc::clone(&cached);
-            // In a task, so that a client that hangs up neither stops nor repeats the fetch.
+            // Fetch in a task of its own, so that a client that hangs up neither stops nor repeats the fetch.
             let fetch = tokio::spawn(async move {
                 match ProviderMetadata::fetch(&cached.config).await {
                     Ok(new) => *cached.metadata.lock() = Some(Arc::new(new)),
@@ -265,14 +265,14 @@ fn given_key_set(text: &str) -> Result<Value, ProviderError> {
     let set: Value = serde_json::from_str(text).unwrap_or_default();
     let keys = set["keys"].as_array();
     let keys = keys.ok_or(ProviderError::NoKeySet)?;
-    // The list of providers shows these keys, so none may be secret.
+    // Refuse private and shared keys, because the listing of providers shows this key set.
     if keys.iter().any(|key| key.get("d").is_some() || key.get("k").is_some()) {
         return Err(ProviderError::SecretKey);
     }
     Ok(set)
 }
 
-/// `if_denied` is the advice for a 401 or 403.
+/// Sends a request to a provider, and parses its JSON response. `if_denied` is the advice for a 401 or 403.
 async fn json_of(request: RequestBuilder, accepted: &str, if_denied: &str) -> Result<Value, ProviderError> {
     let mut response = request
         .header(ACCEPT, accepted)

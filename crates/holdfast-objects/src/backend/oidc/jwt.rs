@@ -7,7 +7,7 @@ use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, Unparsed
 use base64_simd::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-/// A token that is well-formed, but not verified yet.
+/// A JWT that is well-formed, but not verified yet.
 pub(crate) struct Jwt<'a> {
     pub(crate) header: Value,
     pub(crate) claims: Value,
@@ -16,7 +16,7 @@ pub(crate) struct Jwt<'a> {
 }
 
 impl<'a> Jwt<'a> {
-    /// `None` also for a token with critical extensions, of which we know none.
+    /// Parses a JWT. `None` if it is malformed or has critical extensions, of which we support none.
     pub(crate) fn parse(token: &'a str) -> Option<Self> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
@@ -40,7 +40,7 @@ impl<'a> Jwt<'a> {
         let (message, member) = (self.signed.as_bytes(), |name: &str| decode(jwk[name].as_str()?));
         let rsa = |parameters: &RsaParameters| {
             let (n, e) = (member("n")?, member("e")?);
-            // Some libraries write a leading zero (RFC 7518 §6.3.1.1).
+            // Strip a leading zero from the RSA modulus, which some libraries write (RFC 7518 §6.3.1.1).
             let key = RsaPublicKeyComponents {
                 n: n.strip_prefix(&[0]).unwrap_or(&n),
                 e: e.as_slice(),
@@ -80,7 +80,7 @@ pub(crate) fn is_verifying_key(jwk: &Value) -> bool {
             .is_none_or(|all| texts(all).any(|operation| operation == "verify"))
 }
 
-/// A claim that is one string or a list of them.
+/// The strings of a claim whose value is one string or a list of them.
 pub(crate) fn texts(claim: &Value) -> impl Iterator<Item = &str> {
     claim
         .as_array()

@@ -15,7 +15,7 @@ pub(crate) fn new_stamp() -> String {
     holdfast_s3::encoding::binary::hex(&random_bytes::<8>())
 }
 
-/// A setting that cannot be parsed is one of a newer release. It allows nothing here.
+/// Parses the setting of a role or of the providers. One from a newer release may fail, and then allows nothing.
 pub(crate) fn parse_setting<T: DeserializeOwned>(text: &str) -> Result<T, ReadFault> {
     serde_json::from_str(text).map_err(|_| ReadFault::Damaged)
 }

@@ -17,23 +17,23 @@ use crate::error::{RequestError, RequestResult};
 use crate::server::Operator;
 
 pub(crate) const SETTING: &str = "oidc/providers";
-/// Begins the setting that marks a provider as once deleted, so that no restore brings it back (rule M9).
+/// The prefix of the settings that mark providers as deleted, so that no restore brings one back (rule M9).
 pub(crate) const DELETED_PREFIX: &str = "oidc/deleted/";
-/// Begins the stamp of a provider that was set since release 0.3.0. It is no field, because older
-/// servers refuse all providers if one has a field that they do not know.
+/// Begins the stamp of a provider that was set since release 0.3.0, whose tokens are checked strictly. It is no field,
+/// because older servers refuse all providers if one has a field that they do not know.
 const STRICT: &str = "s";
 
-/// An OpenID Connect provider
+/// The configuration of an OpenID Connect provider.
 #[derive(Serialize, Deserialize, Clone, Default, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct ProviderConfig {
-    /// Its URL, exactly as in the claim `iss`. It must be https, except on loopback
+    /// The provider's URL, exactly as in the claim `iss`. It must be https, except on loopback.
     pub issuer: String,
-    /// What tokens must have in the claim `aud` or `azp`
+    /// Holdfast's client id at the provider, which tokens must have in the claim `aud` or `azp`.
     pub client_id: String,
-    /// For the console, if the provider wants one. It is never returned
+    /// The client secret for the console's sign-in, if the provider requires one. It is never returned.
     pub client_secret: Option<String>,
-    /// The claim that lists groups. Dots lead into objects. Default: `groups`
+    /// The claim that lists groups, with dots for nested objects. Default: `groups`.
     pub groups_claim: Option<String>,
     /// Whether each group in a token gives the named policy of the same name, if there is one
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -41,13 +41,13 @@ pub struct ProviderConfig {
     /// Whether the console offers this provider
     #[serde(default)]
     pub console: bool,
-    /// What the console asks for beside `openid`. Default: `profile` and `email`
+    /// The scopes that the console requests in addition to `openid`. Default: `profile` and `email`.
     #[serde(default)]
     pub scopes: Vec<String>,
-    /// Origins beside the issuer's where the provider may have its keys and its token endpoint
+    /// Origins other than the issuer's at which the provider may have its keys and its token endpoint.
     #[serde(default)]
     pub other_origins: Vec<String>,
-    /// Certificates in PEM that are trusted instead of the system's
+    /// CA certificates in PEM that are trusted for this provider instead of the system's.
     pub ca: Option<String>,
     /// Other applications whose tokens are accepted, if they have `client_id` in the claim `aud`
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -65,7 +65,7 @@ pub struct StoredProvider {
 }
 
 impl StoredProvider {
-    /// A provider that release 0.2.0 has set goes on accepting what it accepted then, and no more.
+    /// Whether the provider's tokens get the strict checks. One set by release 0.2.0 keeps that release's checks.
     pub fn is_strict(&self) -> bool {
         self.stamp.starts_with(STRICT)
     }
@@ -79,7 +79,7 @@ pub async fn all(client: &ClusterClient) -> Result<ProvidersByName, ReadFault> {
 
 /// Creates, replaces or deletes a provider.
 pub async fn set(backend: &Backend, _: Operator, name: &str, config: Option<&ProviderConfig>) -> RequestResult<()> {
-    // An older member would refuse all providers for this field.
+    // Require upgraded members, because an older one refuses all providers if one has `groups_name_policies`.
     if config.is_some_and(|config| config.groups_name_policies) {
         backend.require_level(IDENTITY_LEVEL)?;
     }

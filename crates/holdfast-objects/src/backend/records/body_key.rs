@@ -1,5 +1,5 @@
-//! Makes the key of a new body. Every body passes here, so a bucket's default encryption holds for all front ends, and
-//! for imports.
+//! Makes the encryption key of a new body. Every body passes here, so a bucket's default encryption holds for all front
+//! ends, and for imports.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::encryption::object_key::BodyKey;
 use crate::error::{BackendResult, OperationError};
 
 impl RecordRef<'_> {
-    /// The key for a new object, by the request or else by the bucket.
+    /// Makes a new object's encryption key, as the request or else the bucket's default asks. `None`: no encryption.
     pub(crate) async fn new_key(self, requested: Option<&Encryption>) -> BackendResult<Option<Arc<BodyKey>>> {
         let Self { backend, bucket, .. } = self;
-        // A bucket's default keeps its key id as written, because programs compare the two.
+        // Expand only a request's key id to an ARN. A bucket default's stays as written: programs compare it.
         let encryption = match requested {
             Some(requested) => requested.with_key_arn(&backend.region),
             None => match self.default_encryption().await? {

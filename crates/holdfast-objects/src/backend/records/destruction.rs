@@ -26,13 +26,13 @@ impl RecordRef<'_> {
         Ok(Confirmed::record(&settings, answer)?)
     }
 
-    /// Removes what was read. Returns false if that was nothing, or if a round finds it replaced or locked.
+    /// Removes the siblings that `read` has found. False if it found none, or a round finds them replaced or locked.
     pub(crate) async fn remove_confirmed(self, read: &Confirmed<GetOutcome>) -> BackendResult<bool> {
         self.destroy(read.removal(self.bucket.settings, self.object_key()))
             .await
     }
 
-    /// Returns false if there is nothing to write, or if a round refuses it.
+    /// Carries out a job's destruction. Returns false if there is none, or if its condition fails in the round.
     pub(crate) async fn destroy(self, destruction: Option<Destruction>) -> BackendResult<bool> {
         let Some(put) = destruction.map(Destruction::into_put) else {
             return Ok(false);
@@ -46,8 +46,8 @@ impl RecordRef<'_> {
         is_met(self.send(put.value, options, true).await)
     }
 
-    /// After the clock has jumped ahead, a retention is judged by the last trusted time. The round would go by the clocks
-    /// of the homes, which may all be disks of this machine.
+    /// Refuses to remove or shorten a retention that has ended only because the clock jumped ahead of the trusted time.
+    /// The round alone would go by the clocks of the homes, which may all be disks of this machine.
     pub(super) async fn refuse_early_unlock(self, value: &PutValue) -> BackendResult<()> {
         let (version, new, bypasses) = match value {
             PutValue::Removal {

@@ -1,4 +1,4 @@
-//! Small JSON documents in hidden buckets, such as the progress of a job. They take frequent writes without a round.
+//! Small JSON documents in hidden buckets, such as a job's progress. They are written often, so without a Paxos round.
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::StoredBody;
@@ -22,7 +22,7 @@ pub(crate) async fn document_keys(backend: &Backend, bucket: &Bucket, prefix: &s
     Ok(keys)
 }
 
-/// A document that cannot be parsed counts as absent, which only repeats work.
+/// Reads a job's JSON document. One that cannot be parsed counts as absent, which only repeats work.
 pub(crate) async fn read_document<T: DeserializeOwned>(
     backend: &Backend,
     bucket: &Bucket,

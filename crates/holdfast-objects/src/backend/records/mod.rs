@@ -1,8 +1,8 @@
 //! Reads and writes the record of one key, and its uploads, as they are stored.
 //!
-//! Nothing here judges a client, charges a quota or queues an event. The modules that do so need records
+//! Nothing here authorizes a client, charges a quota or queues an event. The modules that do so need records
 //! themselves, and `operations` puts the steps together. `side_records.rs` has the changed tags and ACLs of buckets
-//! that do not amend their objects yet. The hooks of the store are called here, so that no write can bypass them.
+//! that do not amend their objects yet. The `*_store` hooks are called here, so that no write can bypass them.
 
 mod body_key;
 mod destruction;
@@ -33,29 +33,29 @@ use crate::names::request_id;
 use crate::names::versions::{id_of, own_name, record_name, sibling_name};
 use crate::server::samples::SampledOperation;
 
-/// How a sibling is written.
+/// The options of a put or a deletion.
 #[derive(Clone, Debug)]
 pub struct WriteOptions {
-    /// Makes a retry the same write (rule D7).
+    /// The write's request id. A retry with the same id counts as the same write (rule D7).
     pub request: RequestId,
-    /// The siblings to replace. `None`: all that the cluster finds.
+    /// The context of the siblings to replace. `None` replaces all that the cluster finds.
     pub context: Option<Context>,
-    /// Homes that must have synced the write, if other than the bucket's W.
+    /// How many homes must have synced the write. `None`: the bucket's W.
     pub w: Option<u8>,
     /// Wait for all homes, not just W.
     pub wait_all: bool,
     /// What must be true of the object that is replaced.
     pub condition: Option<Box<WriteCondition>>,
-    /// The write that must have made that object. It needs a `condition`, which makes this write a round (rule J4).
+    /// The id of the write that must have made the replaced object. It needs a `condition`, to get a round (rule J4).
     pub if_write: Option<Box<str>>,
-    /// The event of a new object.
+    /// The notification event that the write emits for the new object.
     pub event: EventName,
-    /// The client has asked to bypass governance retention. The removal checks whether it has that right.
+    /// Whether the client has asked to bypass governance retention. The removal checks whether it has that right.
     pub asks_bypass: bool,
 }
 
 impl Default for WriteOptions {
-    /// A plain put with a random request id, so a retry counts as a new write.
+    /// The options of a plain put with a random request id, so a retry counts as a new write.
     fn default() -> Self {
         Self {
             request: request_id::random(),
@@ -70,7 +70,7 @@ impl Default for WriteOptions {
     }
 }
 
-/// The record of one key. It need not exist.
+/// A handle for reading and writing the record of one key, which need not exist.
 #[derive(Clone, Copy)]
 pub(crate) struct RecordRef<'a> {
     pub(crate) backend: &'a Backend,
@@ -98,7 +98,7 @@ pub(crate) fn is_shown(bucket: &Bucket, name: &VersionName) -> bool {
     bucket.settings.versioning.has_versions() || !name.is_null()
 }
 
-/// Whether the condition of a write has held.
+/// Maps a write's result to whether its condition has held. Other errors are passed on.
 fn is_met(written: BackendResult<PutOutcome>) -> BackendResult<bool> {
     match written {
         Err(
@@ -113,7 +113,7 @@ fn is_met(written: BackendResult<PutOutcome>) -> BackendResult<bool> {
 }
 
 impl Backend {
-    /// Looks up the name of a version of which only the id was kept. `None` if the name has gone with the version.
+    /// Looks up the client-visible name of a version by its id. `None` for an imported version that no longer exists.
     pub async fn version_name(&self, bucket: &str, key: &str, id: VersionId) -> BackendResult<Option<VersionName>> {
         if !id.is_foreign() {
             return Ok(Some(own_name(id)));
@@ -155,8 +155,8 @@ impl<'a> RecordRef<'a> {
         }
     }
 
-    /// Repeats a read that found too few homes with R = 1. A plain write that only counts or describes what it replaces
-    /// must not fail in a minority (promise P2).
+    /// Repeats a read with R = 1 if it has reached too few homes. A plain write that only counts or describes what it
+    /// replaces must not fail in a minority (promise P2).
     pub(crate) async fn or_any_copy(self, read: BackendResult<GetOutcome>) -> BackendResult<GetOutcome> {
         match read {
             Err(OperationError::Read(ReadFault::Unavailable { .. })) if !self.bucket.settings.has_source() => {
@@ -194,7 +194,7 @@ impl<'a> RecordRef<'a> {
         self.read(r, bodies).await
     }
 
-    /// During an import, copies the key for a request whose outcome depends on a version that no client has written here.
+    /// During an import, copies the key from the source now, for a request whose outcome depends on the object.
     pub(crate) async fn copy_first(self) -> BackendResult<()> {
         if self.bucket.settings.is_importing() {
             self.backend.hooks.fetch_on_miss(self).await?;
@@ -202,13 +202,13 @@ impl<'a> RecordRef<'a> {
         Ok(())
     }
 
-    /// Reads every write that was acknowledged before the call, unless the gap is not empty (rule M11). It asks all members,
-    /// so whoever wants one known write should try [`Self::read`] first. It returns the bodies of all siblings, or none.
+    /// Reads every write that was acknowledged before the call, unless the `ReadGap` is not empty (rule M11). It asks
+    /// all members, so try [`Self::read`] first for one known write. It returns all siblings' bodies, or none.
     pub(crate) async fn read_whole(self, bodies: WantedBodies) -> BackendResult<(GetOutcome, ReadGap)> {
         Ok(self.backend.client.whole_get(self.as_get(bodies)).await?)
     }
 
-    /// Reads whatever the running members have, with all bodies. Only backups may use that (rule M11).
+    /// Reads whatever the running members have of the key, with all bodies. Only backups may use this (rule M11).
     pub(crate) async fn salvage(self) -> BackendResult<GetOutcome> {
         Ok(self.backend.client.salvage_get(self.as_get(WantedBodies::All)).await?)
     }
@@ -223,7 +223,7 @@ impl<'a> RecordRef<'a> {
         }
     }
 
-    /// Writes what a client or a source has asked for. What a job has decided to destroy goes through `destruction.rs`.
+    /// Writes what a client or an import asks for. A job's own deletions go through `destruction.rs` instead.
     pub(crate) fn write(
         self,
         value: PutValue,
@@ -263,7 +263,7 @@ impl<'a> RecordRef<'a> {
         Ok(outcome)
     }
 
-    /// Must precede every write to the homes. Without a value, the write is the completion of an upload.
+    /// Runs the hook that must precede every write to the homes. `value` is `None` for the completion of an upload.
     pub(crate) async fn before_store(
         self,
         value: Option<&PutValue>,
@@ -275,7 +275,7 @@ impl<'a> RecordRef<'a> {
         }
     }
 
-    /// Must follow every write to the homes, also one that has failed.
+    /// Runs the hooks that must follow every write to the homes, also one that has failed.
     pub(crate) async fn after_store(
         self,
         pending: Option<Box<dyn PendingStore>>,
@@ -297,7 +297,7 @@ impl<'a> RecordRef<'a> {
         }
     }
 
-    /// Returns false if the sibling is gone.
+    /// Changes a sibling's tags, ACL or lock in place. Returns false if the sibling is gone.
     pub(crate) async fn amend(self, amendment: Amendment) -> BackendResult<bool> {
         let value = PutValue::Amendment(Box::new(amendment));
         match self.write(value, WriteOptions::default()).await {
@@ -314,7 +314,7 @@ impl<'a> RecordRef<'a> {
         }
     }
 
-    /// An upload in any state, and all its parts by number.
+    /// Reads a multipart upload in any state, and all its parts by number.
     pub(crate) async fn read_upload(self, id: UploadId) -> BackendResult<(UploadInfo, Vec<UploadPart>)> {
         let request = self.upload(UploadStep::Read { id });
         let (upload, mut parts) = self.backend.client.read_upload(request).await?;
@@ -333,7 +333,7 @@ impl<'a> RecordRef<'a> {
         Upload { settings, key, step }
     }
 
-    /// The error for a record that was read here, and shows no value.
+    /// The error for a read of this key or version that has found no object, or a delete marker.
     pub(crate) fn absence(self, record: &Record) -> OperationError {
         let key = self.key.to_owned();
         match (record.shown(), self.version) {

@@ -29,20 +29,20 @@ use crate::error::{BackendResult, OperationError};
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 
-/// For this long after a move has begun, the request that began it may still be waiting for servers with the old row.
+/// How long after a bucket has begun to move its side records other servers may still have its old row cached.
 const OLD_ROW_CACHED_MS: u64 = 5_000;
 
-/// For fewer keys, reading their side records costs less than listing those of the bucket.
+/// The fewest keys for which listing the bucket's side records costs less than reading those of each key.
 const LISTED_KEYS_MIN: usize = 8;
 
-/// The values that were changed on the siblings of one key, and are not among their headers. Read them before the key's
+/// The changed tags or ACLs that a side record holds for the siblings of one key. Read them before the key's own
 /// record.
 pub struct ChangedValues<A>(Option<SideLines>, PhantomData<A>);
 
 pub type ChangedTags = ChangedValues<Tags>;
 
 impl<A: MutableAttribute> ChangedValues<A> {
-    /// The sibling's present value.
+    /// The sibling's current tags or ACL: from the side record if that has them, else from its headers.
     pub fn of(&self, sibling: &Sibling) -> A {
         match &self.0 {
             Some(side) => side.value_of(sibling),
@@ -55,16 +55,16 @@ const fn reads_lines(bucket: &Bucket) -> bool {
     !matches!(bucket.versions.attributes, AttributeStore::Moved { .. })
 }
 
-/// Whether an object's tags may differ from those among its headers.
+/// Whether the bucket may have changed tags in side records, which differ from those in the objects' headers.
 pub(crate) const fn has_tag_lines(bucket: &Bucket) -> bool {
     reads_lines(bucket) && BucketFeature::ChangedTags.is_in(bucket)
 }
 
-/// Tells a reader of many keys which of them have side records, so that the others cost no request.
+/// Which keys of a bucket have side records, so that a reader of many keys needs no extra request for the others.
 pub(crate) enum SideIndex {
     /// The keys of all side records of the bucket.
     Listed(BTreeSet<String>),
-    /// Each key may have some.
+    /// The side records were not listed, so any key may have some.
     Unknown,
     /// Any key may have side records. They are read by salvage reads, so they may be outdated or missing.
     Salvaged,
@@ -83,7 +83,7 @@ fn side_fields(bucket: &Bucket) -> impl Iterator<Item = (AmendedHeader, &'static
 }
 
 impl SideIndex {
-    /// `key_count`: how many keys the caller is going to read.
+    /// Lists the bucket's side records if that pays off for a caller that is going to read `key_count` keys.
     pub(crate) async fn read(backend: &Backend, bucket: &Bucket, key_count: usize) -> BackendResult<Self> {
         if key_count < LISTED_KEYS_MIN || side_fields(bucket).next().is_none() {
             return Ok(Self::Unknown);
@@ -114,7 +114,7 @@ impl SideIndex {
 }
 
 impl KeyLines {
-    /// Changes a copy of the sibling's headers as if its lines were amendments.
+    /// Applies the side records' changed tags and ACL to a copy of the sibling's headers, as amendments would.
     pub(crate) fn apply(&self, sibling: &Sibling, headers: &mut StoredHeaders) {
         for (header, side) in self.0.iter().filter(|(header, _)| !sibling.content.is_amended(*header)) {
             match side.text_of(sibling) {
@@ -131,7 +131,7 @@ impl RecordRef<'_> {
         self.changed_values(has_tag_lines(self.bucket)).await
     }
 
-    /// Only for a bucket that has ACLs.
+    /// Reads the ACLs that the key's side record holds. Call it only for a bucket that has ACLs.
     pub(crate) async fn changed_acls(self) -> BackendResult<ChangedValues<Acl>> {
         self.changed_values(reads_lines(self.bucket)).await
     }
@@ -141,7 +141,7 @@ impl RecordRef<'_> {
             return Ok(ChangedValues(None, PhantomData));
         }
         match Box::pin(self.side_record(A::FIELD)).await {
-            // A bucket that got its ACLs after it began to amend has never needed the hidden bucket.
+            // The side records' hidden bucket may be missing if this bucket got ACLs only after it began to amend.
             Err(OperationError::NoHiddenBucket(_)) if self.bucket.versions.attributes != AttributeStore::Beside => {
                 Ok(ChangedValues(None, PhantomData))
             }
@@ -180,8 +180,8 @@ impl RecordRef<'_> {
         Ok(lines.ok_or(ReadFault::Damaged)?)
     }
 
-    /// Must precede an amendment. A server of release 0.4.0 would otherwise go on writing side records, and readers
-    /// ignore those of an amended sibling.
+    /// Stops all servers from writing side records in this bucket, as an amendment requires. A server of release 0.4.0
+    /// would otherwise go on writing them, and readers ignore those of an amended sibling.
     pub(crate) async fn close_side_records(self) -> BackendResult<()> {
         let now_ms = unix_ms();
         match self.bucket.versions.attributes {

@@ -19,13 +19,13 @@ const BATCH_BYTES: usize = 1024 * 1024;
     reason = "a box would cost every small body an allocation, to save a large one some bytes on the stack"
 )]
 pub(super) enum Hashing {
-    /// In the task that receives the body.
+    /// A small body is hashed in the task that receives it.
     Small(InPlace),
-    /// On a blocking thread.
+    /// A large body is hashed on a blocking thread.
     Large(Offloaded),
 }
 
-/// Digests in progress.
+/// The running hashers of a body: MD5, and SHA-256 and a checksum if those are needed.
 pub(super) struct InPlace {
     body: BodyHasher,
     checksum: Option<ChecksumHasher>,
@@ -87,7 +87,7 @@ impl Offloaded {
         }
     }
 
-    /// Adds a piece. Waits while hashing is slower than the client.
+    /// Adds received bytes to the batch to be hashed. Waits while hashing is slower than the client.
     pub(super) async fn take(mut self, piece: Bytes) -> Result<Self, OperationError> {
         self.batch_bytes += piece.len();
         self.batch.push(piece);

@@ -17,29 +17,29 @@ use std::time::Duration;
 use futures_core::Stream;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Time over which the rate is measured.
+/// The window over which the rate of a client's upload is measured.
 const PACE_OVER: Duration = Duration::from_secs(5);
-/// Bytes that must arrive in that time while others wait: 64 KiB a second.
+/// The bytes that a client must send in each `PACE_OVER` while other bodies wait for memory: 64 KiB a second.
 const PACE_BYTES_MIN: u64 = 5 * 64 * 1024;
 
-/// Why a body is given up.
+/// Why the server stops receiving a request's body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SlowClient {
     /// The client sent nothing for too long.
     Stalled,
-    /// Other bodies wait, and the client sends below the minimum rate.
+    /// The client sends below the minimum rate while other bodies wait for memory.
     TooSlow,
 }
 
 pub(crate) struct IdleTimeout<F> {
     limit: Duration,
-    /// Whether another body waits for the memory of this one.
+    /// Says whether another request's body waits for the memory that this body holds.
     is_memory_wanted: F,
     progress: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
-    /// When the rate is checked next.
+    /// When the client's sending rate is checked next.
     pace_due: Option<Instant>,
-    /// Bytes received since the last check.
+    /// Bytes received since the client's sending rate was last checked.
     pace_bytes: u64,
 }
 
@@ -55,12 +55,12 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
         }
     }
 
-    /// Counts received bytes.
+    /// Counts received bytes towards the client's sending rate.
     pub(crate) const fn took(&mut self, bytes: u64) {
         self.pace_bytes += bytes;
     }
 
-    /// The next item of `source`, or `None` at its end.
+    /// Waits for the next item of `source`, or `None` at its end. Fails if the client stalls or is too slow.
     pub(crate) async fn next<S>(&mut self, source: &mut S) -> Result<Option<S::Item>, SlowClient>
     where
         S: Stream + Unpin,
@@ -92,7 +92,7 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
         .await
     }
 
-    /// When the rate is checked next. Starts a new measurement if the last one ended before we
+    /// Returns when the client's sending rate is checked next. Starts a new measurement if the last one ended before we
     /// began to wait for the client: the disks were slow then, not the client.
     fn pace_due_after(&mut self, waiting_since: Instant) -> Instant {
         if let Some(due) = self.pace_due.filter(|due| *due > waiting_since) {
@@ -103,12 +103,12 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
         due
     }
 
-    /// Checks the rate if that is due.
+    /// Whether a check of the sending rate is due, and finds the client too slow while others wait for memory.
     fn is_too_slow(&mut self, now: Instant) -> bool {
         if self.pace_due.is_some_and(|due| now < due) {
             return false;
         }
-        // Count from now, not from when the check was due: a busy process wakes late.
+        // Start the next measurement now, and not when the check was due, because a busy process wakes late.
         self.pace_due = Some(Instant::now().max(now) + PACE_OVER);
         let bytes = std::mem::take(&mut self.pace_bytes);
         bytes < PACE_BYTES_MIN && (self.is_memory_wanted)()

@@ -38,12 +38,12 @@ const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 /// A body of unknown length is checked against quotas each time it has grown by this much.
 const QUOTA_CHECK_BYTES: u64 = 8 << 20;
 
-/// A body that has yet to arrive, and what the client says of it.
+/// A request's body that has yet to arrive, with the length and the digests that the client has declared.
 pub struct IncomingBody<S> {
     pub source: S,
     /// The length that the client announced.
     pub length: Option<u64>,
-    /// A larger body is refused.
+    /// The size above which the body is refused.
     pub bytes_max: u64,
     pub declared: DeclaredDigests,
     /// Asks the source, once it has ended, for the checksum that came in a trailer.
@@ -57,16 +57,16 @@ pub struct ReceivedBody {
     pub(crate) writer: ChunkedWriter,
     pub size: u64,
     pub(crate) key: Option<Arc<BodyKey>>,
-    /// The MD5 in hex, unless the key hides it.
+    /// The body's ETag: its MD5 in hex, or a keyed hash of that if its encryption hides digests.
     pub etag: String,
     pub(crate) md5: [u8; 16],
-    /// Only if the receiver has asked for it.
+    /// The body's SHA-256, if the caller of `receive` has asked for it.
     pub(crate) sha256: Option<[u8; 32]>,
     pub checksum: Option<Checksum>,
 }
 
 impl<S> IncomingBody<S> {
-    /// A body of at most 5 GiB, without a trailer.
+    /// Describes an incoming body of at most 5 GiB, without a trailing checksum.
     pub fn new(source: S, length: Option<u64>, declared: DeclaredDigests) -> Self {
         Self {
             source,
@@ -78,8 +78,8 @@ impl<S> IncomingBody<S> {
         }
     }
 
-    /// Receives the body into `writer`, sealed if there is a key.
-    /// The client may send nothing for `idle_timeout`. `fits` refuses a size that a quota has no room for.
+    /// Receives the body into `writer`, encrypted if there is a key. The client may send nothing for `idle_timeout`.
+    /// `fits` refuses a size that a quota has no room for.
     pub(crate) async fn receive<E, F>(
         mut self,
         mut writer: ChunkedWriter,

@@ -29,19 +29,19 @@ use crate::server::samples::SampledOperation;
 pub struct CompletedObject {
     pub etag: String,
     pub checksum: Option<Checksum>,
-    /// `None` in a bucket that never had versioning.
+    /// The new object's version id. `None` in a bucket that never had versioning.
     pub version: Option<VersionId>,
 }
 
 impl ObjectRef<'_> {
-    /// Makes the object of the chosen parts, if all that the client says of it is true. A repeated
+    /// Completes an upload from the chosen parts, if the client's claims of size and checksum are true. A repeated
     /// completion succeeds while that object exists, because the first response may have been lost.
     pub async fn complete_upload(self, id: UploadId, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
         let upload = self.unlocked_upload(id).await?;
         let is_round = self.bucket.settings.strict || !completion.conditions.is_empty();
         match upload.info.state {
             UploadState::Open => self.complete_with(upload, completion).await,
-            // A Paxos round has left a receipt, which also answers after the object was replaced (rule C8).
+            // Repeat the Paxos round: its receipt answers a retry even after the object was replaced (rule C8).
             UploadState::Completed if is_round => match self.complete_with(upload, completion).await {
                 Err(error) if is_no_repetition(&error) => self.completed_before(id, completion).await,
                 result => result,
@@ -76,12 +76,12 @@ impl ObjectRef<'_> {
         })
     }
 
-    /// Guards a copy in parts onto itself, whose upload has the tags that the object had when the copy began (rule J5).
+    /// Fails a multipart copy onto itself if the object's tags have changed since its upload began (rule J5).
     async fn require_same_tags(self, upload: &UploadInfo, condition: Option<&mut WriteCondition>) -> BackendResult<()> {
         let changed = self.changed_tags().await?;
         let found = self.get(WantedBodies::None).await?;
         let tags = changed.of(&found.sibling);
-        // The outcome reveals whether the object has the upload's tags.
+        // Require the right to read the object's tags, because the outcome reveals whether they equal the upload's.
         if let Some(caller) = self.caller.filter(|_| !tags.0.is_empty()) {
             self.require_reading(caller, &tags)?;
         }
@@ -92,7 +92,7 @@ impl ObjectRef<'_> {
         Ok(())
     }
 
-    /// Completes an open upload for a client that says nothing of the whole object. No chosen parts
+    /// Completes an open upload for a client that declares no size or checksum of the whole object. An empty `chosen`
     /// means all parts. The object gets the upload's checksum if every part has it.
     pub async fn join_parts(
         self,
@@ -146,7 +146,7 @@ impl ObjectRef<'_> {
         );
         let demand = match state {
             UploadState::Open => Some(WriteDemand::Completion(size)),
-            // A repeated completion stores nothing.
+            // A repeated completion stores nothing, so it needs no room in a quota.
             UploadState::Completed | UploadState::Aborted => None,
         };
         let admission = self.before_write(Some(EventName::COMPLETE), demand).await?;
@@ -227,7 +227,7 @@ impl ObjectRef<'_> {
             }
             let checksum = Checksum::stored(&found.sibling.content.headers);
             check_claims(completion, sibling.content.size, checksum.as_ref())?;
-            // The first attempt may have failed before its hooks ran.
+            // Run the completion's hooks again, because the first attempt may have failed before they ran.
             self.unjudged().after_repeated_completion(version, sibling).await?;
             self.after_change(EventName::COMPLETE, version, sibling).await?;
             let version = self.shown_version(version);
@@ -253,7 +253,7 @@ const fn is_no_repetition(error: &OperationError) -> bool {
     )
 }
 
-/// Keeps the chosen ones among the uploaded parts, which are sorted by number.
+/// Reduces the upload's parts to those that the client has chosen, and checks their order, ETags and checksums.
 fn choose(upload: &mut UnlockedUpload, chosen: &[CompletedPart]) -> BackendResult<()> {
     if !chosen.is_sorted_by(|before, after| before.number < after.number) {
         return Err(OperationError::PartOrder);
@@ -287,7 +287,7 @@ fn checksum_of(upload: &UploadInfo, parts: &[UploadPart]) -> BackendResult<Optio
     Ok(Some(chosen.of_parts(&values).ok_or(ReadFault::Damaged)?))
 }
 
-/// Compares the object with what the client says of it.
+/// Compares the completed object's size and checksum with those that the client has declared.
 fn check_claims(claims: &UploadCompletion, size: u64, checksum: Option<&Checksum>) -> BackendResult<()> {
     if claims.size.is_some_and(|given| given != size) {
         return Err(OperationError::WrongObjectSize { size });
@@ -295,7 +295,7 @@ fn check_claims(claims: &UploadCompletion, size: u64, checksum: Option<&Checksum
     let Some(given) = &claims.checksum else { return Ok(()) };
     match checksum.filter(|ours| ours.algorithm == given.algorithm) {
         None => Err(OperationError::OtherAlgorithm(given.algorithm)),
-        // Clients may omit the number of parts of a composite value.
+        // Accept a composite checksum without its suffix `-N`, because clients may omit the number of parts.
         Some(ours) if ours == given || ours.value.split('-').next() == Some(&given.value) => Ok(()),
         Some(_) => Err(OperationError::WrongObjectChecksum(given.algorithm)),
     }

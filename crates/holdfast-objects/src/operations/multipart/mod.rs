@@ -24,7 +24,7 @@ use crate::backend::hooks::WriteDemand;
 use crate::error::{BackendResult, OperationError};
 use crate::operations::ingest::{IncomingBody, ReceivedBody};
 
-/// Some parts of an open upload.
+/// One page of the parts of an open multipart upload.
 #[derive(Clone, Debug)]
 pub struct PartPage {
     pub upload: UploadInfo,
@@ -46,7 +46,7 @@ impl ObjectRef<'_> {
             checksum.store(&mut headers);
         }
         if let Some(caller) = self.caller {
-            // Each open upload makes every measurement of a quota longer, and costs its client nothing.
+            // Pace new uploads: each open one slows every measurement of a quota, and costs its client nothing.
             Box::pin(self.backend.fairness.costly.pace_write(caller.tenant())).await;
         }
         let _admission = self.before_write(None, Some(WriteDemand::Upload)).await?;
@@ -121,12 +121,12 @@ impl ObjectRef<'_> {
         self.unjudged()
             .change_upload(UploadStep::PutPart { id, part: stored })
             .await?;
-        // The coordinator stores its own time, but does not answer with it.
+        // Report our own time for the part, because the coordinator does not return the time that it stores.
         part.modified_ms = unix_ms();
         Ok(part)
     }
 
-    /// An upload in any state, and all its parts by number.
+    /// Reads a multipart upload in any state, and all its parts by number.
     pub async fn read_upload(self, id: UploadId) -> BackendResult<(UploadInfo, Vec<UploadPart>)> {
         self.unjudged().read_upload(id).await
     }
@@ -147,7 +147,7 @@ impl ObjectRef<'_> {
         Ok(PartPage { upload, parts, next })
     }
 
-    /// Keeps a stranger, or a client that has only the bucket's grant `WRITE`, from using another client's upload.
+    /// Keeps an unsigned client, or one with only the bucket ACL's grant `WRITE`, from using another client's upload.
     pub async fn require_own_upload(
         self,
         caller: &Caller,
@@ -164,7 +164,7 @@ impl ObjectRef<'_> {
             return Ok(());
         }
         let (upload, _) = Box::pin(self.unjudged().read_upload(id)).await?;
-        // Release 0.2.0 has stored the id of the key, also for a user.
+        // Also accept the key's id as the initiator, because release 0.2.0 has stored that even for a user.
         if upload.initiator == caller.initiator() || upload.initiator == caller.principal {
             return Ok(());
         }
@@ -177,8 +177,7 @@ impl ObjectRef<'_> {
         self.unjudged().change_upload(UploadStep::Abort { id }).await
     }
 
-    /// Aborts an upload if it began in this Unix second. That time never changes, so a read is enough
-    /// to compare it.
+    /// Aborts an upload if it began in the Unix second `initiated_s`. That time never changes, so a read suffices.
     pub async fn abort_upload_begun_at(self, id: UploadId, initiated_s: u64) -> BackendResult<()> {
         let (upload, _) = self.unjudged().read_upload(id).await?;
         if upload.state == UploadState::Open && upload.created_ms / 1_000 != initiated_s {

@@ -1,9 +1,8 @@
 //! Shares a server between its tenants, so that one team cannot stall another (decision 33).
 //!
 //! A tenant is a user, or an access key without a user. Temporary keys count for whoever asked for them, and all
-//! strangers are one tenant. This module shares request slots, CPU time and the memory for listings.
-//! `holdfast-node` shares the memory for bodies, and `holdfast-api` that for documents. `pacing.rs` has the
-//! scheduler for CPU time.
+//! unsigned requests are one tenant. This module shares request permits, CPU time and the memory for listings.
+//! `holdfast-node` shares the memory for bodies, and `holdfast-api` that for documents. `pacing.rs` schedules CPU time.
 
 mod pacing;
 
@@ -14,15 +13,15 @@ use holdfast_node::cluster::{FairPool, PoolShare, Tenant};
 
 pub use pacing::Pacer;
 
-/// One tenant may take three quarters of the request slots.
+/// One tenant may take three quarters of the request permits.
 const SHARE_FACTOR: usize = 3;
-/// Fewer slots would refuse a client whose previous request has not returned its slot yet.
+/// The fewest request permits. Fewer would refuse a client whose previous request has not returned its permit yet.
 const REQUESTS_MIN: usize = 16;
-/// Concurrent sign-ins and gRPC health checks. HTTP/2 would let each connection carry 64 of them.
+/// Most concurrent sign-ins and gRPC health checks, because HTTP/2 would let each connection carry 64 of them.
 const OPEN_REQUESTS_MAX: usize = 1_024;
 /// Memory for the answers of costly requests that clients have not read yet. One tenant may take half.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// A smaller answer needs no reservation: the number of requests limits it.
+/// Responses up to this size need no reservation of memory, because the number of requests limits their total.
 const SMALL_ANSWER_BYTES_MAX: usize = 64 << 10;
 
 pub struct Fairness {
@@ -42,19 +41,19 @@ impl Fairness {
         }
     }
 
-    /// One of the request slots of the caller's tenant. `None` if the tenant has used up its share.
+    /// Acquires a request permit for the tenant. `None` if the tenant has used up its share.
     pub fn request_slot(&self, tenant: Tenant) -> Option<PoolShare> {
         self.costly.note_request(tenant);
         self.requests.try_reserve(tenant, 1)
     }
 
-    /// A slot for a request that has a body and needs no credentials. Each client address counts as a tenant.
+    /// Acquires a permit for a request that has a body and needs no credentials. Each client address is a tenant.
     pub fn open_request_slot(&self, address: IpAddr) -> Option<PoolShare> {
         self.open_requests.try_reserve(Tenant::named(address), 1)
     }
 
-    /// Waits a few seconds for the tenant to read enough of its earlier answers. A small answer needs no
-    /// share. Call it before the answer is built, or within [`Pacer::run`], which limits how many answers wait.
+    /// Reserves memory for a large response, and waits a few seconds for the tenant to read its earlier ones. Call it
+    /// before the response is built, or within [`Pacer::run`], which limits how many responses wait.
     pub async fn reserve_answer(&self, tenant: Tenant, bytes: usize) -> Result<Option<PoolShare>, ReadFault> {
         if bytes <= SMALL_ANSWER_BYTES_MAX {
             return Ok(None);

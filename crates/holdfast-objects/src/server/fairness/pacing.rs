@@ -42,7 +42,7 @@ struct CpuAccount {
     running: Arc<Semaphore>,
     /// Orders the requests that wait for CPU time, so that only one of them needs a timer.
     queue: tokio::sync::Mutex<()>,
-    /// When the CPU time that was spent so far will have been earned.
+    /// When the tenant's token bucket will have earned the CPU time that it has spent so far.
     paid_at: Mutex<Instant>,
     cores: u32,
 }
@@ -65,7 +65,7 @@ impl Pacer {
         recent[0] = Some((tenant, now));
     }
 
-    /// Runs a costly request. It must not call this function again.
+    /// Runs a costly request within its tenant's limits of concurrency and CPU time. Calls must not be nested.
     pub async fn run<T>(&self, tenant: Tenant, work: impl Future<Output = T>) -> T {
         let account = self.account(tenant);
         let _running = account.running.acquire().await;
@@ -98,7 +98,7 @@ impl Pacer {
         let is_paced = self.has_neighbour(tenant);
         let _turn = if is_paced { account.next_turn().await } else { None };
         let charged = Arc::clone(&account);
-        // The thread does the accounting, because the client may disconnect before it ends.
+        // Charge the CPU time on the blocking thread, because the client may disconnect before the work ends.
         let task = tokio::task::spawn_blocking(move || {
             let (_running, began) = (running, Instant::now());
             let output = work();
@@ -110,14 +110,14 @@ impl Pacer {
         task.await.ok()
     }
 
-    /// Charges writes of a request that [`Self::run`] is running, which then waits before it goes on.
+    /// Charges a tenant the estimated CPU time of `count` writes, which delays its request in [`Self::run`].
     pub(crate) fn charge_writes(&self, tenant: Tenant, count: u32) {
         if self.has_neighbour(tenant) {
             self.account(tenant).charge(WRITE_COST * count);
         }
     }
 
-    /// Waits for the turn of a single write outside of [`Self::run`].
+    /// Paces a single write outside of [`Self::run`]: waits for the tenant's CPU budget, and charges the write.
     pub(crate) async fn pace_write(&self, tenant: Tenant) {
         if self.has_neighbour(tenant) {
             self.run(tenant, async { self.charge_writes(tenant, 1) }).await;
@@ -176,7 +176,7 @@ impl CpuAccount {
     }
 }
 
-/// Suspends the task once. The future that was polled before has its waker.
+/// Suspends the task until it is woken. It registers no waker: the future that was polled before has it.
 async fn until_woken() {
     let mut is_first = true;
     poll_fn(|_| {

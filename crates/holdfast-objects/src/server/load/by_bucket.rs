@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use super::{LoadCounts, MeteredRequest};
 
-/// Stands for the buckets that do not exist, and for those beyond the bound. No bucket can have this name.
+/// The label for the load of buckets that do not exist, or exceed `BUCKETS_MAX`. No bucket can have this name.
 pub const OTHER_BUCKETS: &str = "(other)";
 
-/// A bucket has at most 17 series in Prometheus, and usually about six.
+/// Most buckets with their own counters. Each has up to 17 series in Prometheus, and usually about six.
 const BUCKETS_MAX: usize = 500;
-/// When all places are taken, a bucket without a request for this long loses its place.
+/// When `BUCKETS_MAX` is reached, a bucket without a request for this long loses its own counters.
 const IDLE_AFTER: Duration = Duration::from_secs(600);
 
-/// What a request does. All that concerns a bucket's settings is `Other`.
+/// The kind of a request, for the load counters. Requests about a bucket's settings are `Other`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestKind {
     Read,
@@ -26,32 +26,32 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// The labels in the metrics, in the order of the variants.
+    /// The metrics' labels for the kinds of requests, in the order of the variants.
     pub const NAMES: [&str; 5] = ["read", "write", "list", "delete", "other"];
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestOutcome {
     Ok,
-    /// A status of 400 to 499.
+    /// The response has an HTTP status of 400 to 499.
     Refused,
-    /// A status of 500 or more.
+    /// The response has an HTTP status of 500 or more.
     Failed,
 }
 
 impl RequestOutcome {
-    /// The labels in the metrics, in the order of the variants.
+    /// The metrics' labels for the outcomes of requests, in the order of the variants.
     pub const NAMES: [&str; 3] = ["ok", "refused", "failed"];
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct BucketCounters {
-    /// By [`RequestKind`], and then by [`RequestOutcome`].
+    /// The bucket's request counts, indexed by [`RequestKind`] and then by [`RequestOutcome`].
     pub requests: [[u64; 3]; 5],
     pub bytes_in: u64,
     pub bytes_out: u64,
     unsaved: LoadCounts,
-    /// Whether it had a request since the last eviction.
+    /// Whether the bucket has had a request since idle buckets were last evicted.
     is_used: bool,
 }
 

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::{LoadCounts, MeteredRequest};
 
 const NAMES_MAX: usize = 1_024;
-/// How many entries of each table a window reports. Each takes about 60 bytes of a datagram.
+/// Most entries of each table that a server reports for `holdfast top`. Each takes about 60 bytes of a datagram.
 const REPORTED_MAX: usize = 25;
-/// Longer names are cut, so that an entry fits into a datagram even if JSON escapes every byte.
+/// Longer names in `holdfast top` are cut, so that an entry fits into a datagram even if JSON escapes every byte.
 const NAME_BYTES_MAX: usize = 140;
 const ANONYMOUS: &str = "(anonymous)";
 
@@ -29,7 +29,7 @@ pub enum LoadDimension {
     Object,
 }
 
-/// The load of one name in one window.
+/// The load of one bucket, access key, operation or object in one window of `holdfast top`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LoadEntry {
     pub by: LoadDimension,
@@ -43,9 +43,9 @@ type Figures = (LoadCounts, [u64; 2]);
 
 #[derive(Default)]
 pub(super) struct HeavyHitters {
-    /// In the order of [`DIMENSIONS`].
+    /// One table of the load by name for each of the [`DIMENSIONS`], in that order.
     tables: [HashMap<Box<str>, Figures>; 5],
-    /// Holds a name while it is looked up, so that a known name allocates nothing.
+    /// A reused buffer for the name that is being looked up, so that a known name allocates nothing.
     name: String,
 }
 
@@ -73,7 +73,7 @@ impl HeavyHitters {
         name.clear();
         name.extend(name_parts.iter().copied());
         if name.len() > NAME_BYTES_MAX {
-            // The cut is in the middle, because the keys of one folder differ only at their ends.
+            // Cut a long name in the middle, because the keys of one folder differ only at their ends.
             let half = NAME_BYTES_MAX / 2;
             name.replace_range(
                 name.floor_char_boundary(half)..name.ceil_char_boundary(name.len() - half),

@@ -24,11 +24,11 @@ use hitters::HeavyHitters;
 pub use by_bucket::{BucketCounters, OTHER_BUCKETS, RequestKind, RequestOutcome};
 pub use hitters::{LoadDimension, LoadEntry};
 
-/// Requests and the bytes of their bodies. In JSON it is an array of the five numbers.
+/// Counts of requests and of the bytes of their bodies. In JSON it is an array of the five numbers.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(from = "[u64; 5]", into = "[u64; 5]")]
 pub struct LoadCounts {
-    /// All requests, with those that were refused or have failed.
+    /// The number of all requests, including those that were refused or have failed.
     pub requests: u64,
     pub refused: u64,
     pub failed: u64,
@@ -61,7 +61,7 @@ impl From<LoadCounts> for [u64; 5] {
 }
 
 impl LoadCounts {
-    /// In a ranking, this many bytes weigh as much as one request. They take about the same CPU time.
+    /// In the ranking of loads, this many bytes weigh as much as one request, because they take about as much CPU.
     pub const BYTES_PER_REQUEST: u64 = 128 * 1024;
 
     pub fn add(&mut self, other: Self) {
@@ -69,7 +69,7 @@ impl LoadCounts {
         *self = std::array::from_fn(|at| own[at].saturating_add(other[at])).into();
     }
 
-    /// Ranks loads, so that neither many small requests nor a few large ones are overlooked.
+    /// Combines requests and bytes into one rank, so that neither many small nor a few large requests are overlooked.
     pub const fn weight(self) -> u64 {
         let bytes = self.bytes_in.saturating_add(self.bytes_out);
         self.requests
@@ -83,13 +83,13 @@ impl LoadCounts {
 pub struct MeteredRequest<'a> {
     pub bucket: &'a str,
     pub object: Option<&'a str>,
-    /// `None`: the request is not signed, or its signature is wrong.
+    /// Who has sent the request. `None` if it is not signed, or its signature is wrong.
     pub principal: Option<&'a str>,
-    /// The parts of the operation's name. They are joined only while somebody watches.
+    /// The parts of the operation's name. They are joined only while somebody runs `holdfast top`.
     pub operation: &'a [&'a str],
     pub bytes_in: u64,
     pub bytes_out: u64,
-    /// `None` while the request is running.
+    /// The request's kind, outcome and duration. `None` while the request is running.
     pub end: Option<(RequestKind, RequestOutcome, Duration)>,
 }
 
@@ -106,9 +106,9 @@ impl MeteredRequest<'_> {
     }
 }
 
-/// The load that the usage history has not taken yet.
+/// The load that has been counted, but not yet saved in the usage history.
 pub(crate) struct UnsavedLoad {
-    /// The time of its first request, in Unix milliseconds.
+    /// The time of the first unsaved request, in Unix milliseconds.
     pub(crate) since_ms: u64,
     pub(crate) buckets: Vec<(String, LoadCounts)>,
 }
@@ -140,7 +140,7 @@ impl LoadMeter {
     pub fn count(&self, request: &MeteredRequest<'_>) {
         let mut tables = self.tables.lock();
         if !tables.buckets.has(request.bucket) {
-            // Reading the registry may wait for the core, so it must not hold up other requests.
+            // Release the counters' lock while reading the registry, which may wait for the core and stall others.
             drop(tables);
             let registry = self.client.registry();
             let exists = |name: &str| !is_hidden(name) && registry.bucket(name).is_some();
@@ -157,7 +157,7 @@ impl LoadMeter {
         }
     }
 
-    /// The counters since the start, with those of [`OTHER_BUCKETS`].
+    /// Each bucket's counters since the server's start, including those of [`OTHER_BUCKETS`].
     pub fn by_bucket(&self) -> Vec<(String, BucketCounters)> {
         self.tables.lock().buckets.all()
     }
