@@ -30,7 +30,7 @@ pub(crate) fn belongs_to(key: &AccessKey, row: &Row<StoredUser>) -> bool {
     }
 }
 
-/// Whether neither the key nor its user was deleted.
+/// Whether an access key still exists: neither the key nor its user was deleted.
 pub(crate) async fn is_alive(client: &ClusterClient, key: &AccessKey) -> Result<bool, ReadFault> {
     match &key.user {
         _ if key.state == KeyState::Deleted => Ok(false),

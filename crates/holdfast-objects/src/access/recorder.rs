@@ -28,13 +28,13 @@ const KNOWN_FACTS: [&str; 15] = [
     "jwt:",
 ];
 
-/// Whose policy or ACL a finding comes from. Rule I1 combines the answers of these layers.
+/// Whose policy or ACL a verdict comes from: user, key, boundary or bucket. Rule I1 combines these layers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Layer {
     User,
     Key,
     Boundary,
-    /// The bucket's policy, and ACLs.
+    /// The verdict comes from the bucket's policy, or from an ACL.
     Bucket,
 }
 

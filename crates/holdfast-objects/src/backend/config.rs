@@ -18,7 +18,7 @@ pub struct BackendConfig {
     pub root_key_id: Option<String>,
     /// The file that gives the master key. `None`: the cluster stores one itself.
     pub master_key_file: Option<PathBuf>,
-    /// A master key in hex or base64, which comes after those of the file.
+    /// A master key in hex or base64, which is tried after the keys in `master_key_file`.
     pub master_key: Option<String>,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,

@@ -105,7 +105,7 @@ pub(crate) trait Hooks: Any + Send + Sync {
 pub(crate) enum WriteDemand<'a> {
     /// A new object of this size. Without `WriteOptions`, it is assumed to replace all siblings of its key.
     Object(u64, Option<&'a WriteOptions>),
-    /// A new multipart upload.
+    /// A new multipart upload is begun.
     Upload,
     Part {
         upload: UploadId,

@@ -30,7 +30,7 @@ use super::{MasterKey, SecretKey};
 use crate::error::BackendResult;
 use crate::server::Operator;
 
-/// The name of the master key among the secrets.
+/// The name of the master key in the list of the cluster's secrets.
 pub(crate) const MASTER_KEY: &str = "master-key";
 /// Stored in the setting of the cluster keys instead of the master key, if that comes from a file.
 pub(super) const FROM_FILE: &str = "file";

@@ -25,7 +25,7 @@ pub(crate) const WHOLE: PartId = PartId(0);
 /// a restore or a replica receives encrypted needs a new id, because two bodies must never share chunks (rule D10).
 const KEY_ID_PAIR: &str = "holdfast-key-id";
 
-/// The id from which the key of a part derives.
+/// The id from which a part's encryption key derives: its former id if it has one, else its own.
 pub(crate) fn key_id_of(part: &ManifestPart) -> PartId {
     let kept = object_headers::get(&part.checksums, KEY_ID_PAIR);
     (kept.and_then(|hex| u128::from_str_radix(hex, 16).ok())).map_or(part.id, PartId)

@@ -60,7 +60,7 @@ impl From<OperationError> for S3Error {
             E::WrongLength => return Self::incomplete_body(),
             E::TooLarge { bytes_max } => return Self::too_large(bytes_max),
             E::PreconditionFailed => return Self::precondition_failed(),
-            // Avoid `BucketAlreadyOwnedByYou` for these errors, because clients treat it as success.
+            // Do not answer `BucketAlreadyOwnedByYou` for a non-strict bucket: clients treat it as success.
             E::BucketNotStrict(_) | E::BucketIsReplica(_) => InvalidBucketState,
             E::BucketTaken(_) => BucketAlreadyExists,
             E::Stalled => RequestTimeout,

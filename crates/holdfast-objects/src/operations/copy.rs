@@ -184,7 +184,7 @@ impl<'a> SourceObject<'a> {
         }
     }
 
-    /// Opens the source, and authorizes the client to read it, and its tags if those are copied.
+    /// Opens a copy's source, and authorizes the client to read it, and its tags if those are copied.
     pub(super) async fn open(
         backend: &'a Backend,
         caller: &Caller,

@@ -25,7 +25,7 @@ use crate::encryption::object_key::{BodyKey, WHOLE, key_id_of};
 use crate::error::BackendResult;
 use crate::names::versions::sibling_name;
 
-/// One sibling of an object.
+/// The sibling that a read has found, with its inline body or its manifest.
 #[derive(Clone, Debug)]
 pub struct FoundObject {
     pub sibling: Sibling,

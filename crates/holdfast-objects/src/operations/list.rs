@@ -37,7 +37,7 @@ pub async fn list(backend: &Backend, bucket: &OpenBucket, mut list: List) -> Bac
     list_for_client(backend, bucket, list).await
 }
 
-/// One page of versions for a client.
+/// Lists one page of versions for a client.
 pub async fn list_versions(
     backend: &Backend,
     bucket: &OpenBucket,

@@ -30,7 +30,7 @@ pub struct ObjectMove<'a> {
     pub key: &'a str,
     pub to_bucket: &'a str,
     pub to_key: &'a str,
-    /// Whether an object under the new key may be replaced.
+    /// Whether the move may replace an object under the target key.
     pub replaces: bool,
 }
 

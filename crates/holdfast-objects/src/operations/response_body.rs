@@ -26,7 +26,7 @@ pub struct ResponseBody {
     remaining: u64,
 }
 
-/// The body ended early, after the response had begun.
+/// The error for a body that could not be read to its end, after the response had begun.
 #[derive(Debug, thiserror::Error)]
 #[error("the body could not be read to its end: {0:?}")]
 pub struct BodyInterrupted(pub ReadFault);

@@ -45,7 +45,7 @@ use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Opera
 
 const NAME: &str = "memory-1";
 const PARTITION_BITS: u8 = 10;
-/// How often the core may run its timers.
+/// How often the in-memory test node runs the core's timers.
 const TICK: Duration = Duration::from_millis(10);
 
 /// An in-memory node for tests, and the only member of its cluster. Clones refer to the same node.
@@ -243,7 +243,7 @@ impl Core {
         }
     }
 
-    /// The failure that a test has asked for.
+    /// The failure that a test has injected for this request, if any.
     fn planted_failure(&self, request: &Request) -> Option<Answer> {
         if request.is_read() {
             return self.read_fault.clone().map(Answer::ReadFailed);

@@ -89,7 +89,7 @@ pub trait Server: Send + Sync + 'static {
         None
     }
 
-    /// Whether load balancers should send requests here.
+    /// Whether load balancers should send requests to this server.
     fn ready(&self) -> Result<(), NotReady>;
     /// The events that this server sees from now on. The stream ends when the server stops.
     fn events(&self) -> EventStream;

@@ -32,7 +32,7 @@ pub enum NotReady {
     Minority {
         /// The number of members that this node reaches, itself included.
         reached: usize,
-        /// The number of all members.
+        /// The number of members in the cluster.
         members: usize,
     },
     /// The members have not answered the announcement of this node's start, so it abstains from reads (rule S1).

@@ -44,7 +44,7 @@ pub struct RequestSample {
     pub homes: Vec<NodeId>,
     /// Nodes that had written or answered when the client got its response.
     pub answered: Vec<NodeId>,
-    /// Homes that could not be reached.
+    /// The key's homes that could not be reached.
     pub down: Vec<NodeId>,
     /// Homes whose write another node holds as a hint: the home, then that node.
     pub hinted: Vec<(NodeId, NodeId)>,

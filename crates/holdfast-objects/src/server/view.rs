@@ -13,7 +13,6 @@ use holdfast_core::types::scrub::DiskHealth;
 pub struct ClusterView {
     /// The node whose view this is.
     pub node: NodeId,
-    /// The cluster's id.
     pub cluster: String,
     /// Version of the layout.
     pub epoch: u64,
@@ -64,7 +63,7 @@ impl ClusterView {
 pub struct MemberStatus {
     pub id: NodeId,
     pub name: String,
-    /// Failure zone. Placement spreads copies over zones.
+    /// The member's failure zone. Placement spreads copies over zones.
     pub zone: String,
     /// The address at which other nodes reach the member.
     pub address: String,
@@ -124,7 +123,7 @@ impl ClusterView {
 }
 
 impl MemberStatus {
-    /// A node of which only the address is known.
+    /// The status of a node of which only the address is known.
     pub fn at(id: NodeId, address: String, up: bool) -> Self {
         Self {
             id,

@@ -16,9 +16,9 @@ use crate::names::request_id;
 pub enum HiddenBucket {
     /// Holds the side records of objects, and the marks of lost objects.
     Side,
-    /// Holds the events that wait for their webhooks.
+    /// The hidden bucket for the events that wait for their webhooks.
     Events,
-    /// Holds the progress of imports.
+    /// The hidden bucket for the progress of imports.
     Imports,
     /// Holds the keys that wait to be replicated, and the progress of each replication.
     Replication,

@@ -119,7 +119,7 @@ impl VersionPosition {
     }
 }
 
-/// Reads what [`VersionPosition::version_marker`] wrote.
+/// Parses a version id marker from [`VersionPosition::version_marker`].
 pub(crate) fn parse_rank(marker: &str) -> Option<VersionRank> {
     let (version, dot) = marker.split_once('.')?;
     Some(VersionRank {
@@ -156,7 +156,7 @@ pub struct VersionPage {
     /// Whether stand-ins answered for a shard, so that writes known only to its homes may be missing (rule Q4).
     pub by_stand_ins: bool,
     entries: Vec<PageEntry>,
-    /// The key whose latest version was on an earlier page.
+    /// The key whose versions this page continues, if its latest version was on an earlier page.
     continued_key: Option<String>,
 }
 

@@ -162,7 +162,7 @@ impl<T: QueueItem> QueueReader<'_, T> {
         self.next.is_none()
     }
 
-    /// Ends the reader if its last page has reached this time.
+    /// Ends the reader if the last page that it has read reaches the time `at_ms`.
     pub(crate) fn stop_if_past(&mut self, at_ms: u64) {
         self.next.take_if(|last| *last >= self.queue.position(at_ms));
     }

@@ -154,7 +154,7 @@ impl WantedKey<'_> {
                 && token.roles.iter().any(|[held, _]| held == name)
             {
                 texts.push(&role.policy);
-                // Skip a role's missing named policy here, because `Authenticator::issue` then refuses the key.
+                // Ignore a role's deleted named policy here: `Authenticator::issue` refuses such a temporary key.
                 let of_role = roles::resolve(backend, &role.policies).await;
                 named.extend(of_role.map_err(OperationError::Read)?.into_iter().flatten());
             }

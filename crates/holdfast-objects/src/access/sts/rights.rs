@@ -156,7 +156,7 @@ impl Authenticator {
     }
 }
 
-/// The roles that a token still has, and their policies.
+/// The roles that a session token still has, and their policies.
 #[derive(Default)]
 struct HeldRoles {
     names: Vec<Arc<str>>,

@@ -26,7 +26,7 @@ const DETAILS_OVERHEAD_BYTES: usize = 48;
 /// Session tokens with more characters are refused without being decoded.
 pub const TOKEN_CHARS_MAX: usize = 6 * 1024;
 
-/// The name of a role or provider, and the stamp that it had for the client when the temporary key was issued.
+/// The name of a role or provider, with a random stamp that distinguishes it from a re-created one of that name.
 pub type Stamped = [String; 2];
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -22,7 +22,7 @@ use crate::error::RequestError;
 /// Most concurrent writes of a user's keys. They run concurrently because each waits for all members.
 const WRITES_AT_ONCE: usize = 8;
 
-/// Whether a new key may take the id of a deleted one.
+/// Whether a new access key may reuse the id of a deleted key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::admin) enum DeletedId {
     Refuse,

@@ -59,7 +59,7 @@ impl IdentityCache {
             return Ok(rights);
         }
         let mut reader = RowReader::new(self, client);
-        // The box keeps these lookups from enlarging the future of every request.
+        // The box keeps the lookups of the user's rows from enlarging the future of every request.
         let user = Box::pin(reader.resolve(name)).await?;
         let rights = user.rights_of_key(key);
         if let Some(version) = version.filter(|_| reader.is_covered) {
@@ -78,7 +78,7 @@ impl IdentityCache {
         Ok(user.rights.ok().flatten())
     }
 
-    /// The live or built-in policy of this name.
+    /// Looks up the stored or built-in policy of this name.
     pub(crate) async fn policy(
         &self,
         client: &ClusterClient,

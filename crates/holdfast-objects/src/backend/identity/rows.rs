@@ -32,7 +32,7 @@ pub enum UserKind {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Labels {
-    /// The path of AWS's IAM API. Empty means `/`.
+    /// The path of the user, group or policy in AWS's IAM API. Empty means `/`.
     pub path: String,
     pub description: String,
     pub tags: BTreeMap<String, String>,

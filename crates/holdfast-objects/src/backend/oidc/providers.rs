@@ -38,7 +38,7 @@ pub struct ProviderConfig {
     /// Whether each group in a token gives the named policy of the same name, if there is one
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub groups_name_policies: bool,
-    /// Whether the console offers this provider
+    /// Whether the console offers signing in with this provider.
     #[serde(default)]
     pub console: bool,
     /// The scopes that the console requests in addition to `openid`. Default: `profile` and `email`.
@@ -90,7 +90,7 @@ pub async fn set(backend: &Backend, _: Operator, name: &str, config: Option<&Pro
     change(&backend.client, |all| with_change(all, name, config, &stamp)).await
 }
 
-/// Adds a provider of a backup, unless one has this name.
+/// Restores an OpenID Connect provider from a backup, unless a provider has this name.
 pub(crate) async fn create(
     client: &ClusterClient,
     name: &str,

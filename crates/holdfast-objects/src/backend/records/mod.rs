@@ -93,7 +93,7 @@ pub(crate) fn shown_version(bucket: &Bucket, version: VersionId) -> Option<Versi
     (bucket.settings.versioning.has_versions() || !version.is_null()).then_some(version)
 }
 
-/// Like [`shown_version`], for a name.
+/// Whether a version name is reported to clients: always, except `null` in a bucket that never had versioning.
 pub(crate) fn is_shown(bucket: &Bucket, name: &VersionName) -> bool {
     bucket.settings.versioning.has_versions() || !name.is_null()
 }

@@ -13,7 +13,7 @@ use crate::error::OperationError;
 /// microseconds of a thread switch do not matter.
 const BATCH_BYTES: usize = 1024 * 1024;
 
-/// Where the digests are computed.
+/// Where the digests of an incoming body are computed.
 #[expect(
     clippy::large_enum_variant,
     reason = "a box would cost every small body an allocation, to save a large one some bytes on the stack"

@@ -29,7 +29,7 @@ use crate::operations::ingest::{IncomingBody, ReceivedBody};
 pub struct PartPage {
     pub upload: UploadInfo,
     pub parts: Vec<UploadPart>,
-    /// The number of the last part, if there is another page.
+    /// The number of the last part on this page of an upload's parts, if another page follows.
     pub next: Option<u16>,
 }
 

@@ -113,7 +113,7 @@ pub(crate) struct UnsavedLoad {
     pub(crate) buckets: Vec<(String, LoadCounts)>,
 }
 
-/// The load of one server.
+/// Counts the requests and bytes of one server, by bucket.
 pub struct LoadMeter {
     client: ClusterClient,
     tables: Mutex<LoadTables>,
