@@ -10,10 +10,11 @@ use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file;
 use serde_json::{Value, json};
 
-use super::grammar::{FieldKind, FieldSpec, default_of, fields_of};
+use super::grammar::{FieldKind, FieldSpec};
 use super::short_forms::{self, both};
 use super::source::Source;
-use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, close_word, null_limit, suggestion, wrong};
+use super::state::{Entries, Entry, Mistake, Sections, Wrong, close_word, null_limit, suggestion, wrong};
+use super::tables::Section;
 use super::values::{self, unusable};
 
 /// Looks up an environment variable.
@@ -32,9 +33,9 @@ pub fn read(source: &Source, variables: Variables<'_>) -> Result<Sections, Vec<M
             why: why.to_owned(),
             advice,
         };
-        match (Section::ALL.into_iter().find(|known| known.name() == table), given) {
+        match (Section::ALL.iter().find(|known| known.name() == table).copied(), given) {
             (None, _) => {
-                let advice = suggestion(table, Section::ALL.map(Section::name));
+                let advice = suggestion(table, Section::ALL.iter().map(|known| known.name()));
                 reader.mistakes.push(mistake("there is no such table", advice));
             }
             (_, Value::Null) => {}
@@ -66,13 +67,14 @@ struct EntryReader<'a> {
 
 impl EntryReader<'_> {
     fn entry(&mut self, section: Section, name: &str, given: &Value) -> Entry {
-        let (mut entry, mut found) = (Entry::from(json!({})), Vec::new());
+        // `values` has the parsed value of each field that the file names, including the short forms.
+        let (mut entry, mut values, mut found) = (Entry::from(section.blank()), json!({}), Vec::new());
         if let Err(wrong) = check_entry(section, name, given) {
             self.mistakes.push(Mistake::new(section, name, "", wrong));
             return entry;
         }
         for (spelling, value) in given.as_object().into_iter().flatten() {
-            if let Err(wrong) = self.field(section, spelling, value, &mut entry) {
+            if let Err(wrong) = self.field(section, spelling, value, &mut entry, &mut values) {
                 found.push(Mistake::new(section, name, spelling, wrong));
             }
         }
@@ -84,22 +86,35 @@ impl EntryReader<'_> {
             found.extend(limits.map(|limit| Mistake::new(section, name, limit, null_limit())));
         }
         if found.is_empty()
-            && let Err((field, wrong)) = short_forms::expand(section, name, &mut entry.fields)
+            && let Err((field, wrong)) = short_forms::expand(section, name, &mut values)
         {
             found.push(Mistake::new(section, name, field, wrong));
         }
         self.mistakes.append(&mut found);
+        for field in section.fields() {
+            if let Some(value) = short_forms::take(&mut values, field.name) {
+                entry.fields.set(field, value);
+                entry.named.insert(field.name);
+            }
+        }
         entry
     }
 
-    fn field(&self, section: Section, spelling: &str, given: &Value, entry: &mut Entry) -> Result<(), Wrong> {
+    fn field(
+        &self,
+        section: Section,
+        spelling: &str,
+        given: &Value,
+        entry: &mut Entry,
+        values: &mut Value,
+    ) -> Result<(), Wrong> {
         let (field, suffix) = find_field(section, spelling, given)?;
         let name = field.name;
         if given.is_null() {
             entry.nulls.push(name);
             return Ok(());
         }
-        if entry.fields.get(name).is_some() || entry.unset.contains_key(name) {
+        if values.get(name).is_some() || entry.unset.contains_key(name) {
             return Err(both(spelling, &format!("another form of {name}")));
         }
         let place = || {
@@ -128,11 +143,8 @@ impl EntryReader<'_> {
         };
         let value = values::parse(field.kind, &value)?;
         let is_reset = value.is_null() && !matches!(field.kind, FieldKind::Flag);
-        entry.fields[name] = if is_reset {
-            default_of(name, &Value::Null)
-        } else {
-            value
-        };
+        let default = || section.blank().defaults().get(field);
+        values[name] = if is_reset { default() } else { value };
         Ok(())
     }
 
@@ -149,7 +161,7 @@ impl EntryReader<'_> {
     }
 }
 
-/// The value is not quoted, because it may be the secret itself.
+/// The message does not quote the name, because it may be the secret itself.
 fn check_variable_name(name: &str) -> Result<&str, Wrong> {
     if name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
         return Ok(name);
@@ -203,7 +215,7 @@ fn check_entry(section: Section, name: &str, given: &Value) -> Result<(), Wrong>
 /// The field of this spelling, and the suffix that follows its name.
 fn find_field(section: Section, spelling: &str, given: &Value) -> Result<(&'static FieldSpec, &'static str), Wrong> {
     let spellings = || {
-        let fields = fields_of(section).iter();
+        let fields = section.fields().iter();
         fields.flat_map(|field| {
             [""].iter()
                 .chain(field.kind.suffixes())

@@ -9,12 +9,15 @@ use holdfast_client::types::versions::VersioningState;
 use holdfast_s3::model::acl::NamedGrants;
 use holdfast_s3::policy::built_in::built_in;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::description::BucketDescription;
-use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of, defaults, fields_of};
+use super::grammar::{FieldRule, FieldSpec};
 use super::short_forms::{ARN, scope_of, take};
-use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections, strings};
+use super::state::{Entries, Entry, LiveState, Mistake, Sections, entries};
+use super::tables::{
+    AuditFields, BucketFields, EntryFields, EntrySides, GroupFields, KeyFields, NO_ACLS, RoleFields, Section,
+    TableFields, UserFields,
+};
 use super::values::list;
 use crate::commands::objects::sync::path_filter::matches;
 
@@ -24,7 +27,7 @@ pub enum EntryAction {
     Change,
     Delete,
     Unchanged,
-    /// The cluster has it, the file does not, and it stays.
+    /// The cluster has the entry, the file does not, and the entry stays.
     NotInFile,
 }
 
@@ -34,16 +37,16 @@ pub struct EntryDifference {
     pub name: String,
     pub action: EntryAction,
     /// All fields before. Those of a new entry are the defaults.
-    pub old: Value,
+    pub old: EntryFields,
     /// All fields afterwards.
-    pub new: Value,
+    pub new: EntryFields,
     /// The fields that only pruning would reset.
     pub not_in_file: Vec<&'static str>,
-    /// Why it is not pruned.
+    /// Why the entry is not pruned.
     pub kept_because: Option<String>,
     /// The secrets whose variable is not set, with the words that name it.
     pub unset: BTreeMap<&'static str, String>,
-    /// The buckets that it declares or reaches and whose owner the file does not name, each with that user.
+    /// The owner of each bucket that the entry declares or reaches, unless the file names that owner.
     pub unnamed_owners: BTreeMap<String, String>,
     /// `identities::relate` fills in this and the next field.
     pub references: Vec<ChangedReference>,
@@ -53,16 +56,37 @@ pub struct EntryDifference {
 
 /// A named policy or a group that a user, group or role gains or loses.
 pub struct ChangedReference {
-    /// The field that lists it.
-    pub list: &'static str,
+    /// The section of the policy or group. The field that lists it has the same name.
+    pub section: Section,
     pub name: String,
     pub is_added: bool,
-    /// Whether it has a statement with `Allow`, before or afterwards.
+    /// Whether the policy or group has a statement with `Allow`, before or afterwards.
     pub allows: bool,
     pub denies: bool,
 }
 
 impl EntryDifference {
+    fn unchanged(section: Section, name: &str, fields: EntryFields) -> Self {
+        Self {
+            section,
+            name: name.to_owned(),
+            action: EntryAction::Unchanged,
+            old: fields.clone(),
+            new: fields,
+            not_in_file: Vec::new(),
+            kept_because: None,
+            unset: BTreeMap::new(),
+            unnamed_owners: BTreeMap::new(),
+            references: Vec::new(),
+            new_operators: Vec::new(),
+        }
+    }
+
+    /// What the cluster calls the entry. That is the id of a key, if it is known.
+    pub fn id(&self) -> &str {
+        (KeyFields::of(&self.new).and_then(|key| key.id.as_ref())).unwrap_or(&self.name)
+    }
+
     pub fn title(&self) -> String {
         self.section.title(&self.name)
     }
@@ -74,17 +98,32 @@ impl EntryDifference {
         )
     }
 
-    /// The bucket before and afterwards. The entry must be one of [`Section::Buckets`].
-    pub fn bucket(&self) -> (BucketDescription, BucketDescription) {
-        (BucketDescription::of(&self.old), BucketDescription::of(&self.new))
+    pub fn sides(&self) -> EntrySides<'_> {
+        self.old.paired_with(&self.new)
     }
 
-    pub fn changes(&self, field: &str) -> bool {
-        self.old[field] != self.new[field]
+    /// The fields before and afterwards, if the entry belongs to the section of `T`.
+    pub fn of<T: TableFields>(&self) -> Option<(&T, &T)> {
+        T::of(&self.old).zip(T::of(&self.new))
+    }
+
+    pub fn changes(&self, field: &FieldSpec) -> bool {
+        self.old.get(field) != self.new.get(field)
     }
 
     pub fn changed_fields(&self) -> impl Iterator<Item = &'static FieldSpec> {
-        fields_of(self.section).iter().filter(|field| self.changes(field.name))
+        self.section.fields().iter().filter(|field| self.changes(field))
+    }
+
+    /// The new policy of a key, role or named policy, if it changes.
+    pub fn changed_policy(&self) -> Option<&Value> {
+        let (old, new) = match self.sides() {
+            EntrySides::Keys(old, new) => (&old.policy, &new.policy),
+            EntrySides::Roles(old, new) => (&old.policy, &new.policy),
+            EntrySides::Policies(old, new) => (&old.policy, &new.policy),
+            _ => return None,
+        };
+        (old != new).then_some(new)
     }
 }
 
@@ -93,13 +132,13 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
     for (&section, entries) in declared {
         let existing = live.sections.get(&section).unwrap_or(&none);
         let matched = match section {
-            Section::Keys => match_keys(entries, existing, &mut mistakes),
+            Section::Keys => match_keys(declared, &live.sections, &mut mistakes),
             _ => entries.keys().map(|name| (name.as_str(), name.as_str())).collect(),
         };
         for (name, entry) in entries {
             let old = matched.get(name.as_str()).and_then(|name| existing.get(*name));
             for field in old.iter().flat_map(|old| &old.denied) {
-                if entry.fields.get(field).is_some() {
+                if entry.named.contains(field) {
                     let why = "a policy denies this client to read it".to_owned();
                     let advice = "leave the field out, or change the policy first".to_owned();
                     mistakes.push(Mistake::new(section, name, field, (why, advice)));
@@ -115,7 +154,7 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
         for (name, old) in others {
             let used_by = uses.get(name).filter(|_| prunes);
             if section == Section::Users && (used_by.is_some() || !deletes_users) {
-                let limits = compare_entry(section, name, &Entry::from(json!({})), Some(old), prunes, true);
+                let limits = compare_entry(section, name, &section.blank().into(), Some(old), prunes, true);
                 if limits.has_work() || !limits.not_in_file.is_empty() {
                     all.push(limits);
                     continue;
@@ -134,49 +173,53 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
 
 /// In a file of release 0.3.0, `[users]` lists only quotas, so pruning by such a file must not delete a user.
 fn declares_identities(declared: &Sections) -> bool {
-    let mut users = declared.get(&Section::Users).into_iter().flatten();
     declared.contains_key(&Section::Groups)
         || declared.contains_key(&Section::Policies)
-        || users.any(|(_, user)| user.fields["kind"].is_string())
+        || entries::<UserFields>(declared).any(|(_, user)| user.kind.is_some())
 }
 
-pub type FieldsByName<'a> = BTreeMap<&'a str, &'a Value>;
-
 /// The fields that the entries of a section have after these changes. Keys are named by their ids, where known.
-pub fn afterwards<'a>(changes: &'a [EntryDifference], live: &'a LiveState, section: Section) -> FieldsByName<'a> {
-    let existing = live.sections.get(&section).into_iter().flatten();
-    let mut all = FieldsByName::from_iter(existing.map(|(name, entry)| (name.as_str(), &entry.fields)));
-    let of_section = || changes.iter().filter(|entry| entry.section == section);
+pub fn afterwards<'a, T: TableFields>(changes: &'a [EntryDifference], live: &'a LiveState) -> BTreeMap<&'a str, &'a T> {
+    let mut all = BTreeMap::from_iter(entries(&live.sections));
+    let of_section = || changes.iter().filter(|entry| entry.section == T::SECTION);
     // A new key may have the name that is the id of a pruned one, so the deletions come first.
     for entry in of_section().filter(|entry| entry.action == EntryAction::Delete) {
         all.remove(entry.name.as_str());
     }
     for entry in of_section().filter(|entry| entry.action != EntryAction::Delete) {
-        let id = entry.new["id"].as_str().filter(|_| section == Section::Keys);
-        all.insert(id.unwrap_or(&entry.name), &entry.new);
+        all.extend(T::of(&entry.new).map(|new| (entry.id(), new)));
     }
     all
 }
 
 /// The names of a section that other entries still refer to after these changes, each with the title of one of those.
 fn uses(section: Section, changes: &[EntryDifference], live: &LiveState) -> BTreeMap<String, String> {
-    let referring: &[(Section, &str)] = match section {
-        Section::Users => &[(Section::Keys, "user"), (Section::Buckets, "owner")],
-        Section::Groups => &[(Section::Users, "groups")],
-        Section::Policies => &[
-            (Section::Users, "policies"),
-            (Section::Groups, "policies"),
-            (Section::Roles, "policies"),
-        ],
-        _ => &[],
-    };
     let mut uses = BTreeMap::new();
-    for &(other, field) in referring {
-        for (name, fields) in afterwards(changes, live, other) {
-            let one = fields[field].as_str().map(str::to_owned);
-            for target in strings(&fields[field]).into_iter().chain(one) {
-                uses.entry(target).or_insert_with(|| other.title(name));
-            }
+    let mut add = |referring: Section, name: &str, targets: &[String]| {
+        for target in targets {
+            uses.entry(target.clone()).or_insert_with(|| referring.title(name));
+        }
+    };
+    if section == Section::Users {
+        for (id, key) in afterwards::<KeyFields>(changes, live) {
+            add(Section::Keys, id, key.user.as_slice());
+        }
+        for (name, bucket) in afterwards::<BucketFields>(changes, live) {
+            add(Section::Buckets, name, bucket.owner.as_slice());
+        }
+    } else if section == Section::Groups {
+        for (name, user) in afterwards::<UserFields>(changes, live) {
+            add(Section::Users, name, &user.groups);
+        }
+    } else if section == Section::Policies {
+        for (name, user) in afterwards::<UserFields>(changes, live) {
+            add(Section::Users, name, &user.policies);
+        }
+        for (name, group) in afterwards::<GroupFields>(changes, live) {
+            add(Section::Groups, name, &group.policies);
+        }
+        for (name, role) in afterwards::<RoleFields>(changes, live) {
+            add(Section::Roles, name, &role.policies);
         }
     }
     uses
@@ -184,32 +227,24 @@ fn uses(section: Section, changes: &[EntryDifference], live: &LiveState) -> BTre
 
 /// Any user can create a bucket under a name that an operator is about to declare, and then read what is written there.
 fn unnamed_owners(entry: &EntryDifference, declared: &Sections, live: &LiveState) -> BTreeMap<String, String> {
-    let buckets = match entry.section {
-        Section::Buckets if live.is_operator => vec![entry.name.clone()],
-        Section::Keys | Section::Roles if entry.changes("policy") => {
+    let buckets = match (entry.section, entry.changed_policy()) {
+        (Section::Buckets, _) if live.is_operator => vec![entry.name.as_str()],
+        (Section::Keys | Section::Roles, Some(policy)) => {
             // Rights in all buckets rely on no name, and would mark every bucket of every user.
-            let mut patterns = allowed_buckets(&entry.new["policy"]);
+            let mut patterns = allowed_buckets(policy);
             patterns.retain(|pattern| pattern != "*");
-            let existing = live.sections.get(&Section::Buckets).into_iter().flatten();
-            existing
-                .filter(|(name, _)| patterns.iter().any(|pattern| matches(pattern, name)))
-                .map(|(name, _)| name.clone())
-                .collect()
+            let names = entries::<BucketFields>(&live.sections).map(|(name, _)| name);
+            Vec::from_iter(names.filter(|name| patterns.iter().any(|pattern| matches(pattern, name))))
         }
         _ => Vec::new(),
     };
-    let with_owner = |bucket: String| {
-        let owner_in = |sections: &Sections| {
-            sections
-                .get(&Section::Buckets)?
-                .get(&bucket)?
-                .fields
-                .get("owner")
-                .cloned()
-        };
-        let owner =
-            owner_in(&live.sections).filter(|owner| *owner != entry.new["user"] && owner_in(declared).is_none())?;
-        Some((bucket, owner.as_str()?.to_owned()))
+    let user = KeyFields::of(&entry.new).and_then(|key| key.user.as_ref());
+    let with_owner = |name: &str| {
+        let bucket = BucketFields::of(&live.sections.get(&Section::Buckets)?.get(name)?.fields)?;
+        let in_file = declared.get(&Section::Buckets).and_then(|all| all.get(name));
+        let is_named = in_file.is_some_and(|bucket| bucket.named.contains("owner"));
+        let owner = bucket.owner.clone().filter(|owner| !is_named && Some(owner) != user)?;
+        Some((name.to_owned(), owner))
     };
     buckets.into_iter().filter_map(with_owner).collect()
 }
@@ -248,30 +283,30 @@ fn with_usual_case(object: &Value, element: &str) -> Value {
     renamed.collect()
 }
 
-/// What finds a key without a declared id. Users choose the names of their keys, so a name alone would let any user
-/// pass off a key of its own as the declared one.
-pub fn name_and_user<'a>(table: &'a str, fields: &'a Value) -> (&'a str, Option<&'a str>) {
-    (fields["name"].as_str().unwrap_or(table), fields["user"].as_str())
+/// Identifies a key without a declared id. Users choose the names of their keys, so a name alone would let any user pass
+/// off a key of its own as the declared one.
+pub fn name_and_user<'a>(table: &'a str, key: &'a KeyFields) -> (&'a str, Option<&'a str>) {
+    (key.name.as_deref().unwrap_or(table), key.user.as_deref())
 }
 
 /// The id for each declared key that has one, or that exists.
-fn match_keys<'a>(declared: &'a Entries, live: &'a Entries, mistakes: &mut Vec<Mistake>) -> BTreeMap<&'a str, &'a str> {
-    let claimed: BTreeSet<&str> = declared.values().filter_map(|key| key.fields["id"].as_str()).collect();
+fn match_keys<'a>(file: &'a Sections, live: &'a Sections, mistakes: &mut Vec<Mistake>) -> BTreeMap<&'a str, &'a str> {
+    let claimed = BTreeSet::from_iter(entries::<KeyFields>(file).filter_map(|(_, key)| key.id.as_deref()));
     let mut by_name = BTreeMap::<_, Vec<&str>>::new();
-    for (id, key) in live.iter().filter(|(id, _)| !claimed.contains(id.as_str())) {
-        by_name.entry(name_and_user("", &key.fields)).or_default().push(id);
+    for (id, key) in entries(live).filter(|(id, _)| !claimed.contains(id)) {
+        by_name.entry(name_and_user("", key)).or_default().push(id);
     }
     let (mut matched, mut seen) = (BTreeMap::new(), BTreeMap::new());
-    for (table, key) in declared {
+    for (table, key) in entries::<KeyFields>(file) {
         let mut refuse = |why: String, advice: &str| {
             mistakes.push(Mistake::new(Section::Keys, table, "id", (why, advice.to_owned())));
         };
-        let (id, name) = (key.fields["id"].as_str(), name_and_user(table, &key.fields));
+        let (id, name) = (key.id.as_deref(), name_and_user(table, key));
         if let Some(other) = seen.insert(id.ok_or(name), table) {
             refuse(format!("keys.{other} is the same key"), "give each key its own id");
         }
         match (id, by_name.get(&name).map_or(&[][..], Vec::as_slice)) {
-            (Some(id), _) | (None, &[id]) => drop(matched.insert(table.as_str(), id)),
+            (Some(id), _) | (None, &[id]) => drop(matched.insert(table, id)),
             (None, []) => {}
             (None, ids) => refuse(
                 format!("several keys have this name: {}", ids.join(", ")),
@@ -282,6 +317,15 @@ fn match_keys<'a>(declared: &'a Entries, live: &'a Entries, mistakes: &mut Vec<M
     matched
 }
 
+/// Sets a field, and counts it as named, unless the file names it already.
+macro_rules! imply {
+    ($named:ident, $wanted:ident.$field:ident = $value:expr) => {
+        if $named.insert(stringify!($field)) {
+            $wanted.$field = $value;
+        }
+    };
+}
+
 fn compare_entry(
     section: Section,
     name: &str,
@@ -290,133 +334,97 @@ fn compare_entry(
     prunes: bool,
     is_operator: bool,
 ) -> EntryDifference {
-    let mut wanted = declared.fields.clone();
-    let old = live.map_or_else(|| defaults(section, &declared.fields), |live| live.fields.clone());
-    match section {
-        Section::Buckets => add_implied_fields(name, &mut wanted, &BucketDescription::of(&old)),
-        Section::Audit => add_implied_audit_fields(&mut wanted),
+    let (mut wanted, mut named) = (declared.fields.clone(), declared.named.clone());
+    let old = live.map_or_else(|| wanted.defaults(), |live| live.fields.clone());
+    match (&mut wanted, &old) {
+        (EntryFields::Buckets(wanted), EntryFields::Buckets(old)) => imply_in_bucket(name, wanted, &mut named, old),
+        // A log that is off has no options.
+        (EntryFields::Audit(audit), _) if named.contains("enabled") && !audit.enabled => {
+            wanted = wanted.defaults();
+            named.extend(section.fields().iter().map(|field| field.name));
+        }
+        (EntryFields::Audit(wanted), _) if !named.is_empty() => imply_in_audit(wanted, &mut named),
         // No route renames a key, and its name means nothing to the cluster.
-        Section::Keys if live.is_some() => drop(take(&mut wanted, "name")),
-        Section::Keys if wanted.get("name").is_none() => wanted["name"] = json!(name),
+        (EntryFields::Keys(wanted), EntryFields::Keys(old)) if live.is_some() => wanted.name.clone_from(&old.name),
+        (EntryFields::Keys(wanted), _) => imply!(named, wanted.name = Some(name.to_owned())),
         // `rights` stands for a policy in AWS's dialect, also if it replaces one in MinIO's.
-        Section::Policies if wanted["policy"] != old["policy"] && scope_of(&wanted["policy"]).is_some() => {
-            imply(&mut wanted, "dialect", json!("aws"));
+        (EntryFields::Policies(wanted), EntryFields::Policies(old))
+            if wanted.policy != old.policy && scope_of(&wanted.policy).is_some() =>
+        {
+            imply!(named, wanted.dialect = Some("aws".to_owned()));
         }
         _ => {}
     }
-    let (mut new, mut not_in_file) = (old.clone(), Vec::new());
-    for field in fields_of(section) {
-        let default = default_of(field.name, &old);
-        let is_surplus = field.life == FieldLife::Pruned
-            && old[field.name] != default
+    let (defaults, mut entry) = (old.defaults(), EntryDifference::unchanged(section, name, old));
+    entry.unset.clone_from(&declared.unset);
+    for field in section.fields() {
+        let is_surplus = field.is(FieldRule::Pruned)
+            && entry.old.get(field) != defaults.get(field)
             && !declared.unset.contains_key(field.name)
-            && (is_operator || !OPERATOR_FIELDS.contains(&field.name));
-        match wanted.get(field.name) {
-            Some(value) => new[field.name] = value.clone(),
-            None if is_surplus && prunes => new[field.name] = default,
-            None if is_surplus => not_in_file.push(field.name),
-            None => {}
+            && (is_operator || !field.is(FieldRule::Operator));
+        if named.contains(field.name) {
+            entry.new.set(field, wanted.get(field));
+        } else if is_surplus && prunes {
+            entry.new.set(field, defaults.get(field));
+        } else if is_surplus {
+            entry.not_in_file.push(field.name);
         }
     }
-    let mut difference = EntryDifference {
-        section,
-        name: name.to_owned(),
-        action: EntryAction::Change,
-        old,
-        new,
-        not_in_file,
-        kept_because: None,
-        unset: declared.unset.clone(),
-        unnamed_owners: BTreeMap::new(),
-        references: Vec::new(),
-        new_operators: Vec::new(),
-    };
     // A user without a declared kind is not created: its first key implies it.
-    if live.is_none() && (section != Section::Users || difference.changes("kind")) {
-        difference.action = EntryAction::Create;
-    } else if difference.changed_fields().next().is_none() {
-        difference.action = EntryAction::Unchanged;
+    if live.is_none() && UserFields::of(&wanted).is_none_or(|user| user.kind.is_some()) {
+        entry.action = EntryAction::Create;
+    } else if entry.changed_fields().next().is_some() {
+        entry.action = EntryAction::Change;
     }
-    difference
+    entry
 }
 
-fn imply(wanted: &mut Value, field: &str, value: Value) {
-    if wanted.get(field).is_none() {
-        wanted[field] = value;
-    }
-}
-
-/// Any option turns the log on, and a log that is off has no options. It has one target at most.
-fn add_implied_audit_fields(wanted: &mut Value) {
-    if *wanted != json!({}) {
-        imply(wanted, "enabled", json!(true));
-    }
-    if wanted.get("enabled") == Some(&Value::Null) {
-        *wanted = defaults(Section::Audit, &Value::Null);
-    }
-    if wanted["bucket"].is_string() {
-        imply(wanted, "webhook", Value::Null);
-    }
-    if wanted["webhook"].is_string() {
-        imply(wanted, "bucket", Value::Null);
-    }
-    if wanted.get("bucket") == Some(&Value::Null) {
-        imply(wanted, "prefix", Value::Null);
+/// Any option turns the audit log on. The log has one target at most, and a prefix only in a bucket.
+fn imply_in_audit(wanted: &mut AuditFields, named: &mut BTreeSet<&str>) {
+    imply!(named, wanted.enabled = true);
+    if wanted.bucket.is_some() {
+        imply!(named, wanted.webhook = None);
+    } else if wanted.webhook.is_some() || named.contains("bucket") {
+        imply!(named, wanted.bucket = None);
+        imply!(named, wanted.prefix = None);
     }
 }
 
-/// Adds what follows from the declared fields of a bucket, so that the preview shows it. `wanted` stays JSON, because a
-/// field that the file leaves out differs from one that is off.
-fn add_implied_fields(name: &str, wanted: &mut Value, old: &BucketDescription) {
-    let declared = BucketDescription::of(wanted);
-    if declared.retention.is_some() {
-        imply(wanted, "object_lock", json!(true));
+/// Adds what follows from the declared fields of a bucket, so that the preview shows it.
+fn imply_in_bucket(name: &str, wanted: &mut BucketFields, named: &mut BTreeSet<&str>, old: &BucketFields) {
+    if wanted.retention.is_some() {
+        imply!(named, wanted.object_lock = true);
     }
-    if wanted["object_lock"] == true {
-        imply(wanted, "versioning", json!(true));
+    if wanted.object_lock {
+        imply!(named, wanted.versioning = VersioningState::Enabled);
     }
     // Versioning never returns to off.
-    if wanted.get("versioning") == Some(&Value::Null) && old.versioning != VersioningState::Off {
-        wanted["versioning"] = json!("suspended");
+    if wanted.versioning == VersioningState::Off && old.versioning != VersioningState::Off {
+        wanted.versioning = VersioningState::Suspended;
     }
-    if declared.copies.is_some() && declared.copies != old.copies {
-        imply(wanted, "read_quorum", json!(declared.majority()));
-        imply(wanted, "write_quorum", json!(declared.majority()));
+    if wanted.copies.is_some() && wanted.copies != old.copies {
+        imply!(named, wanted.read_quorum = Some(wanted.majority()));
+        imply!(named, wanted.write_quorum = Some(wanted.majority()));
     }
-    if declared.object_ownership.as_deref() == Some(NO_ACLS) {
-        imply(wanted, "acl", Value::Null);
+    // Only `public = false` is still named here, because the other values were expanded to a policy.
+    let is_private = named.contains("public");
+    if is_private && is_public_policy(name, &old.policy) {
+        imply!(named, wanted.policy = Value::Null);
     }
-    if wanted["public"] == false {
-        if is_public_policy(name, &old.policy) {
-            imply(wanted, "policy", Value::Null);
-        }
-        if is_public_acl(&old.acl) {
-            imply(wanted, "acl", Value::Null);
-        }
-        take(wanted, "public");
+    if wanted.object_ownership.as_deref() == Some(NO_ACLS) || (is_private && is_public_acl(&old.acl)) {
+        imply!(named, wanted.acl = NamedGrants::new());
     }
 }
 
 fn undeclared(section: Section, name: &str, live: &Entry, used_by: Option<&String>, prunes: bool) -> EntryDifference {
+    let mut entry = EntryDifference::unchanged(section, name, live.fields.clone());
     let kept_because = (live.kept_because.clone()).or_else(|| used_by.map(|title| format!("{title} refers to it")));
-    let is_deleted = prunes && kept_because.is_none();
-    EntryDifference {
-        section,
-        name: name.to_owned(),
-        action: if is_deleted {
-            EntryAction::Delete
-        } else {
-            EntryAction::NotInFile
-        },
-        old: live.fields.clone(),
-        new: live.fields.clone(),
-        not_in_file: Vec::new(),
-        kept_because: kept_because.filter(|_| prunes),
-        unset: BTreeMap::new(),
-        unnamed_owners: BTreeMap::new(),
-        references: Vec::new(),
-        new_operators: Vec::new(),
-    }
+    entry.action = match kept_because {
+        None if prunes => EntryAction::Delete,
+        _ => EntryAction::NotInFile,
+    };
+    entry.kept_because = kept_because.filter(|_| prunes);
+    entry
 }
 
 pub fn is_public_policy(bucket: &str, policy: &Value) -> bool {

@@ -16,11 +16,11 @@ use holdfast_terminal::wording::grouped;
 use serde_json::json;
 
 use super::difference::{EntryAction, EntryDifference};
-use super::grammar::LAYOUT_FIELDS;
+use super::grammar::FieldRule;
 use super::preview::action_word;
-use super::requests;
-use super::state::Section;
+use super::requests::{self, changed};
 use super::steps::{EntrySteps, phases};
+use super::tables::{BucketFields, EntrySides, KeyFields, SecretField, Section, TableFields};
 
 /// Each change waits for a round among the nodes, so several buckets or keys change at once.
 const ENTRIES_AT_ONCE: usize = 8;
@@ -30,21 +30,19 @@ pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> 
     let mut whole: Option<ChangeWithZones> = None;
     for entry in all.into_iter().filter(|entry| changes_layout(entry)) {
         let ChangeWithZones { change: request, zones } = whole.get_or_insert_default();
-        let changed = |field: &str| entry.changes(field).then(|| entry.new[field].as_u64().unwrap_or(0));
-        let code = (entry.changes("erasure")).then(|| entry.new["erasure"].as_str().unwrap_or("default").to_owned());
-        if entry.section == Section::Cluster {
-            request.move_bytes_per_s = changed("throttle");
-            request.replace_after_s = changed("autopilot").and_then(|seconds| u32::try_from(seconds).ok());
-            request.default_erasure = code;
-            let rule = entry.new["second_zone"].as_str().unwrap_or("off");
-            zones.second_zone = entry.changes("second_zone").then(|| rule.to_owned());
-            zones.uplink_bytes_per_s = changed("uplink");
-            continue;
+        let number = |old: Option<u64>, new: Option<u64>| (old != new).then(|| new.unwrap_or(0));
+        let code = |old, new| changed(old, new).map(|code: Option<String>| code.unwrap_or("default".to_owned()));
+        if let EntrySides::Cluster(old, new) = entry.sides() {
+            request.move_bytes_per_s = number(old.throttle, new.throttle);
+            request.replace_after_s = number(old.autopilot, new.autopilot).and_then(|seconds| seconds.try_into().ok());
+            request.default_erasure = code(&old.erasure, &new.erasure);
+            zones.second_zone = changed(&old.second_zone, &new.second_zone).flatten();
+            zones.uplink_bytes_per_s = number(old.uplink, new.uplink);
+        } else if let EntrySides::Buckets(old, new) = entry.sides() {
+            let copies = (new.copies).filter(|_| old.copies != new.copies && entry.action == EntryAction::Change);
+            request.copies.extend(copies.map(|copies| (entry.name.clone(), copies)));
+            (request.erasure).extend(code(&old.erasure, &new.erasure).map(|code| (entry.name.clone(), code)));
         }
-        let copies = changed("copies").filter(|_| entry.action == EntryAction::Change);
-        let copies = copies.and_then(|copies| u8::try_from(copies).ok());
-        request.copies.extend(copies.map(|copies| (entry.name.clone(), copies)));
-        request.erasure.extend(code.map(|code| (entry.name.clone(), code)));
     }
     whole
 }
@@ -52,8 +50,8 @@ pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> 
 /// A new bucket is created with its copies, but only the layout has its code.
 fn changes_layout(entry: &EntryDifference) -> bool {
     match entry.action {
-        EntryAction::Change => entry.changes("copies") || LAYOUT_FIELDS.iter().any(|field| entry.changes(field)),
-        EntryAction::Create => entry.changes("erasure"),
+        EntryAction::Change => entry.changed_fields().any(|field| field.is(FieldRule::Layout)),
+        EntryAction::Create => BucketFields::of(&entry.new).is_some_and(|new| new.erasure.is_some()),
         _ => false,
     }
 }
@@ -73,7 +71,7 @@ struct ExecutionProgress {
     begun: BTreeMap<EntryId, String>,
     /// The ids that the cluster has chosen for new keys.
     key_ids: BTreeMap<EntryId, String>,
-    /// A warning such as that of a single node would come once for each bucket.
+    /// The warnings already printed. One about the whole cluster would otherwise be repeated for each bucket.
     warned: BTreeSet<String>,
     total: usize,
     failure: Option<Failure>,
@@ -169,9 +167,8 @@ impl Execution<'_> {
         }
         let id = *entry as EntryId;
         for step in steps {
-            let declared_id = entry.new["id"].as_str().filter(|_| entry.section == Section::Keys);
             let chosen_id = self.progress.borrow().key_ids.get(&id).cloned();
-            let name = chosen_id.as_deref().or(declared_id).unwrap_or(&entry.name);
+            let name = chosen_id.as_deref().unwrap_or(entry.id());
             let outcome = requests::send(self.rest, entry, name, step).await.map_err(|error| {
                 let failure = Failure::from(error);
                 Failure {
@@ -181,8 +178,8 @@ impl Execution<'_> {
             })?;
             let mut progress = self.progress.borrow_mut();
             progress.begun.insert(id, entry.title());
-            if let Some(created) = outcome.created_key {
-                progress.print_credentials(entry, &created)?;
+            if let Some((created, key)) = outcome.created_key.zip(KeyFields::of(&entry.new)) {
+                progress.print_credentials(entry, key, &created)?;
                 progress.key_ids.insert(id, created.key.access_key_id);
             }
             for warning in outcome.warnings {
@@ -197,16 +194,21 @@ impl Execution<'_> {
 
 impl ExecutionProgress {
     /// Prints what the cluster has chosen. A secret that the file has named is not printed.
-    fn print_credentials(&mut self, entry: &EntryDifference, created: &KeyCreated) -> Result<(), Failure> {
-        let id = &created.key.access_key_id;
+    fn print_credentials(
+        &mut self,
+        entry: &EntryDifference,
+        key: &KeyFields,
+        made: &KeyCreated,
+    ) -> Result<(), Failure> {
+        let id = &made.key.access_key_id;
         let mut value = json!({ "created_key": entry.name, "access_key_id": id });
         let mut text = format!("{} has the id {id}", escape_control(&entry.title()));
-        if entry.new["secret"].is_null() {
-            let secret = &created.secret_access_key;
+        if key.secret == SecretField::Absent {
+            let secret = &made.secret_access_key;
             value["secret_access_key"] = json!(secret);
             text += ". Its secret is not shown again:";
             text += &format!("\n    export AWS_ACCESS_KEY_ID={id}\n    export AWS_SECRET_ACCESS_KEY={secret}");
-        } else if !entry.new["id"].is_null() {
+        } else if key.id.is_some() {
             return Ok(());
         }
         self.out.lines(text, || value)?;

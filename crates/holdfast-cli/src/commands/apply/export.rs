@@ -11,11 +11,12 @@ use holdfast_terminal::print::{Printer, note};
 use holdfast_text::escape::escape_control_in_json;
 use serde_json::{Value, json};
 
-use super::grammar::{FieldKind, FieldLife, default_of, fields_of, needs_identities};
+use super::grammar::{FieldKind, FieldRule};
 use super::identities::is_as_built_in;
 use super::live::LiveReader;
 use super::short_forms::written;
-use super::state::{Entries, Entry, LiveState, Section, toml_key};
+use super::state::{Entry, LiveState, entries, toml_key};
+use super::tables::{KeyFields, Section};
 
 const HEAD: &str = "# Written by `holdfast export`. `holdfast apply FILE` makes a cluster match it.";
 
@@ -56,12 +57,16 @@ pub async fn run(args: ExportArgs, json: bool) -> Result<(), Failure> {
 /// The file as TOML and as JSON.
 pub fn file_of(live: &LiveState) -> (String, Value) {
     let (mut text, mut tree, mut variables) = (HEAD.to_owned(), json!({}), BTreeSet::new());
+    let key_tables = key_tables(live);
     for (&section, entries) in &live.sections {
-        let mut tables: Vec<(&str, &Entry)> = match section {
-            Section::Keys => key_tables(entries),
-            _ => entries.iter().map(|(name, entry)| (name.as_str(), entry)).collect(),
-        };
-        tables.retain(|(name, entry)| section != Section::Policies || !is_as_built_in(name, &entry.fields));
+        let mut tables = Vec::new();
+        for (name, entry) in entries
+            .iter()
+            .filter(|(name, entry)| !is_as_built_in(name, &entry.fields))
+        {
+            let renamed = key_tables.get(name.as_str()).filter(|_| section == Section::Keys);
+            tables.push((renamed.copied().unwrap_or(name), entry));
+        }
         tables.sort_by_key(|(name, _)| *name);
         // An empty table tells `--prune` that there shall be none of these.
         tree[section.name()] = json!({});
@@ -71,9 +76,7 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
         for (name, entry) in tables {
             let written = written_fields(section, name, entry, live, &mut variables);
             text += &format!("\n\n[{}]", section.title(name));
-            if let Some(origin) = entry.fields["origin"].as_str() {
-                text += &format!("\n# Its URL begins with {origin}");
-            }
+            text.extend(entry.comment.iter().map(|comment| format!("\n# {comment}")));
             for (field, value) in &written {
                 text += &format!("\n{field} = {}", toml_value(section, field, value));
             }
@@ -86,17 +89,18 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
     (text, tree)
 }
 
-/// A key's table has its name, or its id if the name does not tell it from all others.
-fn key_tables(keys: &Entries) -> Vec<(&str, &Entry)> {
-    let mut counts = BTreeMap::<&str, usize>::new();
-    for name in keys.values().filter_map(|key| key.fields["name"].as_str()) {
-        *counts.entry(name).or_default() += 1;
+/// The name of each key's table, by the key's id. A key whose name is not unique is missing, and is written under its id.
+fn key_tables(live: &LiveState) -> BTreeMap<&str, &str> {
+    let mut ids_by_name = BTreeMap::<&str, Vec<&str>>::new();
+    for (id, key) in entries::<KeyFields>(&live.sections) {
+        ids_by_name
+            .entry(key.name.as_deref().unwrap_or(""))
+            .or_default()
+            .push(id);
     }
-    let is_unique = |name: &&str| !name.is_empty() && counts[name] == 1 && !keys.contains_key(*name);
-    let tables = keys
-        .iter()
-        .map(|(id, key)| (key.fields["name"].as_str().filter(is_unique).unwrap_or(id), key));
-    tables.collect()
+    ids_by_name
+        .retain(|name, ids| !name.is_empty() && ids.len() == 1 && !live.sections[&Section::Keys].contains_key(*name));
+    ids_by_name.into_iter().map(|(name, ids)| (ids[0], name)).collect()
 }
 
 fn written_fields(
@@ -106,31 +110,20 @@ fn written_fields(
     live: &LiveState,
     variables: &mut BTreeSet<String>,
 ) -> Vec<(String, Value)> {
-    let (fields, mut all) = (&entry.fields, Vec::new());
-    for field in fields_of(section) {
-        let value = &fields[field.name];
-        let is_left_out = match (section, field.name) {
-            _ if live.lacks_identities && needs_identities(section, field.name) => true,
-            (Section::Cluster, _) | (Section::Audit, "enabled") => false,
-            // A log that is off has no options.
-            (Section::Audit, _) => fields["enabled"].is_null(),
-            // Without a variable, another cluster draws a new secret.
-            (Section::Keys, "secret") => true,
-            (Section::Keys, "name") => value == name,
-            (Section::Buckets, "owner") if !live.is_operator => true,
-            _ if entry.denied.contains(&field.name) => true,
-            // These kinds cannot be written as `false`.
-            _ if matches!(
-                field.kind,
-                FieldKind::ShortForm | FieldKind::Copies | FieldKind::Code | FieldKind::Word(_)
-            ) && value.is_null() =>
-            {
-                true
-            }
-            // Pruning does not reset such a field, so `--check` finds its drift only if the file names it.
-            _ if field.life == FieldLife::Kept && !field.kind.is_secret() => false,
-            _ => *value == default_of(field.name, fields),
-        };
+    let (fields, defaults, mut all) = (&entry.fields, entry.fields.defaults(), Vec::new());
+    let is_off = (section.fields().iter()).any(|field| field.is(FieldRule::Switch) && fields.get(field).is_null());
+    for field in section.fields() {
+        let value = &fields.get(field);
+        // Pruning does not reset such a field, so `--check` finds its drift only if the file names even its default.
+        let is_kept = field.is(FieldRule::Kept) && !field.kind.is_secret();
+        let is_left_out = field.is(FieldRule::Unexported)
+            || (field.is(FieldRule::Identities) && live.lacks_identities)
+            || (field.is(FieldRule::Operator) && is_kept && !live.is_operator)
+            || (field.is(FieldRule::Title) && value == name)
+            || (!field.is(FieldRule::Switch) && is_off)
+            || entry.denied.contains(&field.name)
+            || (value.is_null() && field.kind.needs_value())
+            || (!is_kept && *value == defaults.get(field));
         if is_left_out {
             continue;
         }
@@ -154,11 +147,8 @@ fn written_fields(
 
 /// Documents stay JSON, so that they can be copied from and to AWS's manuals and tools.
 fn toml_value(section: Section, field: &str, value: &Value) -> String {
-    let kind = fields_of(section)
-        .iter()
-        .find(|known| known.name == field)
-        .map(|field| field.kind);
-    match (kind, value) {
+    let known = section.fields().iter().find(|known| known.name == field);
+    match (known.map(|known| known.kind), value) {
         (Some(FieldKind::Policy | FieldKind::Configuration(_)), Value::Object(_)) => {
             // Apostrophes occur only within JSON's strings, where an escape means the same.
             let text = format!("{value:#}").replace("'''", "\\u0027\\u0027\\u0027");

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_s3::policy::built_in::{BUILT_IN, BuiltInPolicy, built_in};
 use holdfast_s3::policy::dialect::{AdminRights, Dialect, translate};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::difference::{ChangedReference, EntryDifference, FieldsByName, afterwards, statements};
-use super::state::{LiveState, Section, strings};
+use super::difference::{ChangedReference, EntryDifference, afterwards, statements};
+use super::state::LiveState;
+use super::tables::{EntryFields, GroupFields, IdentityGrants, PolicyFields, Section, TableFields, UserFields};
 
 /// Fills in the changed references and the new operators of each entry.
 pub fn relate(all: &mut [EntryDifference], live: &LiveState) {
@@ -26,26 +27,22 @@ pub fn relate(all: &mut [EntryDifference], live: &LiveState) {
     }
 }
 
-pub fn dialect_of(policy: &Value) -> Dialect {
-    policy["dialect"]
-        .as_str()
-        .and_then(Dialect::from_name)
-        .unwrap_or_default()
+pub fn dialect_of(policy: &PolicyFields) -> Dialect {
+    (policy.dialect.as_deref().and_then(Dialect::from_name)).unwrap_or_default()
 }
 
-fn built_in_fields(policy: &BuiltInPolicy) -> Value {
-    let text: Value = serde_json::from_str(policy.text).expect("a built-in policy is JSON");
-    json!({ "dialect": policy.dialect.name(), "policy": text })
+fn built_in_fields(policy: &BuiltInPolicy) -> PolicyFields {
+    PolicyFields {
+        description: None,
+        dialect: Some(policy.dialect.name().to_owned()),
+        policy: serde_json::from_str(policy.text).expect("a built-in policy is JSON"),
+    }
 }
 
-/// Whether it is a built-in policy that nobody has overwritten. Every cluster has these, so a file need not name them.
-pub fn is_as_built_in(name: &str, fields: &Value) -> bool {
-    let original = built_in(name).map(built_in_fields);
-    original.is_some_and(|original| {
-        ["dialect", "policy"]
-            .iter()
-            .all(|field| original[field] == fields[field])
-    })
+/// Whether an entry is a built-in policy that nobody has overwritten. Every cluster has these, so no file needs them.
+pub fn is_as_built_in(name: &str, fields: &EntryFields) -> bool {
+    let both = PolicyFields::of(fields).zip(built_in(name).map(built_in_fields));
+    both.is_some_and(|(it, original)| it.dialect == original.dialect && it.policy == original.policy)
 }
 
 /// What a policy, or a group with all its policies, does to a user who has it.
@@ -73,10 +70,10 @@ impl Effects {
         }
     }
 
-    fn of_named_policy(fields: &Value) -> Self {
-        let mut effects = Self::of_statements(&fields["policy"]);
+    fn of_named_policy(fields: &PolicyFields) -> Self {
+        let mut effects = Self::of_statements(&fields.policy);
         if dialect_of(fields) == Dialect::Minio
-            && let Ok(translation) = translate(&fields["policy"].to_string(), Dialect::Minio)
+            && let Ok(translation) = translate(&fields.policy.to_string(), Dialect::Minio)
         {
             effects.admin = translation.admin;
         }
@@ -96,8 +93,8 @@ impl Effects {
 struct IdentityView<'a> {
     policies: BTreeMap<&'a str, Effects>,
     groups: BTreeMap<&'a str, Effects>,
-    group_fields: FieldsByName<'a>,
-    users: FieldsByName<'a>,
+    group_fields: BTreeMap<&'a str, &'a GroupFields>,
+    users: BTreeMap<&'a str, &'a UserFields>,
 }
 
 impl<'a> IdentityView<'a> {
@@ -105,48 +102,43 @@ impl<'a> IdentityView<'a> {
         let mut view = Self {
             policies: BTreeMap::new(),
             groups: BTreeMap::new(),
-            group_fields: afterwards(changes, live, Section::Groups),
-            users: afterwards(changes, live, Section::Users),
+            group_fields: afterwards(changes, live),
+            users: afterwards(changes, live),
         };
         for policy in BUILT_IN {
             let effects = Effects::of_named_policy(&built_in_fields(policy));
             view.policies.insert(policy.name, effects);
         }
-        for (name, fields) in afterwards(changes, live, Section::Policies) {
+        for (name, fields) in afterwards(changes, live) {
             view.policies.insert(name, Effects::of_named_policy(fields));
         }
-        let groups = view.group_fields.iter();
-        let groups = groups.map(|(name, fields)| (*name, view.of_holder(fields))).collect();
-        Self { groups, ..view }
-    }
-
-    /// `list` is the field that has the name: `policies` or `groups`.
-    fn named(&self, list: &str, name: &str) -> Option<Effects> {
-        let all = if list == "groups" { &self.groups } else { &self.policies };
-        all.get(name).copied()
-    }
-
-    fn of_holder(&self, fields: &Value) -> Effects {
-        let mut effects = if fields["disabled"] == true {
-            Effects::REFUSAL
-        } else {
-            Effects::default()
-        };
-        for list in ["policies", "groups"] {
-            for name in strings(&fields[list]) {
-                effects = effects.and(self.named(list, &name).unwrap_or(Effects::REFUSAL));
-            }
+        for (name, &group) in &view.group_fields {
+            let effects = view.of_holder(&EntryFields::Groups(group.clone()).grants());
+            view.groups.insert(name, effects);
         }
-        let inline = fields["inline_policies"].as_object().into_iter().flatten();
-        inline.fold(effects, |effects, (_, policy)| {
-            effects.and(Effects::of_statements(policy))
-        })
+        view
     }
 
-    /// Rule I6.
+    fn named(&self, section: Section, name: &str) -> Option<Effects> {
+        match section {
+            Section::Groups => self.groups.get(name).copied(),
+            _ => self.policies.get(name).copied(),
+        }
+    }
+
+    fn of_holder(&self, grants: &IdentityGrants) -> Effects {
+        let mut all = Vec::from_iter(grants.inline_policies.values().map(Effects::of_statements));
+        all.extend(grants.disabled.then_some(Effects::REFUSAL));
+        for (section, names) in grants.lists() {
+            all.extend((names.iter()).map(|name| self.named(section, name).unwrap_or(Effects::REFUSAL)));
+        }
+        all.into_iter().fold(Effects::default(), Effects::and)
+    }
+
+    /// Whether the user may manage the whole cluster (rule I6).
     fn is_operator(&self, user: &str) -> bool {
-        let fields = self.users.get(user);
-        fields.is_some_and(|fields| fields["boundary"].is_null() && self.of_holder(fields).admin == AdminRights::All)
+        let grants = (self.users.get(user)).map(|&user| EntryFields::Users(user.clone()).grants());
+        grants.is_some_and(|grants| grants.boundary.is_null() && self.of_holder(&grants).admin == AdminRights::All)
     }
 }
 
@@ -166,11 +158,11 @@ fn new_operators(
         }
         let mut causes = BTreeSet::from([Section::Users.title(user)]);
         if causes.is_disjoint(&changed) {
-            let mut policies = strings(&fields["policies"]);
-            for group in strings(&fields["groups"]) {
-                causes.insert(Section::Groups.title(&group));
+            let mut policies = fields.policies.clone();
+            for group in &fields.groups {
+                causes.insert(Section::Groups.title(group));
                 if let Some(group) = after.group_fields.get(group.as_str()) {
-                    policies.extend(strings(&group["policies"]));
+                    policies.extend(group.policies.clone());
                 }
             }
             causes.extend(policies.iter().map(|policy| Section::Policies.title(policy)));
@@ -187,15 +179,18 @@ fn changed_references(
     before: &IdentityView<'_>,
     after: &IdentityView<'_>,
 ) -> Vec<ChangedReference> {
-    let mut references = Vec::new();
-    for list in ["policies", "groups"].into_iter().filter(|list| entry.changes(list)) {
-        let [old, new] = [&entry.old, &entry.new].map(|fields| BTreeSet::from_iter(strings(&fields[list])));
-        for name in old.symmetric_difference(&new) {
+    let (old, new, mut references) = (entry.old.grants(), entry.new.grants(), Vec::new());
+    for ((section, old), (_, new)) in old.lists().into_iter().zip(new.lists()) {
+        let [old, new] = [old, new].map(BTreeSet::from_iter);
+        for &name in old.symmetric_difference(&new) {
             // The same file may change what the name stands for, so both states count.
-            let states = before.named(list, name).into_iter().chain(after.named(list, name));
+            let states = before
+                .named(section, name)
+                .into_iter()
+                .chain(after.named(section, name));
             let Effects { allows, denies, .. } = states.reduce(Effects::and).unwrap_or(Effects::REFUSAL);
             references.push(ChangedReference {
-                list,
+                section,
                 name: name.clone(),
                 is_added: new.contains(name),
                 allows,

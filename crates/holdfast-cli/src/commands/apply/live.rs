@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::rest::{KeySelection, RestClient};
+use holdfast_client::types::access::Key;
 use holdfast_client::types::buckets::{BucketJson, DeclaredQuorums};
-use holdfast_client::types::identity::{DISABLED, SHARED, TENANT, UserDetails};
+use holdfast_client::types::identity::{DISABLED, ProviderDetails, SHARED, TENANT, UserDetails};
+use holdfast_client::types::remotes::ListedRemote;
 use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_client::{Error, ErrorKind};
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
@@ -27,16 +29,18 @@ use holdfast_terminal::print::note;
 use holdfast_terminal::wording::amount;
 use serde_json::{Value, json};
 
-use super::description::{BucketDescription, field_names};
 use super::difference::name_and_user;
-use super::grammar::{defaults, fields_of};
 use super::progress::CountProgress;
 use super::short_forms::split_lifecycle;
-use super::state::{Entries, Entry, LiveState, OTHER_SECRET, Section, Sections, or_null};
+use super::state::{Entries, Entry, LiveState, Sections, entries};
+use super::tables::{
+    AuditFields, BucketFields, ClusterFields, EntryFields, GroupFields, KeyFields, PolicyFields, ProviderFields,
+    RemoteFields, RoleFields, SecretField, Section, TableFields, UserFields, WebhookFields, field_names,
+};
 use super::values::{configuration, time};
 use crate::commands::access::release::too_old;
 
-/// Hides the round trips, and stays far below a node's limit on the requests of one tenant.
+/// So many buckets are read concurrently. That hides latency, and is far below a node's request limit for one tenant.
 const BUCKETS_AT_ONCE: usize = 8;
 
 pub struct LiveReader<'a> {
@@ -61,7 +65,11 @@ impl LiveReader<'_> {
             is_operator,
             ..LiveState::default()
         };
-        for section in Section::ALL.into_iter().filter(|section| *section != Section::Buckets) {
+        for section in Section::ALL
+            .iter()
+            .copied()
+            .filter(|section| *section != Section::Buckets)
+        {
             if !is_operator && self.declared.is_some() && self.wants(section) {
                 let what = format!(
                     "the file has the table {}, which only an operator may apply",
@@ -90,17 +98,12 @@ impl LiveReader<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
+        let mut read = Entries::from_iter(buckets.iter().map(|it| (it.name.clone(), undeclared_bucket(it))));
         if self.wants(Section::Buckets) {
-            let mut read = self.buckets(buckets, &mut live).await?;
+            read = self.buckets(buckets, &mut live).await?;
             self.use_declared_quorums(&mut read, following);
-            let entries = read.into_iter().map(|(name, bucket)| (name, bucket.into_entry()));
-            live.sections.insert(Section::Buckets, entries.collect());
-        } else {
-            let names = buckets
-                .iter()
-                .map(|bucket| (bucket.name.clone(), LiveBucket::undeclared(bucket).into_entry()));
-            live.sections.insert(Section::Buckets, names.collect());
         }
+        live.sections.insert(Section::Buckets, read);
         if !self.wants(Section::Audit) {
             keep_audit_target(&mut live);
         }
@@ -114,20 +117,16 @@ impl LiveReader<'_> {
 
     /// Reading users takes long, because their buckets are measured. Most files need only the names that keys have.
     fn needs_users(&self) -> bool {
-        let mut keys = self
-            .declared
-            .and_then(|file| file.get(&Section::Keys))
-            .into_iter()
-            .flatten();
+        let mut keys = self.declared.into_iter().flat_map(entries::<KeyFields>);
         [Section::Users, Section::Groups, Section::Policies].into_iter().any(|section| self.wants(section))
             // Only the key of a shared user may have the user's name as its id.
-            || keys.any(|(_, key)| key.fields["id"].is_string() && key.fields["id"] == key.fields["user"])
+            || keys.any(|(_, key)| key.id.is_some() && key.id == key.user)
     }
 
+    /// The secrets are left absent here. [`Self::add_secrets`] fills them in.
     async fn section(&self, section: Section, live: &mut LiveState) -> Result<Entries, Error> {
         let (rest, mut entries) = (self.rest, Entries::new());
-        let mut add = |name: String, fields: Value| drop(entries.insert(name, Entry::from(fields)));
-        let trimmed = |text: Option<String>| json!(text.as_deref().map(str::trim));
+        let mut add = |name: String, fields: EntryFields| drop(entries.insert(name, fields.into()));
         match section {
             Section::Cluster if self.wants(section) => add(String::new(), self.cluster().await?),
             Section::Cluster | Section::Buckets => {}
@@ -136,15 +135,9 @@ impl LiveReader<'_> {
                 for key in rest.keys().await?.into_typed().keys {
                     if key.created.is_none() {
                         live.root_key_id = Some(key.access_key_id);
-                        continue;
+                    } else {
+                        add(key.access_key_id.clone(), key_fields(key));
                     }
-                    let fields = json!({
-                        "id": key.access_key_id, "name": key.name, "user": key.user,
-                        "disabled": or_null(json!(key.state == "disabled")),
-                        "expires": key.expires.as_deref().and_then(time),
-                        "policy": policy(key.policy.as_deref()), "boundary": policy(key.boundary.as_deref()),
-                    });
-                    add(key.access_key_id, fields);
                 }
             }
             Section::Users => {
@@ -154,112 +147,108 @@ impl LiveReader<'_> {
             }
             Section::Groups => {
                 for group in rest.groups().await?.into_typed().groups {
-                    let fields = json!({
-                        "disabled": or_null(json!(group.state == DISABLED)), "policies": name_set(group.policies),
-                        "inline_policies": inline_policies(group.inline_policies),
-                    });
-                    add(group.name, fields);
+                    let fields = GroupFields {
+                        disabled: group.state == DISABLED,
+                        policies: sorted(group.policies),
+                        inline_policies: inline_policies(group.inline_policies),
+                    };
+                    add(group.name, EntryFields::Groups(fields));
                 }
             }
             Section::Policies => {
                 for named in rest.policies().await?.into_typed().policies {
-                    let description = Some(named.description.trim()).filter(|text| !text.is_empty());
-                    let fields = json!({
-                        "description": description, "dialect": named.dialect, "policy": policy(Some(&named.policy)),
-                    });
-                    add(named.name, fields);
+                    let fields = PolicyFields {
+                        description: trimmed(Some(named.description)).filter(|text| !text.is_empty()),
+                        dialect: Some(named.dialect),
+                        policy: policy(Some(&named.policy)),
+                    };
+                    add(named.name, EntryFields::Policies(fields));
                 }
             }
             Section::Roles => {
                 for role in rest.roles_in_detail().await?.into_typed().roles {
-                    let fields = json!({
-                        "trust": or_null(json!(role.trusts)), "max_duration": role.duration_s_max,
-                        "until": role.until.as_deref().and_then(time), "policies": name_set(role.policies),
-                        "policy": policy(Some(role.policy.as_str()).filter(|text| !text.is_empty())),
-                    });
-                    add(role.name, fields);
+                    let fields = RoleFields {
+                        trust: role.trusts,
+                        policies: sorted(role.policies),
+                        max_duration: Some(role.duration_s_max),
+                        until: role.until.as_deref().and_then(time),
+                        policy: policy(Some(role.policy.as_str()).filter(|text| !text.is_empty())),
+                    };
+                    add(role.name, EntryFields::Roles(fields));
                 }
             }
             Section::Oidc => {
                 for (name, provider) in rest.providers_in_detail().await?.into_typed().providers {
-                    let fields = json!({
-                        "issuer": provider.issuer, "client_id": provider.client_id,
-                        "console": or_null(json!(provider.console)), "groups_claim": provider.groups_claim,
-                        "scopes": or_null(json!(provider.scopes)), "other_origins": or_null(json!(provider.other_origins)),
-                        "trusted_clients": or_null(json!(provider.trusted_clients)),
-                        "groups_name_policies": or_null(json!(provider.groups_name_policies)),
-                        "ca": trimmed(provider.ca), "keys": trimmed(provider.keys),
-                    });
-                    add(name, fields);
+                    add(name, provider_fields(provider));
                 }
             }
             Section::Webhooks => {
                 for webhook in rest.webhooks().await?.into_typed().webhooks {
-                    let fields = json!({
-                        "origin": webhook.origin, "backlog_max": webhook.backlog_max, "ca": trimmed(webhook.ca),
-                    });
-                    add(webhook.name, fields);
+                    let mut entry = Entry::from(EntryFields::Webhooks(WebhookFields {
+                        backlog_max: Some(webhook.backlog_max),
+                        ca: trimmed(webhook.ca),
+                        ..WebhookFields::default()
+                    }));
+                    entry.comment = Some(format!("Its URL begins with {}", webhook.origin));
+                    entries.insert(webhook.name, entry);
                 }
             }
             Section::Remotes => {
                 for remote in rest.list_remotes().await?.into_typed().remotes {
-                    let fields = json!({
-                        "url": remote.url, "region": remote.region, "id": remote.access_key_id, "ca": trimmed(remote.ca),
-                        "proxy": remote.proxy, "virtual_hosts": or_null(json!(remote.virtual_hosts)),
-                        "no_tags": or_null(json!(remote.no_tags)),
-                    });
-                    add(remote.name, fields);
+                    add(remote.name.clone(), remote_fields(remote));
                 }
             }
             Section::EncryptionKeys => {
                 for name in rest.encryption_keys().await?.into_typed().names {
-                    let entry = Entry {
-                        kept_because: Some("its objects could never be read again".to_owned()),
-                        ..Entry::from(json!({}))
-                    };
-                    entries.insert(name, entry);
+                    let entry = entries.entry(name).or_insert(section.blank().into());
+                    entry.kept_because = Some("its objects could never be read again".to_owned());
                 }
             }
         }
         Ok(entries)
     }
 
-    async fn cluster(&self) -> Result<Value, Error> {
+    async fn cluster(&self) -> Result<EntryFields, Error> {
         let (layout, defaults) = (self.rest.layout_status().await?, self.rest.cluster_defaults().await?);
         let or_off = |number: u64| (number > 0).then_some(number);
-        Ok(json!({
-            "autopilot": or_off(layout.replace_after_s), "throttle": or_off(layout.move_bytes_per_s),
-            "second_zone": layout.json()["second_zone"].as_str().unwrap_or("off"),
-            "uplink": layout.json()["uplink_bytes_per_s"].as_u64().and_then(or_off),
-            "erasure": layout.default_erasure, "object_ownership": defaults.object_ownership,
-            "cors_origins": or_null(json!(defaults.cors_origins)),
-            "ignore_acl_headers": or_null(json!(defaults.ignore_acl_headers)),
-            "drop_leading_slashes": or_null(json!(defaults.drop_leading_slashes)),
-            "unsigned_writes_follow_policy": or_null(json!(defaults.unsigned_writes_follow_policy)),
-            "ignore_read_events": or_null(json!(defaults.ignore_read_events)),
-            "admin_apis": or_null(json!(defaults.admin_apis)),
+        Ok(EntryFields::Cluster(ClusterFields {
+            autopilot: or_off(layout.replace_after_s),
+            throttle: or_off(layout.move_bytes_per_s),
+            second_zone: Some(layout.json()["second_zone"].as_str().unwrap_or("off").to_owned()),
+            uplink: layout.json()["uplink_bytes_per_s"].as_u64().and_then(or_off),
+            erasure: Some(layout.default_erasure.clone()),
+            object_ownership: Some(defaults.object_ownership.to_string()),
+            cors_origins: defaults.cors_origins.clone(),
+            ignore_acl_headers: defaults.ignore_acl_headers,
+            drop_leading_slashes: defaults.drop_leading_slashes,
+            unsigned_writes_follow_policy: defaults.unsigned_writes_follow_policy,
+            ignore_read_events: defaults.ignore_read_events,
+            admin_apis: defaults.admin_apis,
         }))
     }
 
-    async fn audit(&self) -> Result<Value, Error> {
+    async fn audit(&self) -> Result<EntryFields, Error> {
         let audit = self.rest.audit_status().await?.into_typed();
         if !audit.enabled {
-            return Ok(defaults(Section::Audit, &Value::Null));
+            return Ok(Section::Audit.blank().defaults());
         }
-        let options = audit.options;
-        Ok(json!({
-            "enabled": true, "bucket": options.bucket, "prefix": options.prefix.filter(|prefix| !prefix.is_empty()),
-            "webhook": options.webhook, "reads": or_null(json!(options.reads)), "keep": options.keep_days,
+        Ok(EntryFields::Audit(AuditFields {
+            enabled: true,
+            bucket: audit.options.bucket,
+            prefix: audit.options.prefix.filter(|prefix| !prefix.is_empty()),
+            webhook: audit.options.webhook,
+            reads: audit.options.reads.unwrap_or_default(),
+            keep: audit.options.keep_days.map(u64::from),
         }))
     }
 
-    async fn buckets(&self, buckets: Vec<BucketJson>, live: &mut LiveState) -> Result<LiveBuckets, Failure> {
+    async fn buckets(&self, buckets: Vec<BucketJson>, live: &mut LiveState) -> Result<Entries, Failure> {
         let progress = CountProgress::new("reading buckets", buckets.len(), self.json);
         let read = stream::iter(buckets).map(async |bucket| {
             let is_declared = self
                 .declared
                 .is_none_or(|file| file[&Section::Buckets].contains_key(&bucket.name));
-            let mut entry = LiveBucket::undeclared(&bucket);
+            let mut entry = undeclared_bucket(&bucket);
             if is_declared {
                 entry = self.bucket(&bucket).await?;
             } else if self.prunes {
@@ -268,22 +257,22 @@ impl LiveReader<'_> {
             progress.advance();
             Ok::<_, Error>((bucket.name, entry))
         });
-        let mut entries: LiveBuckets = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
+        let mut entries: Entries = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
         // While copies are made, a bucket still shows its old number. A gateway does not know the layout.
         if live.is_operator
             && let Ok(layout) = self.rest.layout_status().await
         {
-            live.default_erasure = json!(layout.default_erasure);
+            live.default_erasure = Some(layout.default_erasure.clone());
             live.serving_members = Some(layout.members.iter().filter(|member| member.role == "serving").count());
             for bucket in &layout.buckets {
-                let Some(LiveBucket { description, .. }) = entries.get_mut(&bucket.name) else {
+                let Some(EntryFields::Buckets(fields)) = entries.get_mut(&bucket.name).map(|it| &mut it.fields) else {
                     continue;
                 };
-                description.erasure = (!bucket.erasure_is_default).then(|| bucket.erasure.clone());
-                if description.copies != Some(bucket.copies) {
-                    description.copies = Some(bucket.copies);
-                    description.read_quorum = Some(description.majority());
-                    description.write_quorum = Some(description.majority());
+                fields.erasure = (!bucket.erasure_is_default).then(|| bucket.erasure.clone());
+                if fields.copies != Some(bucket.copies) {
+                    fields.copies = Some(bucket.copies);
+                    fields.read_quorum = Some(fields.majority());
+                    fields.write_quorum = Some(fields.majority());
                 }
             }
         }
@@ -292,21 +281,21 @@ impl LiveReader<'_> {
 
     /// A bucket that was created with three copies and follows the cluster's default of five matches a file with either
     /// number. Otherwise the second run of a file would take away the copies that the first one gave.
-    fn use_declared_quorums(&self, entries: &mut LiveBuckets, following: BTreeMap<String, DeclaredQuorums>) {
+    fn use_declared_quorums(&self, entries: &mut Entries, following: BTreeMap<String, DeclaredQuorums>) {
         for (name, DeclaredQuorums { n, r, w }) in following {
             let in_file = self.declared.and_then(|file| file[&Section::Buckets].get(&name));
-            let wanted = in_file.and_then(|entry| BucketDescription::of(&entry.fields).copies);
-            if let Some(LiveBucket { description, .. }) = entries.get_mut(&name)
+            let wanted = in_file.and_then(|entry| BucketFields::of(&entry.fields)?.copies);
+            if let Some(EntryFields::Buckets(fields)) = entries.get_mut(&name).map(|it| &mut it.fields)
                 && wanted.is_none_or(|wanted| wanted == n)
             {
-                description.copies = Some(n);
-                description.read_quorum = Some(r);
-                description.write_quorum = Some(w);
+                fields.copies = Some(n);
+                fields.read_quorum = Some(r);
+                fields.write_quorum = Some(w);
             }
         }
     }
 
-    async fn bucket(&self, bucket: &BucketJson) -> Result<LiveBucket, Error> {
+    async fn bucket(&self, bucket: &BucketJson) -> Result<Entry, Error> {
         let (name, ownership, mut denied) = (&bucket.name, &bucket.ownership, Vec::new());
         let stored_policy = unless_denied(self.rest.bucket_policy(name).await)?;
         let access = unless_denied(self.rest.ownership(name).await)?;
@@ -348,7 +337,7 @@ impl LiveReader<'_> {
         } else {
             bucket.versions
         };
-        let description = BucketDescription {
+        let mut entry = Entry::from(EntryFields::Buckets(BucketFields {
             copies: Some(bucket.n),
             // Only the layout tells whether the code is the bucket's own, so the caller adds it.
             erasure: None,
@@ -381,15 +370,12 @@ impl LiveReader<'_> {
             block_public_access: switches.unwrap_or_default(),
             unsigned_writes: ownership.unsigned_writes,
             policy: policy(stored_policy.as_ref().and_then(|answer| answer.policy.as_deref())),
-        };
-        Ok(LiveBucket {
-            description,
-            denied,
-            kept_because: None,
-        })
+        }));
+        entry.denied = denied.into_iter().flat_map(field_names).copied().collect();
+        Ok(entry)
     }
 
-    /// The server refuses to delete such a bucket anyway. We ask first, so that the preview is right.
+    /// Why the server would refuse to delete a bucket. We find that out first, so that the preview is right.
     async fn reason_to_keep(&self, bucket: &BucketJson) -> Result<Option<String>, Error> {
         if bucket.importing || bucket.restoring || bucket.replica {
             return Ok(Some("it is being filled from elsewhere".to_owned()));
@@ -412,7 +398,7 @@ impl LiveReader<'_> {
         Ok((!is_empty).then(|| "it holds objects or old versions".to_owned()))
     }
 
-    /// Gives each secret of the cluster the declared value if they are equal, and [`OTHER_SECRET`] if not.
+    /// Gives each secret of the cluster the declared value if they are equal, and marks it as unknown if not.
     async fn add_secrets(&self, live: &mut LiveState) -> Result<(), Failure> {
         let sections = [Section::Oidc, Section::Webhooks, Section::Remotes];
         let is_needed = |section: &Section| live.sections.get(section).is_some_and(|all| !all.is_empty());
@@ -420,7 +406,8 @@ impl LiveReader<'_> {
             .iter()
             .any(|section| self.wants(*section) && is_needed(section));
         let declared = |section: Section| self.declared.and_then(|file| file.get(&section)).into_iter().flatten();
-        if !has_others && !declared(Section::Keys).any(|(_, key)| key.fields["secret"].is_string()) {
+        let mut keys = self.declared.into_iter().flat_map(entries::<KeyFields>);
+        if !has_others && keys.all(|(_, key)| key.secret == SecretField::Absent) {
             return Ok(());
         }
         let fingerprints = match self.rest.secret_fingerprints().await {
@@ -432,25 +419,24 @@ impl LiveReader<'_> {
         };
         for section in sections.into_iter().chain([Section::Keys]) {
             // A key is declared under any name, so its id is tried first, and then its name and user.
-            let by_name: BTreeMap<_, &Entry> = declared(section)
-                .map(
-                    |(name, entry)| match entry.fields["id"].as_str().filter(|_| section == Section::Keys) {
-                        Some(id) => (Ok(id), entry),
-                        None => (Err(name_and_user(name, &entry.fields)), entry),
-                    },
-                )
-                .collect();
+            let by_name = BTreeMap::from_iter(declared(section).map(|(name, entry)| match &entry.fields {
+                EntryFields::Keys(key) => (key.id.as_deref().ok_or(name_and_user(name, key)), entry),
+                _ => (Ok(name.as_str()), entry),
+            }));
             for (name, entry) in live.sections.get_mut(&section).into_iter().flatten() {
-                let label = name_and_user(name, &entry.fields);
-                let wanted = by_name.get(&Ok(name.as_str())).or(by_name.get(&Err(label))).copied();
-                let wanted = wanted.map_or(Value::Null, |wanted| wanted.fields.clone());
-                for field in fields_of(section).iter().filter(|field| field.kind.is_secret()) {
-                    let (path, secret) = (format!("{}/{name}/{}", section.name(), field.name), &wanted[field.name]);
-                    entry.fields[field.name] = match &fingerprints {
+                let of_key = KeyFields::of(&entry.fields).and_then(|key| by_name.get(&Err(name_and_user(name, key))));
+                let wanted = by_name.get(&Ok(name.as_str())).or(of_key).copied();
+                for field in section.fields().iter().filter(|field| field.kind.is_secret()) {
+                    let path = format!("{}/{name}/{}", section.name(), field.name);
+                    let secret = wanted.map_or(Value::Null, |wanted| wanted.fields.get(field));
+                    let value = match &fingerprints {
                         Some(all) if !all.fingerprints.contains_key(&path) => Value::Null,
-                        Some(all) if !secret.as_str().is_some_and(|secret| all.matches(&path, secret)) => OTHER_SECRET,
-                        _ => secret.clone(),
+                        Some(all) if !secret.as_str().is_some_and(|secret| all.matches(&path, secret)) => {
+                            json!(SecretField::Unknown {})
+                        }
+                        _ => secret,
                     };
+                    entry.fields.set(field, value);
                 }
             }
         }
@@ -458,72 +444,98 @@ impl LiveReader<'_> {
     }
 }
 
-type LiveBuckets = BTreeMap<String, LiveBucket>;
-
-/// Becomes an [`Entry`] when all its fields are read.
-#[derive(Default)]
-struct LiveBucket {
-    description: BucketDescription,
-    denied: Vec<BucketProperty>,
-    kept_because: Option<String>,
+/// What the checks need of a bucket that the file only refers to, as the target of a log or in a key's rights.
+fn undeclared_bucket(bucket: &BucketJson) -> Entry {
+    Entry::from(EntryFields::Buckets(BucketFields {
+        owner: bucket.ownership.user.clone(),
+        replica: bucket.replica,
+        ..BucketFields::default()
+    }))
 }
 
-impl LiveBucket {
-    /// What the checks need of a bucket that the file only refers to, as the target of a log or in a key's rights.
-    fn undeclared(bucket: &BucketJson) -> Self {
-        let mut live = Self::default();
-        live.description.owner.clone_from(&bucket.ownership.user);
-        live.description.replica = bucket.replica;
-        live
-    }
-
-    fn into_entry(self) -> Entry {
-        Entry {
-            denied: self.denied.into_iter().flat_map(field_names).copied().collect(),
-            kept_because: self.kept_because,
-            ..Entry::from(self.description.fields())
-        }
-    }
-}
-
-/// For a file that does not declare the audit log.
+/// Protects the target of the audit log from pruning, for a file that does not declare the log.
 fn keep_audit_target(live: &mut LiveState) {
-    let Some(audit) = live.sections.get(&Section::Audit).map(|audit| audit[""].fields.clone()) else {
+    let Some(audit) = entries::<AuditFields>(&live.sections).next().map(|(_, it)| it.clone()) else {
         return;
     };
-    for (section, field) in [(Section::Buckets, "bucket"), (Section::Webhooks, "webhook")] {
-        let entries = live.sections.get_mut(&section).zip(audit[field].as_str());
-        if let Some(target) = entries.and_then(|(entries, name)| entries.get_mut(name)) {
+    for (section, name) in [(Section::Buckets, audit.bucket), (Section::Webhooks, audit.webhook)] {
+        if let Some(target) = name.and_then(|name| live.sections.get_mut(&section)?.get_mut(&name)) {
             target.kept_because = Some("it receives the audit log".to_owned());
         }
     }
 }
 
-fn user_fields(mut user: UserDetails) -> Value {
-    let (kind, is_enabled) = (if user.is_shared() { SHARED } else { TENANT }, user.is_enabled());
+fn key_fields(key: Key) -> EntryFields {
+    EntryFields::Keys(KeyFields {
+        id: Some(key.access_key_id),
+        name: Some(key.name),
+        secret: SecretField::Absent,
+        user: key.user,
+        disabled: key.state == DISABLED,
+        expires: key.expires.as_deref().and_then(time),
+        policy: policy(key.policy.as_deref()),
+        boundary: policy(key.boundary.as_deref()),
+    })
+}
+
+fn user_fields(mut user: UserDetails) -> EntryFields {
     // An older server names no kind, and restricts no user.
     if user.kind.is_empty() {
         user.policies = vec![FULL_ACCESS.to_owned()];
     }
-    json!({
-        "kind": kind, "disabled": or_null(json!(!is_enabled)), "groups": name_set(user.groups),
-        "policies": name_set(user.policies), "inline_policies": inline_policies(user.inline_policies),
-        "boundary": policy(user.boundary.as_deref()), "quota": user.quota.bytes, "quota_objects": user.quota.objects,
-        "max_buckets": user.quota.buckets, "max_keys": user.keys_max,
+    EntryFields::Users(UserFields {
+        kind: Some(if user.is_shared() { SHARED } else { TENANT }.to_owned()),
+        disabled: !user.is_enabled(),
+        groups: sorted(user.groups),
+        policies: sorted(user.policies),
+        inline_policies: inline_policies(user.inline_policies),
+        boundary: policy(user.boundary.as_deref()),
+        quota: user.quota.bytes,
+        quota_objects: user.quota.objects,
+        max_buckets: user.quota.buckets,
+        max_keys: Some(user.keys_max),
     })
 }
 
-fn name_set(names: Vec<String>) -> Value {
-    or_null(json!(BTreeSet::from_iter(names)))
+fn provider_fields(provider: ProviderDetails) -> EntryFields {
+    EntryFields::Oidc(ProviderFields {
+        issuer: Some(provider.issuer),
+        client_id: Some(provider.client_id),
+        client_secret: SecretField::Absent,
+        console: provider.console,
+        groups_claim: provider.groups_claim,
+        groups_name_policies: provider.groups_name_policies,
+        scopes: provider.scopes,
+        other_origins: provider.other_origins,
+        trusted_clients: provider.trusted_clients,
+        ca: trimmed(provider.ca),
+        keys: trimmed(provider.keys),
+    })
 }
 
-fn inline_policies(texts: BTreeMap<String, String>) -> Value {
-    or_null(
-        texts
-            .into_iter()
-            .map(|(name, text)| (name, policy(Some(&text))))
-            .collect(),
-    )
+fn remote_fields(remote: ListedRemote) -> EntryFields {
+    EntryFields::Remotes(RemoteFields {
+        url: Some(remote.url),
+        region: Some(remote.region),
+        id: Some(remote.access_key_id),
+        ca: trimmed(remote.ca),
+        proxy: remote.proxy,
+        virtual_hosts: remote.virtual_hosts,
+        no_tags: remote.no_tags,
+        ..RemoteFields::default()
+    })
+}
+
+fn trimmed(text: Option<String>) -> Option<String> {
+    Some(text?.trim().to_owned())
+}
+
+fn sorted(names: Vec<String>) -> Vec<String> {
+    Vec::from_iter(BTreeSet::from_iter(names))
+}
+
+fn inline_policies(texts: BTreeMap<String, String>) -> BTreeMap<String, Value> {
+    BTreeMap::from_iter(texts.into_iter().map(|(name, text)| (name, policy(Some(&text)))))
 }
 
 /// A text that is no JSON stays a text, so that it cannot pass for "no policy".

@@ -8,7 +8,6 @@
 mod cautions;
 mod checks;
 mod declared;
-mod description;
 mod difference;
 mod execution;
 pub mod export;
@@ -23,6 +22,7 @@ mod short_forms;
 mod source;
 mod state;
 mod steps;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod values;

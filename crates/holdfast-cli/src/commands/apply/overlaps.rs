@@ -7,8 +7,8 @@
 
 use super::difference::{EntryAction, EntryDifference};
 use super::short_forms::may_allow_more;
-use super::state::{Section, strings};
 use super::steps::{NeededNames, changes_bucket_access, changes_mixed_reference, changes_role, restricts_bucket};
+use super::tables::{EntrySides, RoleFields, Section};
 
 const SPLIT_POLICY: &str = "keep each Deny in a policy of its own";
 const SPLIT_RUN: &str = "apply what takes rights away in a run of its own first";
@@ -23,29 +23,32 @@ pub fn warnings(all: &[EntryDifference]) -> Vec<String> {
     let mixed = Vec::from_iter(all.iter().filter(|entry| changes_mixed_reference(entry)));
     let admitted = first(admits_client);
     for entry in all {
-        let is_enabled = entry.old["disabled"] != true && entry.new["disabled"] != true;
-        let (other, advice) = match (entry.section, entry.action) {
-            (Section::Keys, EntryAction::Create)
-                if is_enabled && entry.new["policy"].is_null() && needed.include(entry) =>
+        let (other, advice) = match (entry.sides(), entry.action) {
+            (EntrySides::Keys(_, new), EntryAction::Create)
+                if !new.disabled && new.policy.is_null() && needed.include(new) =>
             {
                 (restricted, "give the key `rights`, or create it with disabled = true")
             }
-            (Section::Keys, EntryAction::Change) if is_enabled && entry.changes("user") => (
-                bucket.or_else(|| mixed.first().copied()),
-                "disable the key for this run",
-            ),
+            (EntrySides::Keys(old, new), EntryAction::Change)
+                if !old.disabled && !new.disabled && old.user != new.user =>
+            {
+                (bucket.or(mixed.first().copied()), "disable the key for this run")
+            }
             // A request is judged by the policies of one user and of all its groups. So a group can overlap with a user
             // or with another group, but a user cannot overlap with another user.
-            (Section::Groups, _) if changes_mixed_reference(entry) => {
+            (EntrySides::Groups(..), _) if changes_mixed_reference(entry) => {
                 let holder = mixed.iter().copied().find(|other| other.title() != entry.title());
                 (bucket.or(holder), SPLIT_POLICY)
             }
             _ if changes_mixed_reference(entry) => (bucket, SPLIT_POLICY),
-            _ if changes_role(entry) => {
+            (EntrySides::Roles(old, new), _) if changes_role(entry) => {
                 let other = bucket.or(provider).or_else(|| mixed.first().copied());
-                (other.or_else(|| admitted.filter(|_| restricts_role(entry))), SPLIT_RUN)
+                (
+                    other.or_else(|| admitted.filter(|_| restricts_role(old, new))),
+                    SPLIT_RUN,
+                )
             }
-            (Section::Oidc, EntryAction::Change | EntryAction::Delete) => (bucket, SPLIT_RUN),
+            (EntrySides::Oidc(..), EntryAction::Change | EntryAction::Delete) => (bucket, SPLIT_RUN),
             _ => continue,
         };
         warnings.extend(other.map(|other| {
@@ -61,25 +64,19 @@ pub fn warnings(all: &[EntryDifference]) -> Vec<String> {
 }
 
 /// Whether a changed role may allow less afterwards, or trusts fewer clients.
-fn restricts_role(role: &EntryDifference) -> bool {
-    let trusted = strings(&role.new["trust"]);
-    role.changes("policy")
-        || role.changes("policies")
-        || strings(&role.old["trust"]).iter().any(|who| !trusted.contains(who))
+fn restricts_role(old: &RoleFields, new: &RoleFields) -> bool {
+    old.policy != new.policy || old.policies != new.policies || old.trust.iter().any(|who| !new.trust.contains(who))
 }
 
 /// Whether a key is created, enabled, widened or moved, or a user is enabled. Roles are set after these steps, so such a
 /// client could assume a role as it was before.
 fn admits_client(entry: &EntryDifference) -> bool {
-    entry.new["disabled"] != true
-        && match (entry.section, entry.action) {
-            (Section::Keys, EntryAction::Create) => true,
-            (Section::Keys, EntryAction::Change) => {
-                entry.old["disabled"] == true
-                    || entry.changes("user")
-                    || may_allow_more(&entry.old["policy"], &entry.new["policy"])
-            }
-            (Section::Users, EntryAction::Change) => entry.old["disabled"] == true,
-            _ => false,
+    match (entry.sides(), entry.action) {
+        (EntrySides::Keys(_, new), EntryAction::Create) => !new.disabled,
+        (EntrySides::Keys(old, new), EntryAction::Change) => {
+            !new.disabled && (old.disabled || old.user != new.user || may_allow_more(&old.policy, &new.policy))
         }
+        (EntrySides::Users(old, new), EntryAction::Change) => old.disabled && !new.disabled,
+        _ => false,
+    }
 }

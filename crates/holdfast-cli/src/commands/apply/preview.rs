@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::cautions::cautions;
 use super::difference::{EntryAction, EntryDifference};
-use super::grammar::{FieldKind, FieldSpec};
+use super::grammar::{FieldKind, FieldRule, FieldSpec};
 use super::short_forms::written;
-use super::state::Section;
+use super::tables::{EntryFields, Section};
+use super::values;
 
 /// Longer values are shown as indented JSON, line by line.
 const INLINE_CHARS_MAX: usize = 90;
@@ -69,9 +70,11 @@ pub fn results(all: &[EntryDifference], is_json: bool) -> Vec<(String, Value)> {
 
 fn entry_json(entry: &EntryDifference) -> Value {
     let change = |field: &FieldSpec| {
-        let shown = |fields: &Value| match &fields[field.name] {
-            value if field.kind.is_secret() && !value.is_null() => json!("(secret)"),
-            value => value.clone(),
+        let shown = |fields: &EntryFields| match fields.get(field) {
+            Value::Null => Value::Null,
+            _ if field.kind.is_secret() => json!("(secret)"),
+            value if matches!(field.kind, FieldKind::Versioning) => values::written(field.kind, &value),
+            value => value,
         };
         json!({ "field": field.name, "old": shown(&entry.old), "new": shown(&entry.new) })
     };
@@ -84,9 +87,9 @@ fn entry_json(entry: &EntryDifference) -> Value {
 
 fn lines(entry: &EntryDifference) -> Vec<String> {
     let mut title = entry.title();
-    if let Some(name) = entry.old["name"]
-        .as_str()
-        .filter(|name| *name != entry.name && entry.old["id"] == *entry.name)
+    if let EntryFields::Keys(key) = &entry.old
+        && key.id.as_ref() == Some(&entry.name)
+        && let Some(name) = key.name.as_ref().filter(|name| **name != entry.name)
     {
         title += &format!(" ({name})");
     }
@@ -96,7 +99,7 @@ fn lines(entry: &EntryDifference) -> Vec<String> {
         (action, _) => format!("{:9} {title}", action_word(action)),
     }];
     for field in entry.changed_fields() {
-        if field.name != "name" || entry.new["name"] != *entry.name {
+        if !field.is(FieldRule::Title) || entry.new.get(field) != *entry.name {
             lines.extend(field_lines(entry, field).iter().map(|line| format!("    {line}")));
         }
     }
@@ -109,7 +112,7 @@ fn lines(entry: &EntryDifference) -> Vec<String> {
 }
 
 fn field_lines(entry: &EntryDifference, field: &FieldSpec) -> Vec<String> {
-    let (name, old, new) = (field.name, &entry.old[field.name], &entry.new[field.name]);
+    let (name, old, new) = (field.name, &entry.old.get(field), &entry.new.get(field));
     if field.kind.is_secret() {
         let url = new.as_str().filter(|_| matches!(field.kind, FieldKind::SecretUrl));
         let origin = url

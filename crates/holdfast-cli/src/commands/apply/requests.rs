@@ -16,21 +16,21 @@ use holdfast_client::types::secrets::NewSecret;
 use holdfast_client::types::webhooks::WebhookJson;
 use serde_json::{Value, json};
 
-use super::description::BucketDescription;
 use super::difference::EntryDifference;
-use super::state::{Section, strings};
 use super::steps::ChangeStep;
+use super::tables::{BucketFields, EntrySides, IdentityGrants, KeyFields, Section};
 use crate::commands::buckets::versioning;
 
-/// What a person should know of an answer.
+/// The parts of an answer that are shown to the person.
 #[derive(Default)]
 pub struct StepOutcome {
     pub warnings: Vec<String>,
     pub created_key: Option<KeyCreated>,
 }
 
-fn text(value: &Value) -> Option<String> {
-    value.as_str().map(str::to_owned)
+/// The new value, if it differs from the old one.
+pub fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
+    (old != new).then(|| new.clone())
 }
 
 fn document(value: &Value) -> Option<String> {
@@ -51,54 +51,34 @@ pub async fn send(
     name: &str,
     step: &ChangeStep,
 ) -> Result<StepOutcome, Error> {
-    let (new, mut outcome) = (&entry.new, StepOutcome::default());
-    match (entry.section, step) {
+    let mut outcome = StepOutcome::default();
+    match (entry.sides(), step) {
         (_, ChangeStep::Set) => outcome.warnings = set(rest, entry).await?,
-        (Section::Users, ChangeStep::Delete) => match rest.delete_user(name).await {
+        (EntrySides::Users(..), ChangeStep::Delete) => match rest.delete_user(name).await {
             // A tenant that only its keys implied has gone with them.
             Err(error) if error.has_code("no_such_user") => {}
             answer => outcome.warnings = answer?.into_typed().warnings,
         },
-        (section, ChangeStep::Delete) => delete(rest, section, name).await?,
-        (Section::Buckets, step) => outcome.warnings = change_bucket(rest, entry, step).await?,
-        (_, ChangeStep::CreateKey(policy)) => {
-            let key = NewKey {
-                name: text(&new["name"]).unwrap_or_default(),
-                access_key_id: text(&new["id"]),
-                secret_access_key: text(&new["secret"]),
-                user: text(&new["user"]),
-                policy: document(policy),
-                boundary: document(&new["boundary"]),
-                expires: text(&new["expires"]),
-                disabled: new["disabled"] == true,
-                ..NewKey::default()
-            };
-            // A shared user that returns needs the key of its name again.
-            let created = if key.user.is_some() && key.access_key_id == key.user {
-                rest.create_key_reusing_id(&key).await?.into_typed()
-            } else {
-                rest.create_key(&key).await?.into_typed()
-            };
+        (_, ChangeStep::Delete) => delete(rest, entry.section, name).await?,
+        (EntrySides::Buckets(old, new), step) => outcome.warnings = change_bucket(rest, name, old, new, step).await?,
+        (EntrySides::Keys(_, new), ChangeStep::CreateKey(policy)) => {
+            let created = create_key(rest, new, policy).await?;
             outcome.warnings.clone_from(&created.key.warnings);
             outcome.created_key = Some(created);
         }
-        (_, ChangeStep::Secret) => {
+        (EntrySides::Keys(_, new), ChangeStep::Secret) => {
             let secret = NewSecret {
-                value: text(&new["secret"]),
+                value: new.secret.known(),
                 ..NewSecret::default()
             };
             rest.replace_secret(name, &secret).await?;
         }
         (_, ChangeStep::Policy(Value::Null)) => drop(rest.delete_key_policy(name).await?),
         (_, ChangeStep::Policy(policy)) => {
-            outcome.warnings = rest
-                .set_key_rights(name, &rights(policy))
-                .await?
-                .into_typed()
-                .key
-                .warnings;
+            let answer = rest.set_key_rights(name, &rights(policy)).await?;
+            outcome.warnings = answer.into_typed().key.warnings;
         }
-        (_, ChangeStep::User) => drop(match text(&new["user"]) {
+        (EntrySides::Keys(_, new), ChangeStep::User) => drop(match new.user.clone() {
             Some(user) => rest.set_key_user(name, &KeyUser { user }).await?,
             None => rest.delete_key_user(name).await?,
         }),
@@ -106,168 +86,181 @@ pub async fn send(
         (_, ChangeStep::Enabled(false)) => drop(rest.disable_key(name).await?),
         (_, ChangeStep::CreateIdentity) => outcome.warnings = create_identity(rest, entry).await?,
         (_, ChangeStep::Grants(grants)) => outcome.warnings = change_grants(rest, entry, grants).await?,
-        (_, ChangeStep::NamedPolicy(policy, dialect)) => {
+        (EntrySides::Policies(old, new), ChangeStep::NamedPolicy(policy, dialect)) => {
             let mut named = NewPolicy::default();
             named.allows = rights(policy);
-            named.dialect = text(dialect);
-            named.description = (entry.changes("description")).then(|| text(&new["description"]).unwrap_or_default());
+            named.dialect.clone_from(dialect);
+            named.description = changed(&old.description, &new.description).map(Option::unwrap_or_default);
             let policies = rest.set_policy(name, &named).await?.into_typed().policies;
             // Warnings about an interim text would name statements that the file does not have.
-            if *policy == new["policy"] {
+            if *policy == new.policy {
                 outcome.warnings = policies.into_iter().flat_map(|policy| policy.warnings).collect();
             }
         }
-        (_, ChangeStep::UserQuota(buckets)) => {
+        (EntrySides::Users(_, new), &ChangeStep::UserQuota(buckets)) => {
+            let (bytes, objects) = (new.quota, new.quota_objects);
             let quota = UserQuotaJson {
-                bytes: new["quota"].as_u64(),
-                objects: new["quota_objects"].as_u64(),
-                buckets: buckets.as_u64(),
+                bytes,
+                objects,
+                buckets,
             };
             rest.set_user_quota(name, &quota).await?;
         }
-        (_, ChangeStep::UserKeyLimit) => {
-            let keys_max = new["max_keys"].as_u64();
+        (EntrySides::Users(_, new), ChangeStep::UserKeyLimit) => {
+            let keys_max = new.max_keys;
             rest.set_user_key_limit(name, &KeyLimit { keys_max }).await?;
         }
-        _ => unreachable!("only buckets have the other steps"),
+        _ => unreachable!("`steps.rs` gives no such step to an entry of this section"),
     }
     Ok(outcome)
 }
 
-fn state(fields: &Value) -> String {
-    (if fields["disabled"] == true { DISABLED } else { ENABLED }).to_owned()
+async fn create_key(rest: &RestClient, new: &KeyFields, policy: &Value) -> Result<KeyCreated, Error> {
+    let key = NewKey {
+        name: new.name.clone().unwrap_or_default(),
+        access_key_id: new.id.clone(),
+        secret_access_key: new.secret.known(),
+        user: new.user.clone(),
+        policy: document(policy),
+        boundary: document(&new.boundary),
+        expires: new.expires.clone(),
+        disabled: new.disabled,
+        ..NewKey::default()
+    };
+    // A shared user that was deleted and is created again needs the key of its own name again.
+    if new.user.is_some() && new.id == new.user {
+        return Ok(rest.create_key_reusing_id(&key).await?.into_typed());
+    }
+    Ok(rest.create_key(&key).await?.into_typed())
+}
+
+fn state(grants: &IdentityGrants) -> String {
+    (if grants.disabled { DISABLED } else { ENABLED }).to_owned()
 }
 
 async fn create_identity(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, Error> {
-    let (name, new) = (&entry.name, &entry.new);
-    let inline = new["inline_policies"].as_object().into_iter().flatten();
-    let inline: BTreeMap<_, _> = inline
-        .map(|(name, policy)| (name.clone(), policy.to_string()))
-        .collect();
-    if entry.section == Section::Groups {
+    let (name, new) = (&entry.name, entry.new.grants());
+    let inline = (new.inline_policies.iter()).map(|(name, policy)| (name.clone(), policy.to_string()));
+    let EntrySides::Users(_, fields) = entry.sides() else {
         let mut group = NewGroup::default();
-        group.state = Some(state(new));
-        group.policies = strings(&new["policies"]);
-        group.inline_policies = inline;
+        group.state = Some(state(&new));
+        group.inline_policies = inline.collect();
+        group.policies = new.policies;
         return Ok(rest.create_group(name, &group).await?.into_typed().warnings);
-    }
+    };
     let mut user = NewUser::default();
-    user.kind = text(&new["kind"]);
-    user.state = Some(state(new));
-    user.policies = strings(&new["policies"]);
-    user.inline_policies = inline;
-    user.groups = strings(&new["groups"]);
-    user.boundary = document(&new["boundary"]);
+    user.kind.clone_from(&fields.kind);
+    user.state = Some(state(&new));
+    user.inline_policies = inline.collect();
+    user.policies = new.policies;
+    user.groups = new.groups;
+    user.boundary = document(&new.boundary);
     Ok(rest.create_user(name, &user).await?.into_typed().warnings)
 }
 
-/// Sends the values of `grants` for the fields and the inline policies that the file changes.
-async fn change_grants(rest: &RestClient, entry: &EntryDifference, grants: &Value) -> Result<Vec<String>, Error> {
-    let list = |field: &str| entry.changes(field).then(|| strings(&grants[field]));
-    let state = entry.changes("disabled").then(|| state(grants));
-    let [old, new, next] = [&entry.old, &entry.new, grants].map(|fields| &fields["inline_policies"]);
-    let mut inline = BTreeMap::new();
-    for (name, _) in [old, new].into_iter().filter_map(Value::as_object).flatten() {
-        if old[name] != new[name] {
-            inline.insert(name.clone(), document(&next[name]));
+/// Sends the values of `next` for the fields and the inline policies that the file changes.
+async fn change_grants(
+    rest: &RestClient,
+    entry: &EntryDifference,
+    next: &IdentityGrants,
+) -> Result<Vec<String>, Error> {
+    let (old, new, mut inline) = (entry.old.grants(), entry.new.grants(), BTreeMap::new());
+    let state = (old.disabled != new.disabled).then(|| state(next));
+    let policies = (old.policies != new.policies).then(|| next.policies.clone());
+    for name in old.inline_policies.keys().chain(new.inline_policies.keys()) {
+        if old.inline_policies.get(name) != new.inline_policies.get(name) {
+            inline.insert(name.clone(), next.inline_policies.get(name).and_then(document));
         }
     }
     if entry.section == Section::Groups {
         let mut change = GroupChange::default();
-        change.state = state;
-        change.policies = list("policies");
-        change.inline_policies = inline;
+        (change.state, change.policies, change.inline_policies) = (state, policies, inline);
         return Ok(rest.change_group(&entry.name, &change).await?.into_typed().warnings);
     }
     let mut change = UserChange::default();
-    change.state = state;
-    change.policies = list("policies");
-    change.inline_policies = inline;
-    change.groups = list("groups");
-    change.boundary = (entry.changes("boundary")).then(|| document(&grants["boundary"]).unwrap_or_default());
+    (change.state, change.policies, change.inline_policies) = (state, policies, inline);
+    change.groups = (old.groups != new.groups).then(|| next.groups.clone());
+    change.boundary = (old.boundary != new.boundary).then(|| document(&next.boundary).unwrap_or_default());
     Ok(rest.change_user(&entry.name, &change).await?.into_typed().warnings)
 }
 
 async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, Error> {
-    let (name, new) = (&entry.name, &entry.new);
-    let required = |field: &str| text(&new[field]).unwrap_or_default();
-    match entry.section {
-        Section::Cluster => {
+    let name = &entry.name;
+    match entry.sides() {
+        EntrySides::Cluster(old, new) => {
             // An older server refuses the fields that it does not know, so only those that change are sent.
-            let flag = |field: &str| entry.changes(field).then(|| new[field] == true);
             let mut change = DefaultsChange::default();
-            change.object_ownership = entry.changes("object_ownership").then(|| required("object_ownership"));
-            change.cors_origins = entry.changes("cors_origins").then(|| strings(&new["cors_origins"]));
-            change.ignore_acl_headers = flag("ignore_acl_headers");
-            change.drop_leading_slashes = flag("drop_leading_slashes");
-            change.unsigned_writes_follow_policy = flag("unsigned_writes_follow_policy");
-            change.ignore_read_events = flag("ignore_read_events");
-            change.admin_apis = flag("admin_apis");
+            change.object_ownership = changed(&old.object_ownership, &new.object_ownership).flatten();
+            change.cors_origins = changed(&old.cors_origins, &new.cors_origins);
+            change.ignore_acl_headers = changed(&old.ignore_acl_headers, &new.ignore_acl_headers);
+            change.drop_leading_slashes = changed(&old.drop_leading_slashes, &new.drop_leading_slashes);
+            change.unsigned_writes_follow_policy =
+                changed(&old.unsigned_writes_follow_policy, &new.unsigned_writes_follow_policy);
+            change.ignore_read_events = changed(&old.ignore_read_events, &new.ignore_read_events);
+            change.admin_apis = changed(&old.admin_apis, &new.admin_apis);
             rest.change_cluster_defaults(&change).await?;
         }
-        Section::Audit if new["enabled"].is_null() => drop(rest.disable_audit().await?),
-        Section::Audit => {
+        EntrySides::Audit(_, new) if !new.enabled => drop(rest.disable_audit().await?),
+        EntrySides::Audit(_, new) => {
             let options = AuditOptions {
-                bucket: text(&new["bucket"]),
-                prefix: text(&new["prefix"]),
-                webhook: text(&new["webhook"]),
-                reads: Some(new["reads"] == true),
-                keep_days: new["keep"].as_u64().and_then(|days| u32::try_from(days).ok()),
+                bucket: new.bucket.clone(),
+                prefix: new.prefix.clone(),
+                webhook: new.webhook.clone(),
+                reads: Some(new.reads),
+                keep_days: new.keep.and_then(|days| u32::try_from(days).ok()),
             };
             return Ok(rest.enable_audit(&options).await?.into_typed().problems);
         }
-        Section::EncryptionKeys => drop(rest.create_encryption_key(name).await?),
-        Section::Webhooks => {
+        EntrySides::EncryptionKeys(..) => drop(rest.create_encryption_key(name).await?),
+        EntrySides::Webhooks(_, new) => {
             let webhook = WebhookJson {
-                url: required("url"),
-                token: text(&new["token"]),
-                ca: text(&new["ca"]),
-                backlog_max: new["backlog_max"].as_u64().and_then(NonZeroU64::new),
+                url: new.url.known().unwrap_or_default(),
+                token: new.token.known(),
+                ca: new.ca.clone(),
+                backlog_max: new.backlog_max.and_then(NonZeroU64::new),
             };
             rest.set_webhook(name, &webhook).await?;
         }
-        Section::Remotes => {
+        EntrySides::Remotes(_, new) => {
             let remote = RemoteDefinition {
-                url: required("url"),
-                region: text(&new["region"]),
-                access_key_id: required("id"),
-                secret_access_key: required("secret"),
-                ca: text(&new["ca"]),
-                session_token: text(&new["session_token"]),
-                proxy: text(&new["proxy"]),
-                virtual_hosts: new["virtual_hosts"] == true,
-                no_tags: new["no_tags"] == true,
+                url: new.url.clone().unwrap_or_default(),
+                region: new.region.clone(),
+                access_key_id: new.id.clone().unwrap_or_default(),
+                secret_access_key: new.secret.known().unwrap_or_default(),
+                ca: new.ca.clone(),
+                session_token: new.session_token.known(),
+                proxy: new.proxy.clone(),
+                virtual_hosts: new.virtual_hosts,
+                no_tags: new.no_tags,
             };
             rest.define_remote(name, &remote).await?;
         }
-        Section::Oidc => {
-            let mut provider = ProviderDetails::default();
-            provider.issuer = required("issuer");
-            provider.client_id = required("client_id");
-            provider.client_secret = text(&new["client_secret"]);
-            provider.groups_claim = text(&new["groups_claim"]);
-            provider.groups_name_policies = new["groups_name_policies"] == true;
-            provider.console = new["console"] == true;
-            provider.scopes = strings(&new["scopes"]);
-            provider.other_origins = strings(&new["other_origins"]);
-            provider.ca = text(&new["ca"]);
-            provider.trusted_clients = strings(&new["trusted_clients"]);
-            provider.keys = text(&new["keys"]);
+        EntrySides::Oidc(_, new) => {
+            let (new, mut provider) = (new.clone(), ProviderDetails::default());
+            provider.issuer = new.issuer.unwrap_or_default();
+            provider.client_id = new.client_id.unwrap_or_default();
+            provider.client_secret = new.client_secret.known();
+            provider.groups_claim = new.groups_claim;
+            provider.groups_name_policies = new.groups_name_policies;
+            provider.console = new.console;
+            provider.scopes = new.scopes;
+            provider.other_origins = new.other_origins;
+            provider.ca = new.ca;
+            provider.trusted_clients = new.trusted_clients;
+            provider.keys = new.keys;
             rest.define_provider(name, &provider).await?;
         }
-        Section::Roles => {
-            let mut role = RoleDefinition::default();
-            role.allows = rights(&new["policy"]);
-            role.allows.until = text(&new["until"]);
-            role.policies = Some(strings(&new["policies"]));
-            role.trusts = strings(&new["trust"]);
-            role.duration_s_max = new["max_duration"].as_u64();
+        EntrySides::Roles(_, new) => {
+            let (new, mut role) = (new.clone(), RoleDefinition::default());
+            role.allows = rights(&new.policy);
+            role.allows.until = new.until;
+            role.policies = Some(new.policies);
+            role.trusts = new.trust;
+            role.duration_s_max = new.max_duration;
             let roles = rest.define_role(name, &role).await?.into_typed().roles;
             return Ok(roles.into_iter().flat_map(|role| role.warnings).collect());
         }
-        Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies => {
-            unreachable!("these have steps of their own")
-        }
+        _ => unreachable!("buckets, keys, users, groups and policies have steps of their own"),
     }
     Ok(Vec::new())
 }
@@ -288,10 +281,16 @@ async fn delete(rest: &RestClient, section: Section, name: &str) -> Result<(), E
     }
 }
 
-async fn change_bucket(rest: &RestClient, bucket: &EntryDifference, step: &ChangeStep) -> Result<Vec<String>, Error> {
-    let (name, (old, new), mut ownership) = (&bucket.name, bucket.bucket(), OwnershipChange::default());
+async fn change_bucket(
+    rest: &RestClient,
+    name: &str,
+    old: &BucketFields,
+    new: &BucketFields,
+    step: &ChangeStep,
+) -> Result<Vec<String>, Error> {
+    let mut ownership = OwnershipChange::default();
     match step {
-        ChangeStep::CreateBucket => return create_bucket(rest, name, &new).await,
+        ChangeStep::CreateBucket => return create_bucket(rest, name, new).await,
         ChangeStep::Versioning => {
             let change = versioning::change(old.versions(), new.versions());
             return rest.change_versioning(name, &change).await.map(|_| Vec::new());
@@ -317,17 +316,17 @@ async fn change_bucket(rest: &RestClient, bucket: &EntryDifference, step: &Chang
             let answer = rest.set_only_bucket_policy(name, policy.as_ref()).await?;
             return Ok(answer.into_typed().warnings);
         }
-        ChangeStep::User => ownership.user = Some(new.owner.unwrap_or_default()),
-        ChangeStep::ObjectOwnership => ownership.object_ownership = new.object_ownership,
-        ChangeStep::Acl => ownership.acl = Some(new.acl),
-        ChangeStep::PublicAccessBlock(switches) => ownership.public_access_block = Some(strings(switches)),
+        ChangeStep::User => ownership.user = Some(new.owner.clone().unwrap_or_default()),
+        ChangeStep::ObjectOwnership => ownership.object_ownership.clone_from(&new.object_ownership),
+        ChangeStep::Acl => ownership.acl = Some(new.acl.clone()),
+        ChangeStep::PublicAccessBlock(switches) => ownership.public_access_block = Some(switches.clone()),
         ChangeStep::UnsignedWrites(is_on) => ownership.unsigned_writes = Some(*is_on),
         _ => unreachable!("buckets have no other steps"),
     }
     rest.change_ownership(name, &ownership).await.map(|_| Vec::new())
 }
 
-async fn create_bucket(rest: &RestClient, name: &str, new: &BucketDescription) -> Result<Vec<String>, Error> {
+async fn create_bucket(rest: &RestClient, name: &str, new: &BucketFields) -> Result<Vec<String>, Error> {
     let settings = NewBucket {
         n: new.copies,
         r: new.read_quorum,

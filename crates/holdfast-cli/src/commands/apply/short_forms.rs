@@ -8,10 +8,12 @@ use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, public_read};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::grammar::{FieldKind, FieldLife, FieldSpec};
-use super::state::{Section, Wrong, strings, wrong};
+use super::grammar::FieldSpec;
+use super::state::{Wrong, strings, wrong};
+use super::tables::Section;
 use super::values::{self, TIME_FORM, configuration, is_off, refused, unusable};
 use crate::commands::buckets::rule_templates::{abort_uploads_rule, event_rule, expiry_rule, replication_rule};
 
@@ -26,7 +28,7 @@ pub const ARN: &str = "arn:aws:s3:::";
 /// The fields for the lifecycle rules of `bucket set`. The field `lifecycle` has all other rules.
 const DAY_FIELDS: [&str; 3] = ["expire", "keep_versions", "abort_uploads"];
 
-/// Replaces the short forms among an entry's fields. `public = false` stays, because its effect depends on the
+/// Replaces the short forms among the values that a file gives an entry. `public = false` stays, because its effect depends on the
 /// bucket's policy. An error names its field.
 pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&'static str, Wrong)> {
     match section {
@@ -185,12 +187,14 @@ fn rights_policy(rights: &Value, scope: &Value) -> Result<Value, Wrong> {
         prefix.clone_into(&mut key_scope.prefix);
     }
     if let Some(until) = scope.get("until") {
-        let time = until.as_str().and_then(WrittenTime::parse_with_zone);
-        let until_s = time.and_then(|written| u64::try_from(written.time.as_second()).ok());
-        key_scope.until_s = Some(until_s.ok_or_else(|| unusable(until, TIME_FORM))?);
+        key_scope.until_s = Some(unix_second(until).ok_or_else(|| unusable(until, TIME_FORM))?);
     }
     let text = key_scope.policy().map_err(refused)?;
     Ok(serde_json::from_str(&text).expect("a ready-made policy is JSON"))
+}
+
+fn unix_second(time: &Value) -> Option<u64> {
+    u64::try_from(WrittenTime::parse_with_zone(time.as_str()?)?.time.as_second()).ok()
 }
 
 fn day_rule(field: &str, days: u64) -> Value {
@@ -244,7 +248,9 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
     let guesses = match (section, field.name) {
         (Section::Keys, "policy") if value.is_null() => vec![vec![("rights", json!("all"))]],
         _ if value.is_null() => Vec::new(),
-        (Section::Keys | Section::Roles | Section::Policies, "policy") => guess_rights(value),
+        (Section::Keys | Section::Roles | Section::Policies, "policy") => {
+            Vec::from_iter(scope_of(value).map(written_scope))
+        }
         (Section::Buckets, "policy") => {
             let prefix = after(&value["Statement"][0]["Resource"], &format!("{ARN}{name}/"));
             let given = [json!(true), json!(prefix.trim_end_matches('*'))];
@@ -274,14 +280,36 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
     short.unwrap_or_else(|| vec![(field.name, values::written(field.kind, value))])
 }
 
-/// The `rights`, `buckets`, `prefix` and `until` that give a key's or a role's policy, if it has such a short form.
-pub fn scope_of(policy: &Value) -> Option<Value> {
-    let field = FieldSpec {
-        name: "policy",
-        kind: FieldKind::Policy,
-        life: FieldLife::Kept,
+fn written_scope(scope: KeyScope) -> Vec<(&'static str, Value)> {
+    let rights = RIGHTS.iter().filter(|(_, right)| scope.rights.contains(right));
+    let until = (scope.until_s).and_then(|second| Timestamp::from_second(second.try_into().ok()?).ok());
+    let mut fields = vec![("rights", rights.map(|(name, _)| *name).collect())];
+    fields.extend((!scope.buckets.is_empty()).then(|| ("buckets", json!(scope.buckets))));
+    fields.extend((!scope.prefix.is_empty()).then(|| ("prefix", json!(scope.prefix))));
+    fields.extend(until.map(|until| ("until", json!(until.to_string()))));
+    fields
+}
+
+/// The rights and limits that give exactly this policy, if there are any. The limits are read from where a ready-made
+/// policy has them, and then tried with each set of rights.
+pub fn scope_of(policy: &Value) -> Option<KeyScope> {
+    let last = policy["Statement"].as_array()?.last()?;
+    let resources = |at: usize| strings(&policy["Statement"][at]["Resource"]).into_iter();
+    let buckets = resources(0).map(|arn| arn.replacen(ARN, "", 1));
+    let prefix = |arn: String| Some(arn.split_once('/')?.1.strip_suffix('*')?.to_owned());
+    let mut scope = KeyScope {
+        rights: Vec::new(),
+        buckets: buckets.filter(|name| !name.contains(['*', '/'])).collect(),
+        prefix: resources(1).next().and_then(prefix).unwrap_or_default(),
+        until_s: unix_second(&last["Condition"]["DateGreaterThanEquals"]["aws:CurrentTime"]),
     };
-    Some(Value::from_iter(written(Section::Keys, "", &field, policy))).filter(|scope| scope["rights"].is_array())
+    let is_same = |text: String| serde_json::from_str(&text).is_ok_and(|made: Value| made == *policy);
+    let is_found = (1..1 << RIGHTS.len()).any(|chosen: usize| {
+        let rights = RIGHTS.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
+        scope.rights = rights.map(|(_, (_, right))| *right).collect();
+        scope.policy().is_ok_and(is_same)
+    });
+    is_found.then_some(scope)
 }
 
 /// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
@@ -292,44 +320,12 @@ pub fn may_allow_more(old: &Value, new: &Value) -> bool {
     let (Some(old), Some(new)) = (scope_of(old), scope_of(new)) else {
         return true;
     };
-    let had = |field: &str, item: &str| strings(&old[field]).iter().any(|known| known == item);
-    let had_right = |right: &String| had("rights", right) || (had("rights", "admin") && right != "replicate");
-    let keeps = |limit: &str, is_within: &dyn Fn(&Value) -> bool| {
-        old[limit].is_null() || (!new[limit].is_null() && is_within(&new[limit]))
-    };
-    let old_prefix = old["prefix"].as_str().unwrap_or_default();
-    let is_narrower = strings(&new["rights"]).iter().all(had_right)
-        && keeps("buckets", &|buckets| strings(buckets).iter().all(|name| had("buckets", name)))
-        && keeps("prefix", &|prefix| prefix.as_str().is_some_and(|prefix| prefix.starts_with(old_prefix)))
-        // Both times are in UTC and in whole seconds, so their texts sort as they do.
-        && keeps("until", &|until| until.as_str() <= old["until"].as_str());
+    let was_admin = old.rights.contains(&KeyRight::Admin);
+    let had_right = |right| old.rights.contains(right) || (was_admin && *right != KeyRight::Replicate);
+    let keeps_buckets = !new.buckets.is_empty() && new.buckets.iter().all(|name| old.buckets.contains(name));
+    let is_narrower = new.rights.iter().all(had_right)
+        && (old.buckets.is_empty() || keeps_buckets)
+        && new.prefix.starts_with(&old.prefix)
+        && new.until_s.unwrap_or(u64::MAX) <= old.until_s.unwrap_or(u64::MAX);
     !is_narrower
-}
-
-/// Reads the limits from where a ready-made policy has them, and combines them with each set of rights.
-fn guess_rights(policy: &Value) -> Vec<Vec<(&'static str, Value)>> {
-    let statements = policy["Statement"].as_array().map_or(&[][..], Vec::as_slice);
-    let resources = |at: usize| strings(&policy["Statement"][at]["Resource"]);
-    let mut limits = Vec::new();
-    let buckets: Vec<String> = resources(0).iter().map(|arn| arn.replacen(ARN, "", 1)).collect();
-    let buckets: Vec<&String> = buckets.iter().filter(|name| !name.contains(['*', '/'])).collect();
-    if !buckets.is_empty() {
-        limits.push(("buckets", json!(buckets)));
-    }
-    let prefix = |arn: &String| Some(arn.split_once('/')?.1.strip_suffix('*')?.to_owned());
-    if let Some(prefix) = resources(1)
-        .first()
-        .and_then(prefix)
-        .filter(|prefix| !prefix.is_empty())
-    {
-        limits.push(("prefix", json!(prefix)));
-    }
-    let end = |last: &Value| values::time(last["Condition"]["DateGreaterThanEquals"]["aws:CurrentTime"].as_str()?);
-    limits.extend(statements.last().and_then(end).map(|until| ("until", until)));
-    let guess = |chosen: usize| {
-        let rights = RIGHTS.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
-        let rights = ("rights", rights.map(|(_, (name, _))| *name).collect());
-        [vec![rights], limits.clone()].concat()
-    };
-    (1..1 << RIGHTS.len()).map(guess).collect()
 }

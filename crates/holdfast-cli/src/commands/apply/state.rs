@@ -1,65 +1,14 @@
-//! The one form into which both a file and a cluster are read, so that they can be compared.
-//!
-//! **Invariant**: each setting has exactly one value here, however it was written. Off is null. A field that a file
-//! leaves out is absent.
+//! The entries into which both a file and a cluster are read, so that they can be compared, and the mistakes of a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_text::escape::escape_control_in_json;
 use serde_json::Value;
 
-/// A top-level table of the file. Tables are compared in this order, so a key comes before its user, a user before its
-/// groups, and all of them before their policies.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Section {
-    Cluster,
-    Audit,
-    Buckets,
-    Keys,
-    Users,
-    Groups,
-    Roles,
-    Policies,
-    Oidc,
-    Webhooks,
-    Remotes,
-    EncryptionKeys,
-}
+use super::tables::{EntryFields, Section, TableFields};
 
 impl Section {
-    pub const ALL: [Self; 12] = [
-        Self::Cluster,
-        Self::Audit,
-        Self::Buckets,
-        Self::Keys,
-        Self::Users,
-        Self::Groups,
-        Self::Roles,
-        Self::Policies,
-        Self::Oidc,
-        Self::Webhooks,
-        Self::Remotes,
-        Self::EncryptionKeys,
-    ];
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Cluster => "cluster",
-            Self::Audit => "audit",
-            Self::Buckets => "buckets",
-            Self::Keys => "keys",
-            Self::Users => "users",
-            Self::Groups => "groups",
-            Self::Roles => "roles",
-            Self::Policies => "policies",
-            Self::Oidc => "oidc",
-            Self::Webhooks => "webhooks",
-            Self::Remotes => "remotes",
-            Self::EncryptionKeys => "encryption_keys",
-        }
-    }
-
-    /// Whether it has exactly one entry, whose name is empty.
+    /// Whether the section has exactly one entry, whose name is empty.
     pub const fn is_single(self) -> bool {
         matches!(self, Self::Cluster | Self::Audit)
     }
@@ -82,29 +31,34 @@ pub fn toml_key(name: &str) -> String {
     escape_control_in_json(&Value::from(name).to_string()).into_owned()
 }
 
-/// Stands for a secret that the cluster has, unless that equals the declared one.
-pub const OTHER_SECRET: Value = Value::Bool(true);
-
-/// A bucket, a key, a role, or the like. It has no `Debug`, because it may hold secrets.
-#[derive(Clone, Default)]
+/// A bucket, a key, a role, or the like.
+#[derive(Clone)]
 pub struct Entry {
-    /// A JSON object, or null without any field.
-    pub fields: Value,
+    pub fields: EntryFields,
+    /// In a file: the fields that it names. The others are off in `fields`, but stay as they are in the cluster.
+    pub named: BTreeSet<&'static str>,
     /// In a file: the secrets whose variable is not set, with the words that name it.
     pub unset: BTreeMap<&'static str, String>,
     /// In a file: the fields that are written as null.
     pub nulls: Vec<&'static str>,
     /// In a cluster: the fields that a policy hides from this client.
     pub denied: Vec<&'static str>,
-    /// In a cluster: why `--prune` must keep it.
+    /// In a cluster: why `--prune` must keep the entry.
     pub kept_because: Option<String>,
+    /// In a cluster: the comment that an export writes into the entry's table.
+    pub comment: Option<String>,
 }
 
-impl From<Value> for Entry {
-    fn from(fields: Value) -> Self {
+impl From<EntryFields> for Entry {
+    fn from(fields: EntryFields) -> Self {
         Self {
             fields,
-            ..Self::default()
+            named: BTreeSet::new(),
+            unset: BTreeMap::new(),
+            nulls: Vec::new(),
+            denied: Vec::new(),
+            kept_because: None,
+            comment: None,
         }
     }
 }
@@ -114,6 +68,12 @@ pub type Entries = BTreeMap<String, Entry>;
 
 /// A section that the file lacks, or that was not read from the cluster, is absent.
 pub type Sections = BTreeMap<Section, Entries>;
+
+/// The name and the fields of each entry in the section of `T`.
+pub fn entries<T: TableFields>(sections: &Sections) -> impl Iterator<Item = (&str, &T)> {
+    let all = sections.get(&T::SECTION).into_iter().flatten();
+    all.filter_map(|(name, entry)| Some((name.as_str(), T::of(&entry.fields)?)))
+}
 
 /// What a cluster has.
 #[derive(Default)]
@@ -126,7 +86,7 @@ pub struct LiveState {
     /// The root key is no entry, because nothing of it can be changed.
     pub root_key_id: Option<String>,
     /// The default erasure code. Only an operator who asks a node learns this and the next field.
-    pub default_erasure: Value,
+    pub default_erasure: Option<String>,
     pub serving_members: Option<usize>,
 }
 
@@ -139,7 +99,7 @@ pub struct Mistake {
     pub advice: String,
 }
 
-/// A mistake that does not know its place yet: what is wrong, and what to do.
+/// A mistake without its place in the file: what is wrong, and what to do.
 pub type Wrong = (String, String);
 
 pub fn wrong<T>(why: impl Into<String>, advice: impl Into<String>) -> Result<T, Wrong> {

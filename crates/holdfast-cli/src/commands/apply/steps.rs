@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::types::identity::TENANT;
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::cors::CORS;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
@@ -24,47 +25,53 @@ use holdfast_s3::policy::dialect::{AdminRights, Dialect, translate};
 use holdfast_s3::policy::public_access::SWITCHES;
 use serde_json::{Value, json};
 
-use super::description::BucketDescription;
 use super::difference::{ChangedReference, EntryAction, EntryDifference, is_public_acl, is_public_policy, statements};
-use super::grammar::{IDENTITY_FIELDS, defaults_fields};
+use super::grammar::{FieldKind, FieldRule};
 use super::identities::dialect_of;
 use super::short_forms::{joined_lifecycle, may_allow_more};
-use super::state::{Section, or_null, strings};
+use super::state::or_null;
+use super::tables::{
+    BucketFields, EntrySides, IdentityGrants, KeyFields, PolicyFields, ProviderFields, RoleFields, Section,
+    TableFields, UserFields,
+};
 use super::values::tag_set;
 
 /// How many buckets a user without a limit may own.
 const USER_BUCKETS_DEFAULT: u64 = 1_000;
 
-/// One request. What it does not carry comes from the entry's new fields.
+/// One request. The values that a step does not carry come from the entry's new fields.
 #[derive(PartialEq, Debug)]
 pub enum ChangeStep {
     /// Creates or replaces an entry that the cluster takes whole.
     Set,
     Delete,
     CreateBucket,
-    /// With this policy.
+    /// Creates a key with this policy.
     CreateKey(Value),
     Secret,
     Policy(Value),
-    /// The user of a key, or the owner of a bucket.
+    /// Sets the user of a key, or the owner of a bucket.
     User,
     Enabled(bool),
     /// Creates a user or group.
     CreateIdentity,
     /// Gives a user or group these values, in those of its fields that the file changes.
-    Grants(Value),
+    Grants(IdentityGrants),
     /// Stores this policy, in this dialect, as a named one.
-    NamedPolicy(Value, Value),
-    /// With this limit on buckets.
-    UserQuota(Value),
+    NamedPolicy(Value, Option<String>),
+    /// Sets a user's quota, with this limit on buckets.
+    UserQuota(Option<u64>),
     UserKeyLimit,
     Versioning,
     Configuration(&'static str, Value),
     ObjectOwnership,
     Acl,
-    PublicAccessBlock(Value),
+    PublicAccessBlock(Vec<String>),
     UnsignedWrites(bool),
 }
+
+/// The steps of one entry in an early phase, and those in a late one.
+type SplitSteps = (Vec<ChangeStep>, Vec<ChangeStep>);
 
 /// The steps of one entry in one phase, in their order.
 pub struct EntrySteps<'a> {
@@ -77,7 +84,6 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     let waits =
         (all.iter()).any(|entry| changes_bucket_access(entry) || changes_mixed_reference(entry) || changes_role(entry));
     let needed = NeededNames::of(all);
-    let key = |key: &EntryDifference| key_steps(key, waits, &needed);
     let phase = |sections: &[Section], steps: &dyn Fn(&EntryDifference) -> Vec<ChangeStep>| {
         let entries = all
             .iter()
@@ -93,7 +99,7 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     let delete =
         |entry: &EntryDifference| Vec::from_iter((entry.action == EntryAction::Delete).then_some(ChangeStep::Delete));
     let defaults = |entry: &EntryDifference| {
-        let has_work = defaults_fields().any(|field| entry.changes(field));
+        let has_work = entry.changed_fields().any(|field| !field.is(FieldRule::Layout));
         Vec::from_iter(has_work.then_some(ChangeStep::Set))
     };
     let rights = [
@@ -107,37 +113,44 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     let changes_rights = |entry: &&EntryDifference| entry.has_work() && rights.contains(&entry.section);
     let policy_waits = waits || all.iter().filter(changes_rights).count() > 1;
     // A provider's groups get a named policy as soon as it exists, so a new one must allow nothing at first.
-    let names_policies = |entry: &EntryDifference| entry.has_work() && entry.old["groups_name_policies"] == true;
-    let new_policy_waits = waits || all.iter().any(names_policies);
-    let policy = |policy: &EntryDifference| match policy.action {
-        EntryAction::Create => policy_steps(policy, new_policy_waits),
-        _ => policy_steps(policy, policy_waits),
+    let providers = all.iter().filter(|entry| entry.has_work());
+    let new_policy_waits =
+        waits || (providers.filter_map(|it| ProviderFields::of(&it.old))).any(|old| old.groups_name_policies);
+    let split = |entry: &EntryDifference| match (entry.sides(), entry.action) {
+        (EntrySides::Keys(old, new), action) => key_steps(action, old, new, waits, &needed),
+        (EntrySides::Users(old, new), _) => user_steps(old, new),
+        (EntrySides::Policies(old, new), EntryAction::Create) => policy_steps(entry.action, old, new, new_policy_waits),
+        (EntrySides::Policies(old, new), action) => policy_steps(action, old, new, policy_waits),
+        (EntrySides::Buckets(old, new), _) => (bucket_steps(entry, old, new), logging_steps(old, new)),
+        _ => SplitSteps::default(),
     };
+    let early = |entry: &EntryDifference| split(entry).0;
+    let late = |entry: &EntryDifference| split(entry).1;
     let holders = [Section::Groups, Section::Users];
     vec![
         phase(&[Section::Roles], &delete),
         phase(&[Section::Cluster], &defaults),
         phase(&[Section::EncryptionKeys, Section::Webhooks, Section::Remotes], &set),
-        phase(&[Section::Policies], &|entry| policy(entry).0),
+        phase(&[Section::Policies], &early),
         phase(&[Section::Groups], &creation_steps),
         phase(&holders, &|holder| grants_steps(holder, 0)),
         // A key of a user that does not exist yet would imply a tenant.
         phase(&[Section::Users], &creation_steps),
-        phase(&[Section::Keys], &|entry| key(entry).0),
-        phase(&[Section::Users], &|user| user_steps(user).0),
-        phase(&[Section::Buckets], &bucket_steps),
-        phase(&[Section::Buckets], &logging_steps),
+        phase(&[Section::Keys], &early),
+        phase(&[Section::Users], &early),
+        phase(&[Section::Buckets], &early),
+        phase(&[Section::Buckets], &late),
         phase(&[Section::Audit], &set),
-        phase(&[Section::Users], &|user| user_steps(user).1),
+        phase(&[Section::Users], &late),
         phase(&holders, &|holder| grants_steps(holder, 1)),
         phase(&holders, &|holder| grants_steps(holder, 2)),
         phase(&holders, &|holder| grants_steps(holder, 3)),
-        phase(&[Section::Keys], &|entry| key(entry).1),
+        phase(&[Section::Keys], &late),
         phase(&[Section::Oidc], &set),
         phase(&[Section::Roles], &set),
         phase(&[Section::Buckets, Section::Keys], &delete),
         phase(&[Section::Oidc, Section::Webhooks, Section::Remotes], &delete),
-        phase(&[Section::Policies], &|entry| policy(entry).1),
+        phase(&[Section::Policies], &late),
         phase(&[Section::Users], &delete),
         phase(&[Section::Groups], &delete),
         phase(&[Section::Policies], &delete),
@@ -146,19 +159,20 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
 
 /// Whether the policy, the grants or the public access block of an existing bucket change.
 pub fn changes_bucket_access(entry: &EntryDifference) -> bool {
-    if (entry.section, entry.action) != (Section::Buckets, EntryAction::Change) {
-        return false;
-    }
-    let (old, new) = entry.bucket();
-    old.policy != new.policy || changes_grants(&old, &new) || old.block_public_access != new.block_public_access
+    let bucket = entry
+        .of::<BucketFields>()
+        .filter(|_| entry.action == EntryAction::Change);
+    bucket.is_some_and(|(old, new)| {
+        old.policy != new.policy || changes_grants(old, new) || old.block_public_access != new.block_public_access
+    })
 }
 
 /// Whether an existing bucket may allow less afterwards.
 pub fn restricts_bucket(entry: &EntryDifference) -> bool {
-    changes_bucket_access(entry) && {
-        let (old, new) = entry.bucket();
-        changes_grants(&old, &new) || narrower_than_both(&old.policy, &new.policy) != old.policy
-    }
+    let bucket = entry.of::<BucketFields>().filter(|_| changes_bucket_access(entry));
+    bucket.is_some_and(|(old, new)| {
+        changes_grants(old, new) || narrower_than_both(&old.policy, &new.policy) != old.policy
+    })
 }
 
 /// Whether an existing user or group gains or loses a policy or a group that both allows and denies.
@@ -170,8 +184,8 @@ pub fn changes_mixed_reference(entry: &EntryDifference) -> bool {
 
 /// Whether an existing role gets other rights, or trusts others.
 pub fn changes_role(entry: &EntryDifference) -> bool {
-    (entry.section, entry.action) == (Section::Roles, EntryAction::Change)
-        && ["trust", "policy", "policies"].iter().any(|field| entry.changes(field))
+    let role = entry.of::<RoleFields>().filter(|_| entry.action == EntryAction::Change);
+    role.is_some_and(|(old, new)| old.trust != new.trust || old.policy != new.policy || old.policies != new.policies)
 }
 
 /// The names that the steps of buckets and users refer to. The cluster refuses such a step if no key or user has the name.
@@ -188,14 +202,15 @@ impl<'a> NeededNames<'a> {
     pub fn of(all: &'a [EntryDifference]) -> Self {
         let (mut of_buckets, mut changed_users, mut existing_users) = (String::new(), BTreeSet::new(), BTreeSet::new());
         for entry in all {
-            match entry.section {
-                Section::Buckets => {
-                    let changed = ["owner", "policy", "acl"].into_iter().filter(|it| entry.changes(it));
-                    of_buckets.extend(changed.map(|field| entry.new[field].to_string()));
+            match entry.sides() {
+                EntrySides::Buckets(..) => {
+                    let changed = (entry.changed_fields())
+                        .filter(|field| matches!(field.kind, FieldKind::User | FieldKind::Policy | FieldKind::Acl));
+                    of_buckets.extend(changed.map(|field| entry.new.get(field).to_string()));
                 }
-                Section::Users if !entry.new["kind"].is_null() => existing_users.extend([entry.name.as_str()]),
-                Section::Users => changed_users.extend(entry.has_work().then_some(entry.name.as_str())),
-                Section::Keys if !entry.changes("user") => existing_users.extend(entry.old["user"].as_str()),
+                EntrySides::Users(_, new) if new.kind.is_some() => existing_users.extend([entry.name.as_str()]),
+                EntrySides::Users(..) => changed_users.extend(entry.has_work().then_some(entry.name.as_str())),
+                EntrySides::Keys(old, new) if old.user == new.user => existing_users.extend(old.user.as_deref()),
                 _ => {}
             }
         }
@@ -207,53 +222,38 @@ impl<'a> NeededNames<'a> {
     }
 
     /// Whether a new key must exist before the buckets change, because they name it or the tenant that it implies.
-    pub fn include(&self, key: &EntryDifference) -> bool {
-        let tenant = key.new["user"].as_str().filter(|it| !self.existing_users.contains(it));
+    pub fn include(&self, key: &KeyFields) -> bool {
+        let tenant = key.user.as_deref().filter(|it| !self.existing_users.contains(it));
         tenant.is_some_and(|it| self.changed_users.contains(it))
-            || (key.new["id"].as_str().into_iter().chain(tenant)).any(|name| self.of_buckets.contains(name))
+            || (key.id.as_deref().into_iter().chain(tenant)).any(|name| self.of_buckets.contains(name))
     }
 }
 
 /// The steps before the buckets change, and those afterwards. With `waits`, a key gains nothing before then.
-fn key_steps(key: &EntryDifference, waits: bool, needed: &NeededNames<'_>) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
-    let (mut before, mut after) = (Vec::new(), Vec::new());
-    let (old, new) = (&key.old["policy"], &key.new["policy"]);
-    match key.action {
+fn key_steps(action: EntryAction, old: &KeyFields, new: &KeyFields, waits: bool, needed: &NeededNames) -> SplitSteps {
+    let (mut before, mut after) = SplitSteps::default();
+    let (create, last) = (ChangeStep::CreateKey, ChangeStep::Policy(new.policy.clone()));
+    match action {
         // Buckets may name the key, so it must exist first.
-        EntryAction::Create if waits && !new.is_null() => {
-            return (
-                vec![ChangeStep::CreateKey(deny_all())],
-                vec![ChangeStep::Policy(new.clone())],
-            );
-        }
+        EntryAction::Create if waits && !new.policy.is_null() => return (vec![create(deny_all())], vec![last]),
         // The file names no policy, so a second run would not remove an interim one.
-        EntryAction::Create if waits && !needed.include(key) => {
-            return (before, vec![ChangeStep::CreateKey(Value::Null)]);
-        }
-        EntryAction::Create => return (vec![ChangeStep::CreateKey(new.clone())], after),
+        EntryAction::Create if waits && !needed.include(new) => return (before, vec![create(Value::Null)]),
+        EntryAction::Create => return (vec![create(new.policy.clone())], after),
         EntryAction::Delete => return (vec![ChangeStep::Enabled(false)], after),
         _ => {}
     }
-    if key.changes("disabled") && key.new["disabled"] == true {
-        before.push(ChangeStep::Enabled(false));
-    }
+    before.extend((!old.disabled && new.disabled).then_some(ChangeStep::Enabled(false)));
     // Whoever has the old secret must not get the new rights.
-    if key.changes("secret") {
-        before.push(ChangeStep::Secret);
+    before.extend((old.secret != new.secret).then_some(ChangeStep::Secret));
+    if old.policy != new.policy && (waits || old.user != new.user) {
+        let interim = interim_limit(&old.policy, &new.policy);
+        after.extend((interim != new.policy).then_some(last));
+        before.extend((interim != old.policy).then_some(ChangeStep::Policy(interim)));
+    } else if old.policy != new.policy {
+        before.push(last);
     }
-    if old != new && (waits || key.changes("user")) {
-        let interim = interim_limit(old, new);
-        after.extend((interim != *new).then(|| ChangeStep::Policy(new.clone())));
-        before.extend((interim != *old).then_some(ChangeStep::Policy(interim)));
-    } else if old != new {
-        before.push(ChangeStep::Policy(new.clone()));
-    }
-    if key.changes("user") {
-        before.push(ChangeStep::User);
-    }
-    if key.changes("disabled") && key.new["disabled"] != true {
-        after.push(ChangeStep::Enabled(true));
-    }
+    before.extend((old.user != new.user).then_some(ChangeStep::User));
+    after.extend((old.disabled && !new.disabled).then_some(ChangeStep::Enabled(true)));
     (before, after)
 }
 
@@ -268,31 +268,28 @@ fn interim_limit(old: &Value, new: &Value) -> Value {
 }
 
 /// The steps before all other rights change, and those afterwards. With `waits`, the policy gains nothing before then.
-fn policy_steps(policy: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
-    let (old, new) = (&policy.old["policy"], &policy.new["policy"]);
-    let last = vec![ChangeStep::NamedPolicy(new.clone(), policy.new["dialect"].clone())];
-    let interim = match policy.action {
-        EntryAction::Delete => return (Vec::new(), Vec::new()),
+fn policy_steps(action: EntryAction, old: &PolicyFields, new: &PolicyFields, waits: bool) -> SplitSteps {
+    let step = |policy: Value| ChangeStep::NamedPolicy(policy, new.dialect.clone());
+    let last = vec![step(new.policy.clone())];
+    let interim = match action {
+        EntryAction::Delete => return SplitSteps::default(),
         _ if !waits => return (last, Vec::new()),
-        EntryAction::Create => interim_named_policy(old, new),
+        EntryAction::Create => interim_named_policy(&old.policy, &new.policy),
         // The file may not name the text, so a second run could not restore it after an interim one.
-        _ if old == new && policy.changes("dialect") => return (Vec::new(), last),
+        _ if old.policy == new.policy && old.dialect != new.dialect => return (Vec::new(), last),
         // The statements of two dialects cannot stand in one text.
-        _ if policy.changes("dialect") => {
-            return (
-                vec![ChangeStep::NamedPolicy(between_dialects(&policy.old), json!("aws"))],
-                last,
-            );
+        _ if old.dialect != new.dialect => {
+            let first = ChangeStep::NamedPolicy(between_dialects(old), Some("aws".to_owned()));
+            return (vec![first], last);
         }
-        _ if !may_allow_more(old, new) => return (last, Vec::new()),
-        _ if !may_allow_more(new, old) => return (Vec::new(), last),
-        _ => interim_named_policy(old, new),
+        _ if !may_allow_more(&old.policy, &new.policy) => return (last, Vec::new()),
+        _ if !may_allow_more(&new.policy, &old.policy) => return (Vec::new(), last),
+        _ => interim_named_policy(&old.policy, &new.policy),
     };
-    if interim == *new {
+    if interim == new.policy {
         return (last, Vec::new());
     }
-    let first = (interim != *old).then(|| ChangeStep::NamedPolicy(interim, policy.new["dialect"].clone()));
-    (Vec::from_iter(first), last)
+    (Vec::from_iter((interim != old.policy).then(|| step(interim))), last)
 }
 
 /// A named policy that allows only what both allow.
@@ -304,13 +301,13 @@ fn interim_named_policy(old: &Value, new: &Value) -> Value {
 
 /// A policy in AWS's dialect that denies all of S3 and STS, and elsewhere only what the old one denies. A `Deny` of
 /// everything would end the rights of an operator that holds the policy, and it may be the one that applies the file.
-pub(super) fn between_dialects(old: &Value) -> Value {
+pub(super) fn between_dialects(old: &PolicyFields) -> Value {
     let stop = json!({ "Effect": "Deny", "Action": ["s3:*", "sts:*"], "Resource": "*" });
     let mut kept = Vec::new();
     if dialect_of(old) == Dialect::Aws {
-        kept = statements(&old["policy"]);
+        kept = statements(&old.policy);
         kept.retain(|statement| statement["Effect"] != "Allow" && *statement != stop);
-    } else if translate(&old["policy"].to_string(), Dialect::Minio).is_ok_and(|it| it.admin == AdminRights::Denied) {
+    } else if translate(&old.policy.to_string(), Dialect::Minio).is_ok_and(|it| it.admin == AdminRights::Denied) {
         return deny_all();
     }
     kept.push(stop);
@@ -324,8 +321,8 @@ fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
     }
     let mut steps = vec![ChangeStep::CreateIdentity];
     // The cluster gives full access to a new tenant that names no policy. It must lose that before it has a key.
-    if holder.new["kind"] == "tenant" && holder.new["policies"].is_null() {
-        steps.push(ChangeStep::Grants(holder.new.clone()));
+    if UserFields::of(&holder.new).is_some_and(|user| user.is(TENANT) && user.policies.is_empty()) {
+        steps.push(ChangeStep::Grants(holder.new.grants()));
     }
     steps
 }
@@ -334,67 +331,57 @@ fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
 /// policies and groups that deny something but also allow something, and stage 2 removes such ones. Only then stage 3 adds
 /// the other rights and lifts the old denials, so a `Deny` that moves between a user and its group always holds.
 fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
-    let (old, new) = (&holder.old, &holder.new);
-    if holder.action != EntryAction::Change || !IDENTITY_FIELDS.iter().any(|field| holder.changes(field)) {
+    let (old, new) = (holder.old.grants(), holder.new.grants());
+    if holder.action != EntryAction::Change || old == new {
         return Vec::new();
     }
-    let grants = |fields: &Value| Value::from_iter(IDENTITY_FIELDS.map(|field| (field, fields[field].clone())));
-    let narrowed = |is_due: fn(&ChangedReference) -> bool| {
-        let mut fields = grants(old);
-        for one in holder.references.iter().filter(|one| is_due(one)) {
-            let mut names = BTreeSet::from_iter(strings(&fields[one.list]));
+    let is_due = |one: &ChangedReference, stage: usize| match (one.is_added, one.allows, one.denies) {
+        (true, false, _) | (false, _, false) => true,
+        (true, true, true) => stage >= 1,
+        (false, true, true) => stage >= 2,
+        _ => false,
+    };
+    let after = |stage: usize| {
+        let mut grants = old.clone();
+        for one in holder.references.iter().filter(|one| is_due(one, stage)) {
+            let names = match one.section {
+                Section::Groups => &mut grants.groups,
+                _ => &mut grants.policies,
+            };
             names.retain(|name| *name != one.name);
             names.extend(one.is_added.then(|| one.name.clone()));
-            fields[one.list] = or_null(json!(names));
+            names.sort();
         }
-        let (of_old, of_new) = (&old["inline_policies"], &new["inline_policies"]);
-        let inline = [of_old, of_new].into_iter().filter_map(Value::as_object).flatten();
-        let inline = inline.map(|(name, _)| (name.clone(), narrower_than_both(&of_old[name], &of_new[name])));
-        fields["inline_policies"] = or_null(inline.filter(|(_, policy)| !policy.is_null()).collect());
-        fields["boundary"] = interim_limit(&old["boundary"], &new["boundary"]);
-        fields["disabled"] = or_null(json!(old["disabled"] == true || new["disabled"] == true));
-        fields
+        for name in old.inline_policies.keys().chain(new.inline_policies.keys()) {
+            let [old, new] = [&old, &new].map(|side| side.inline_policies.get(name).unwrap_or(&Value::Null));
+            grants
+                .inline_policies
+                .insert(name.clone(), narrower_than_both(old, new));
+        }
+        grants.inline_policies.retain(|_, policy| !policy.is_null());
+        grants.boundary = interim_limit(&old.boundary, &new.boundary);
+        grants.disabled |= new.disabled;
+        grants
     };
-    let states = [
-        grants(old),
-        narrowed(|one| if one.is_added { !one.allows } else { !one.denies }),
-        narrowed(|one| {
-            if one.is_added {
-                !one.allows || one.denies
-            } else {
-                !one.denies
-            }
-        }),
-        narrowed(|one| {
-            if one.is_added {
-                !one.allows || one.denies
-            } else {
-                one.allows || !one.denies
-            }
-        }),
-        grants(new),
-    ];
+    let states = [old.clone(), after(0), after(1), after(2), new.clone()];
     let next = &states[stage + 1];
     Vec::from_iter((states[stage] != *next).then(|| ChangeStep::Grants(next.clone())))
 }
 
 /// A lower limit on buckets comes afterwards, because it would keep the user from getting its declared buckets.
-fn user_steps(user: &EntryDifference) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
-    let (old, new) = (&user.old["max_buckets"], &user.new["max_buckets"]);
-    let is_lower = new.as_u64().unwrap_or(USER_BUCKETS_DEFAULT) < old.as_u64().unwrap_or(USER_BUCKETS_DEFAULT);
-    let mut before = Vec::from_iter(user.changes("max_keys").then_some(ChangeStep::UserKeyLimit));
-    if user.changes("quota") || user.changes("quota_objects") || (old != new && !is_lower) {
-        before.push(ChangeStep::UserQuota(if is_lower { old } else { new }.clone()));
+fn user_steps(old: &UserFields, new: &UserFields) -> SplitSteps {
+    let is_lower = new.max_buckets.unwrap_or(USER_BUCKETS_DEFAULT) < old.max_buckets.unwrap_or(USER_BUCKETS_DEFAULT);
+    let interim = if is_lower { old.max_buckets } else { new.max_buckets };
+    let mut before = Vec::from_iter((old.max_keys != new.max_keys).then_some(ChangeStep::UserKeyLimit));
+    if (old.quota, old.quota_objects, old.max_buckets) != (new.quota, new.quota_objects, interim) {
+        before.push(ChangeStep::UserQuota(interim));
     }
-    (
-        before,
-        Vec::from_iter(is_lower.then(|| ChangeStep::UserQuota(new.clone()))),
-    )
+    let after = is_lower.then_some(ChangeStep::UserQuota(new.max_buckets));
+    (before, Vec::from_iter(after))
 }
 
-fn bucket_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
-    let (old, new) = &bucket.bucket();
-    let BucketDescription {
+fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields) -> Vec<ChangeStep> {
+    let BucketFields {
         // `CreateBucket` and the change of the layout carry these.
         copies: _,
         erasure: _,
@@ -432,7 +419,7 @@ fn bucket_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
     } = new;
     let mut steps = Vec::new();
     let mut add = |is_needed: bool, step: ChangeStep| steps.extend(is_needed.then_some(step));
-    let block_step = |switches: &[String]| ChangeStep::PublicAccessBlock(or_null(json!(switches)));
+    let block_step = |switches: &[String]| ChangeStep::PublicAccessBlock(switches.to_vec());
     add(bucket.action == EntryAction::Create, ChangeStep::CreateBucket);
     add(
         old.unsigned_writes && !unsigned_writes,
@@ -470,19 +457,18 @@ fn bucket_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
     steps
 }
 
-fn changes_grants(old: &BucketDescription, new: &BucketDescription) -> bool {
+fn changes_grants(old: &BucketFields, new: &BucketFields) -> bool {
     old.owner != new.owner || old.object_ownership != new.object_ownership || old.acl != new.acl
 }
 
-/// The target of an access log must exist, and have its owner.
-fn logging_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
-    let (old, new) = bucket.bucket();
-    Vec::from_iter((old.logging != new.logging).then_some(ChangeStep::Configuration(LOGGING.name, new.logging)))
+/// Logging is set after all buckets have changed, because the target of an access log must exist and have its owner.
+fn logging_steps(old: &BucketFields, new: &BucketFields) -> Vec<ChangeStep> {
+    Vec::from_iter((old.logging != new.logging).then(|| ChangeStep::Configuration(LOGGING.name, new.logging.clone())))
 }
 
 /// The document of each kind, in the order in which they are stored. Lifecycle comes last, so that nothing is deleted if
 /// another document is refused.
-fn documents(bucket: &BucketDescription) -> [(&'static ConfigurationKind, Value); KINDS.len()] {
+fn documents(bucket: &BucketFields) -> [(&'static ConfigurationKind, Value); KINDS.len()] {
     let limits = [("Bytes", bucket.quota), ("Objects", bucket.quota_objects)];
     let limits = limits.into_iter().filter_map(|(name, limit)| Some((name, limit?)));
     let days = [bucket.expire, bucket.keep_versions, bucket.abort_uploads];
@@ -501,10 +487,7 @@ fn documents(bucket: &BucketDescription) -> [(&'static ConfigurationKind, Value)
 }
 
 /// The documents to store. Null removes one.
-pub fn changed_configurations(
-    old: &BucketDescription,
-    new: &BucketDescription,
-) -> Vec<(&'static ConfigurationKind, Value)> {
+pub fn changed_configurations(old: &BucketFields, new: &BucketFields) -> Vec<(&'static ConfigurationKind, Value)> {
     let pairs = documents(old).into_iter().zip(documents(new));
     pairs
         .filter_map(|((_, old), (kind, new))| (old != new).then_some((kind, new)))
@@ -512,7 +495,7 @@ pub fn changed_configurations(
 }
 
 /// The switches of the public access block that would refuse the bucket's new policy or ACL.
-pub fn switches_in_the_way(name: &str, old: &BucketDescription, new: &BucketDescription) -> Vec<&'static str> {
+pub fn switches_in_the_way(name: &str, old: &BucketFields, new: &BucketFields) -> Vec<&'static str> {
     let opens_acl = old.acl != new.acl && is_public_acl(&new.acl);
     let opens_policy = old.policy != new.policy && is_public_policy(name, &new.policy);
     let switches = [(opens_acl, "BlockPublicAcls"), (opens_policy, "BlockPublicPolicy")];
@@ -523,7 +506,7 @@ pub fn switches_in_the_way(name: &str, old: &BucketDescription, new: &BucketDesc
 }
 
 /// All switches that are on before or afterwards, as far as they allow the other steps.
-fn interim_block(name: &str, old: &BucketDescription, new: &BucketDescription) -> Vec<String> {
+fn interim_block(name: &str, old: &BucketFields, new: &BucketFields) -> Vec<String> {
     let either = || old.block_public_access.iter().chain(&new.block_public_access);
     let in_the_way = switches_in_the_way(name, old, new);
     let is_on = |switch: &&str| either().any(|name| name == switch) && !in_the_way.contains(switch);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::types::versions::DefaultRetentionJson;
+use holdfast_client::types::versions::{DefaultRetentionJson, VersioningState};
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::encoding::json::check_names;
@@ -43,7 +43,7 @@ fn code(given: &Value) -> Option<Value> {
     Some(json!(named_code(text)?.to_string()))
 }
 
-/// `None` for `off` and for the default.
+/// Parses a code such as `4+2`. Returns `None` for `off` and for `default`.
 pub fn named_code(text: &str) -> Option<Code> {
     let (k, m) = text.split_once(['+', ':'])?;
     Code::new(k.trim().parse().ok()?, m.trim().parse().ok()?)
@@ -52,16 +52,7 @@ pub fn named_code(text: &str) -> Option<Code> {
 /// The value to compare. It is null if the setting is off.
 pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
     let is_name = matches!(kind, FieldKind::Text | FieldKind::User);
-    let needs_value = matches!(
-        kind,
-        FieldKind::Copies
-            | FieldKind::Code
-            | FieldKind::Word(_)
-            | FieldKind::Label
-            | FieldKind::KeyId
-            | FieldKind::ShortForm
-    );
-    if !needs_value && (*given == false || (is_off(given) && !is_name)) {
+    if !kind.needs_value() && (*given == false || (is_off(given) && !is_name)) {
         return Ok(Value::Null);
     }
     let or = |value: Option<Value>, advice: &str| value.ok_or_else(|| unusable(given, advice));
@@ -97,7 +88,7 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
             text.and_then(|text| duration::days(text).ok()).map(Value::from),
             "write whole days, such as \"30d\", \"2w\", \"6mo\" or \"1y\", or false",
         ),
-        FieldKind::Time => or(text.and_then(time), TIME_FORM),
+        FieldKind::Time => or(text.and_then(time).map(Value::from), TIME_FORM),
         FieldKind::Word(words) => word(given, words).map(Value::from),
         FieldKind::Label => or(
             text.filter(|text| text.chars().count() <= 256 && !text.contains(char::is_control))
@@ -127,10 +118,10 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
         FieldKind::Tags => tags(given),
         FieldKind::Acl => acl(given),
         FieldKind::PublicAccessBlock => public_access_block(given),
-        FieldKind::Versioning if *given == true => Ok(json!(true)),
+        FieldKind::Versioning if *given == true => Ok(json!(VersioningState::Enabled)),
         FieldKind::Versioning => match text.map(str::to_ascii_lowercase).as_deref() {
-            Some("on" | "enabled") => Ok(json!(true)),
-            Some("suspended") => Ok(json!("suspended")),
+            Some("on" | "enabled") => Ok(json!(VersioningState::Enabled)),
+            Some("suspended") => Ok(json!(VersioningState::Suspended)),
             _ => Err(unusable(given, "write true, false or \"suspended\"")),
         },
         FieldKind::Retention => or(
@@ -169,6 +160,7 @@ pub fn written(kind: FieldKind, value: &Value) -> Value {
         (FieldKind::Duration, Some(seconds)) => in_units(seconds, &[("d", DAY_S), ("h", 3600), ("m", 60), ("s", 1)]),
         (FieldKind::Days, Some(days)) => json!(format!("{days}d")),
         (FieldKind::PublicAccessBlock, _) if *value == json!(SWITCHES) => json!(true),
+        (FieldKind::Versioning, _) if *value == json!(VersioningState::Enabled) => json!(true),
         (FieldKind::Retention, _) => {
             let mode = value["mode"].as_str().unwrap_or_default();
             json!(match value["years"].as_u64() {
@@ -212,10 +204,10 @@ fn whole_number(given: &Value) -> Option<u64> {
     (given.as_u64().or_else(of_float)).or_else(|| given.as_str()?.trim().parse().ok())
 }
 
-/// In UTC and in whole seconds, as the cluster keeps it.
-pub fn time(text: &str) -> Option<Value> {
+/// A time in UTC and in whole seconds, as the cluster keeps it. Such texts sort in the order of their times.
+pub fn time(text: &str) -> Option<String> {
     let second = WrittenTime::parse_with_zone(text)?.time.as_second();
-    Some(Timestamp::from_second(second).ok()?.to_string().into())
+    Some(Timestamp::from_second(second).ok()?.to_string())
 }
 
 pub fn word(given: &Value, words: &[&'static str]) -> Result<&'static str, Wrong> {

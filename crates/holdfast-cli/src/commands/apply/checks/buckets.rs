@@ -1,76 +1,58 @@
 //! Finds the changes of a bucket that the cluster would refuse.
 
-use std::collections::BTreeMap;
-
 use holdfast_client::types::versions::VersioningState;
-use holdfast_s3::configuration::BucketProperty;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use holdfast_types::code::CodeMisfit;
-use serde_json::Value;
 
 use super::EntryCheck;
-use crate::commands::apply::description::BucketDescription;
 use crate::commands::apply::difference::{EntryAction, is_public_acl, is_public_policy};
-use crate::commands::apply::grammar::{DEFAULT_COPIES, NO_ACLS, OPERATOR_FIELDS};
-use crate::commands::apply::state::{LiveState, Section};
+use crate::commands::apply::grammar::FieldRule;
 use crate::commands::apply::steps::{changed_configurations, switches_in_the_way};
+use crate::commands::apply::tables::{AuditFields, BucketFields, DEFAULT_COPIES, NO_ACLS, Section};
 use crate::commands::apply::values::{named_code, refused};
 
 impl EntryCheck<'_> {
-    pub(super) fn bucket_references(&mut self, new: &BucketDescription, live: &LiveState) {
+    pub(super) fn bucket_references(&mut self, old: &BucketFields, new: &BucketFields) {
         if let Some(target) = new.log_target() {
-            self.lasting_reference("logging", Section::Buckets, target, live);
+            self.lasting_reference("logging", old.logging != new.logging, Section::Buckets, target);
         }
-        for (kind, rules) in [(NOTIFICATION, &new.notification), (REPLICATION, &new.replication)] {
-            let parsed = kind
-                .document_of(&rules.to_string())
-                .and_then(|document| kind.parse(&document));
-            let Ok(parsed) = parsed else { continue };
-            for rule in parsed
-                .downcast_ref::<NotificationRules>()
-                .iter()
-                .flat_map(|rules| &rules.0)
-            {
-                self.lasting_reference(kind.name, Section::Webhooks, &rule.webhook, live);
-            }
-            if let Some(rules) = parsed.downcast_ref::<ReplicationRules>() {
-                self.lasting_reference(kind.name, Section::Remotes, &rules.remote, live);
+        for (kind, old, new) in [
+            (NOTIFICATION, &old.notification, &new.notification),
+            (REPLICATION, &old.replication, &new.replication),
+        ] {
+            let Ok(parsed) = kind.document_of(&new.to_string()).and_then(|it| kind.parse(&it)) else {
+                continue;
+            };
+            if let Some(NotificationRules(rules)) = parsed.downcast_ref() {
+                for rule in rules {
+                    self.lasting_reference(kind.name, old != new, Section::Webhooks, &rule.webhook);
+                }
+            } else if let Some(rules) = parsed.downcast_ref::<ReplicationRules>() {
+                self.lasting_reference(kind.name, old != new, Section::Remotes, &rules.remote);
             }
         }
     }
 
-    /// `buckets` has the fields that each bucket will have.
-    pub(super) fn log_target(
-        &mut self,
-        old: &BucketDescription,
-        new: &BucketDescription,
-        buckets: &BTreeMap<&str, &Value>,
-    ) {
-        let name = new.log_target().filter(|_| old.logging != new.logging);
-        let Some((name, target)) = name.and_then(|name| buckets.get_key_value(name)) else {
+    fn log_target(&mut self, new: &BucketFields) {
+        let Some((name, target)) = new.log_target().and_then(|name| self.buckets.get_key_value(name)) else {
             return;
         };
-        let target = BucketDescription::of(target);
         if target.owner != new.owner {
             let why = format!("the target {name} has another owner than this bucket");
             self.refuse("logging", why, "give both the same owner, or choose another target");
         } else if target.replica {
-            self.refuse(
-                "logging",
-                format!("the target {name} is a replica"),
-                "choose a bucket that takes writes",
-            );
+            let why = format!("the target {name} is a replica");
+            self.refuse("logging", why, "choose a bucket that takes writes");
         }
     }
 
-    pub(super) fn audit_target(&mut self, buckets: &BTreeMap<&str, &Value>) {
-        let name = self.entry.new["bucket"].as_str().filter(|_| self.entry.has_work());
-        let Some((name, target)) = name.and_then(|name| buckets.get_key_value(name)) else {
+    pub(super) fn audit_target(&mut self, new: &AuditFields) {
+        let Some((name, target)) = new.bucket.as_deref().and_then(|name| self.buckets.get_key_value(name)) else {
             return;
         };
-        let target = BucketDescription::of(target);
         // The switches of a public access block may cancel a public grant. We leave that case to the server.
         let is_public = target.block_public_access.is_empty()
             && (is_public_policy(name, &target.policy) || is_public_acl(&target.acl));
@@ -89,18 +71,12 @@ impl EntryCheck<'_> {
 
     /// The layout changes last, so a new bucket or lock must fit the present code as well as the declared one. The
     /// server previews all other changes of a code. `default` is the cluster's code afterwards.
-    pub(super) fn codes(
-        &mut self,
-        old: &BucketDescription,
-        new: &BucketDescription,
-        default: Option<&str>,
-        live: &LiveState,
-    ) {
-        let is_new = self.entry.action == EntryAction::Create;
+    fn codes(&mut self, old: &BucketFields, new: &BucketFields, default: Option<&str>) {
+        let (is_new, live) = (self.entry.action == EntryAction::Create, self.live);
         if !is_new && old.object_lock == new.object_lock {
             return;
         }
-        let misfit = |bucket: &BucketDescription, own: Option<&str>, default: Option<&str>| {
+        let misfit = |bucket: &BucketFields, own: Option<&str>, default: Option<&str>| {
             let (n, w) = (
                 bucket.copies_or_default(),
                 bucket.write_quorum.unwrap_or(bucket.majority()),
@@ -112,7 +88,11 @@ impl EntryCheck<'_> {
         let (old_code, new_code) = (old.erasure.as_deref(), new.erasure.as_deref());
         if let Some(why) = misfit(new, new_code, default) {
             self.refuse("erasure", why, "choose another code, or \"off\"");
-        } else if let Some(why) = misfit(if is_new { new } else { old }, old_code, live.default_erasure.as_str()) {
+        } else if let Some(why) = misfit(
+            if is_new { new } else { old },
+            old_code,
+            live.default_erasure.as_deref(),
+        ) {
             self.refuse("erasure", why, "change that code in a run of its own first");
         } else if let Some((code, serving)) = new_code.and_then(named_code).zip(live.serving_members)
             && is_new
@@ -123,7 +103,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    pub(super) fn private_bucket(&mut self, new: &BucketDescription) {
+    pub(super) fn private_bucket(&mut self, new: &BucketFields) {
         if is_public_policy(&self.entry.name, &new.policy) || is_public_acl(&new.acl) {
             self.refuse(
                 "public",
@@ -133,37 +113,45 @@ impl EntryCheck<'_> {
         }
     }
 
-    pub(super) fn bucket(&mut self, old: &BucketDescription, new: &BucketDescription, is_operator: bool) {
-        let entry = self.entry;
-        for field in OPERATOR_FIELDS.iter().chain(&["copies"]) {
-            let is_free = *field == "copies" && entry.action == EntryAction::Create;
-            if !is_operator && entry.changes(field) && !is_free {
+    pub(super) fn bucket(&mut self, old: &BucketFields, new: &BucketFields, default_erasure: Option<&str>) {
+        let (entry, is_operator) = (self.entry, self.live.is_operator);
+        for field in entry.changed_fields().filter(|_| !is_operator) {
+            // A user chooses the copies of a new bucket, but only an operator can change the layout later.
+            if field.is(FieldRule::Operator) || (field.is(FieldRule::Layout) && entry.action == EntryAction::Change) {
                 let advice = "leave it out, or set HOLDFAST_ADMIN_TOKEN";
-                self.refuse(field, "only an operator may change it", advice);
+                self.refuse(field.name, "only an operator may change it", advice);
             }
         }
         self.copies(old, new);
         self.versioning(old, new);
         self.access(old, new);
+        self.documents(old, new);
+        if old.owner != new.owner && self.is_shared(new.owner.as_deref()) {
+            let advice = "leave the owner out: shared users work in the buckets without one";
+            self.refuse("owner", "a shared user cannot own buckets", advice);
+        }
+        self.codes(old, new, default_erasure);
+        // A user's new bucket has no owner yet, and all buckets of a user get the same.
+        if is_operator && old.logging != new.logging {
+            self.log_target(new);
+        }
+    }
+
+    fn documents(&mut self, old: &BucketFields, new: &BucketFields) {
         for (kind, document) in changed_configurations(old, new) {
             if document.is_null() {
                 continue;
             }
-            let field = if kind.property == BucketProperty::Tags {
+            let field = if kind.name == BUCKET_TAGS.name {
                 "tags"
             } else {
                 kind.name
             };
-            let stored = kind.document_of(&document.to_string());
+            let mut checked = kind.document_of(&document.to_string());
             // Only the server can tell which mistakes an existing bucket had before, and may keep.
-            let is_first = entry.old[field].is_null();
-            let checked = stored.and_then(|new| {
-                if is_first {
-                    kind.refuse_new_mistakes(&new, None)
-                } else {
-                    Ok(())
-                }
-            });
+            if (Section::Buckets.fields().iter()).any(|it| it.name == field && self.entry.old.get(it).is_null()) {
+                checked = checked.and_then(|new| kind.refuse_new_mistakes(&new, None).map(|()| new));
+            }
             if let Err((why, advice)) = checked.map_err(refused) {
                 self.refuse(field, why, advice);
             }
@@ -174,9 +162,9 @@ impl EntryCheck<'_> {
         }
     }
 
-    fn copies(&mut self, old: &BucketDescription, new: &BucketDescription) {
+    fn copies(&mut self, old: &BucketFields, new: &BucketFields) {
         let (entry, copies, majority) = (self.entry, new.copies_or_default(), new.majority());
-        let is_strict = new.mode.as_deref() == Some("strict");
+        let is_strict = new.is_strict();
         for (field, quorum) in [("read_quorum", new.read_quorum), ("write_quorum", new.write_quorum)] {
             let quorum = quorum.unwrap_or(majority);
             if entry.action == EntryAction::Change && old.copies != new.copies && quorum != majority {
@@ -197,7 +185,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    fn versioning(&mut self, old: &BucketDescription, new: &BucketDescription) {
+    fn versioning(&mut self, old: &BucketFields, new: &BucketFields) {
         let is_locked = new.object_lock;
         if old.object_lock && !is_locked {
             let advice = "keep it; retention = false stops locking new versions";
@@ -211,7 +199,7 @@ impl EntryCheck<'_> {
                 "write versioning = true",
             );
         }
-        let has_too_few = |bucket: &BucketDescription| bucket.copies.is_some_and(|n| n < LOCKED_COPIES_MIN);
+        let has_too_few = |bucket: &BucketFields| bucket.copies.is_some_and(|n| n < LOCKED_COPIES_MIN);
         if is_locked && (has_too_few(old) || has_too_few(new)) {
             let advice = "give the bucket more copies, and turn the lock on once they are made";
             self.refuse(
@@ -233,7 +221,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    fn access(&mut self, old: &BucketDescription, new: &BucketDescription) {
+    fn access(&mut self, old: &BucketFields, new: &BucketFields) {
         if let Some(owner) = new.owner.as_ref().filter(|_| old.owner != new.owner) {
             self.reference("owner", Section::Users, owner);
         }
@@ -259,7 +247,7 @@ impl EntryCheck<'_> {
             }
         }
         for switch in switches_in_the_way(&self.entry.name, old, new) {
-            let has = |bucket: &BucketDescription| bucket.block_public_access.iter().any(|name| name == switch);
+            let has = |bucket: &BucketFields| bucket.block_public_access.iter().any(|name| name == switch);
             if has(old) && has(new) {
                 let why = format!("{switch} refuses the public policy or ACL");
                 self.refuse("block_public_access", why, "turn it off, or keep the bucket private");

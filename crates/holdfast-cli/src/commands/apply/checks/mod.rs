@@ -9,6 +9,7 @@ mod identities;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::types::identity::SHARED;
 use holdfast_remote::{WebhookError, WebhookSender};
 use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
 use holdfast_s3::admin::chosen_keys::{check_chosen_key, check_key_of};
@@ -18,14 +19,16 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_terminal::input::duration::DAY_S;
 use holdfast_types::limits::is_valid_key_id;
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use self::identities::is_shared;
-use super::description::BucketDescription;
-use super::difference::{EntryAction, EntryDifference, FieldsByName, afterwards};
-use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
+use super::difference::{EntryAction, EntryDifference, afterwards};
+use super::grammar::{FieldKind, FieldRule};
 use super::short_forms::{limits_of, scope_of};
-use super::state::{Entry, LiveState, Mistake, OTHER_SECRET, Section, Sections, null_limit, strings, suggestion};
+use super::state::{Entry, LiveState, Mistake, Sections, entries, null_limit, suggestion};
+use super::tables::{
+    AuditFields, BucketFields, ClusterFields, EntrySides, KeyFields, RoleFields, SecretField, Section, TableFields,
+    UserFields, WebhookFields,
+};
 use super::values::{refused, written};
 
 /// A suggestion compares a name with all others, so only the first mistakes get one.
@@ -33,26 +36,30 @@ const SUGGESTIONS_MAX: usize = 20;
 const POLICY_ADVICE: &str = "correct it; docs/reference/policy-language.md has the grammar";
 
 pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, now: Timestamp) -> Vec<Mistake> {
-    let (names, mut mistakes) = (names_afterwards(all, live), Vec::new());
-    let (buckets, users) = (buckets_afterwards(all, live), afterwards(all, live, Section::Users));
-    let cluster = all.iter().find(|entry| entry.section == Section::Cluster);
-    let default_erasure = cluster.map_or(&live.default_erasure, |cluster| &cluster.new["erasure"]);
+    let (names, users, mut mistakes) = (names_afterwards(all, live), afterwards(all, live), Vec::new());
+    let mut buckets = BTreeMap::from_iter(entries(&live.sections));
+    buckets.extend((all.iter()).filter_map(|entry| Some((entry.name.as_str(), BucketFields::of(&entry.new)?))));
+    let cluster = all.iter().find_map(|entry| ClusterFields::of(&entry.new));
+    let default_erasure = cluster.map_or(&live.default_erasure, |cluster| &cluster.erasure);
     for entry in all.iter().filter(|entry| entry.action != EntryAction::Delete) {
         let mut check = EntryCheck {
             entry,
+            live,
             names: &names,
+            buckets: &buckets,
+            users: &users,
             mistakes: &mut mistakes,
         };
-        if entry.section == Section::Buckets && entry.action != EntryAction::NotInFile {
-            let new = BucketDescription::of(&entry.new);
-            check.bucket_references(&new, live);
-            if declared[&Section::Buckets][&entry.name].fields["public"] == false {
-                check.private_bucket(&new);
+        // Pruning may delete what an unchanged entry refers to, so these checks run without a change, too.
+        match entry.sides() {
+            EntrySides::Buckets(old, new) if entry.action != EntryAction::NotInFile => {
+                check.bucket_references(old, new);
+                if declared[&Section::Buckets][&entry.name].named.contains("public") {
+                    check.private_bucket(new);
+                }
             }
-        }
-        if entry.section == Section::Audit {
-            check.audit(live);
-            check.audit_target(&buckets);
+            EntrySides::Audit(old, new) => check.audit(old, new),
+            _ => {}
         }
         if !entry.has_work() {
             continue;
@@ -66,35 +73,21 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         {
             check.null_limits(&declared[&entry.section][&entry.name]);
         }
-        match entry.section {
-            Section::Buckets => {
-                let (old, new) = &entry.bucket();
-                check.bucket(old, new, live.is_operator);
-                check.bucket_owner(&users);
-                check.codes(old, new, default_erasure.as_str(), live);
-                // A user's new bucket has no owner yet, and all buckets of a user get the same.
-                if live.is_operator {
-                    check.log_target(old, new, &buckets);
-                }
+        match entry.sides() {
+            EntrySides::Cluster(_, new) => check.cluster(new),
+            EntrySides::Audit(_, new) => check.audit_target(new),
+            EntrySides::Buckets(old, new) => check.bucket(old, new, default_erasure.as_deref()),
+            EntrySides::Keys(_, new) if entry.action == EntryAction::Create => check.new_key(new),
+            EntrySides::Keys(old, new) => check.changed_key(old, new),
+            EntrySides::Users(_, new) => check.user(new),
+            EntrySides::Groups(..) => check.grants(),
+            EntrySides::Roles(_, new) => check.role(new),
+            EntrySides::Policies(_, new) => check.named_policy(new),
+            EntrySides::Webhooks(_, new) => check.webhook(new),
+            EntrySides::Oidc(_, new) if new.issuer.as_ref().is_some_and(|url| url.contains("/.well-known/")) => {
+                let advice = "end the URL before /.well-known/";
+                check.refuse("issuer", "it is the address of a document", advice);
             }
-            Section::Keys => check.key(live, &users),
-            Section::Roles => check.role(),
-            Section::Webhooks => check.webhook(),
-            Section::Users => check.user(),
-            Section::Groups => check.grants(),
-            Section::Policies => check.named_policy(),
-            Section::Oidc
-                if entry.new["issuer"]
-                    .as_str()
-                    .is_some_and(|url| url.contains("/.well-known/")) =>
-            {
-                check.refuse(
-                    "issuer",
-                    "it is the address of a document",
-                    "end the URL before /.well-known/",
-                );
-            }
-            Section::Cluster => check.cluster(),
             _ => {}
         }
     }
@@ -107,11 +100,8 @@ pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
         .remove(&Section::Buckets)
         .unwrap_or_default();
     let mut warnings = Vec::new();
-    for entry in all
-        .iter()
-        .filter(|entry| entry.section != Section::Buckets && entry.changes("policy"))
-    {
-        let buckets = strings(&scope_of(&entry.new["policy"]).unwrap_or_default()["buckets"]);
+    for entry in all {
+        let buckets = (entry.changed_policy().and_then(scope_of)).map_or(Vec::new(), |scope| scope.buckets);
         for name in buckets.iter().filter(|name| !known.contains(*name)) {
             let nearest =
                 (warnings.len() < SUGGESTIONS_MAX).then(|| suggestion(name, known.iter().map(String::as_str)));
@@ -126,15 +116,6 @@ pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
     warnings
 }
 
-/// The fields that each bucket will have.
-fn buckets_afterwards<'a>(all: &'a [EntryDifference], live: &'a LiveState) -> BTreeMap<&'a str, &'a Value> {
-    let existing = live.sections.get(&Section::Buckets).into_iter().flatten();
-    let mut buckets = BTreeMap::from_iter(existing.map(|(name, bucket)| (name.as_str(), &bucket.fields)));
-    let compared = all.iter().filter(|entry| entry.section == Section::Buckets);
-    buckets.extend(compared.map(|bucket| (bucket.name.as_str(), &bucket.new)));
-    buckets
-}
-
 /// The names that exist after the change. A section that this client cannot read is absent.
 type Names = BTreeMap<Section, BTreeSet<String>>;
 
@@ -144,13 +125,11 @@ fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
         names.insert(*section, entries.keys().cloned().collect());
     }
     for entry in all {
-        let is_key = entry.section == Section::Keys;
-        let name = entry.new["id"].as_str().filter(|_| is_key).unwrap_or(&entry.name);
         let of_section = names.entry(entry.section).or_default();
         if entry.action == EntryAction::Delete {
-            of_section.remove(name);
-        } else {
-            of_section.extend((!is_key || entry.new["id"].is_string()).then(|| name.to_owned()));
+            of_section.remove(entry.id());
+        } else if KeyFields::of(&entry.new).is_none_or(|key| key.id.is_some()) {
+            of_section.insert(entry.id().to_owned());
         }
     }
     if let Some(policies) = names.get_mut(&Section::Policies) {
@@ -158,10 +137,10 @@ fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
     }
     if let Some(ids) = names.get_mut(&Section::Keys) {
         ids.extend(live.root_key_id.clone());
-        let keys = afterwards(all, live, Section::Keys).into_values();
-        let mut users = afterwards(all, live, Section::Users);
-        users.retain(|_, user| !user["kind"].is_null());
-        let users = users.into_keys().chain(keys.filter_map(|key| key["user"].as_str()));
+        let keys = afterwards::<KeyFields>(all, live).into_values();
+        let mut users = afterwards::<UserFields>(all, live);
+        users.retain(|_, user| user.kind.is_some());
+        let users = users.into_keys().chain(keys.filter_map(|key| key.user.as_deref()));
         names.insert(Section::Users, users.map(str::to_owned).collect());
     }
     names
@@ -169,7 +148,11 @@ fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
 
 struct EntryCheck<'a> {
     entry: &'a EntryDifference,
+    live: &'a LiveState,
     names: &'a Names,
+    /// The fields that each bucket will have, and those of each user.
+    buckets: &'a BTreeMap<&'a str, &'a BucketFields>,
+    users: &'a BTreeMap<&'a str, &'a UserFields>,
     mistakes: &'a mut Vec<Mistake>,
 }
 
@@ -179,17 +162,13 @@ impl EntryCheck<'_> {
         (self.mistakes).push(Mistake::new(self.entry.section, &self.entry.name, field, wrong));
     }
 
-    fn cluster(&mut self) {
-        if self.entry.new["throttle"] == 0 {
-            self.refuse(
-                "throttle",
-                "no data could move",
-                "write a size such as \"64MiB\", or false",
-            );
+    fn cluster(&mut self, new: &ClusterFields) {
+        if new.throttle == Some(0) {
+            let advice = "write a size such as \"64MiB\", or false";
+            self.refuse("throttle", "no data could move", advice);
         }
-        let origins = strings(&self.entry.new["cors_origins"]);
-        match default_origins(&origins) {
-            Ok(spelled) if spelled == origins => {}
+        match default_origins(&new.cors_origins) {
+            Ok(spelled) if spelled == new.cors_origins => {}
             // The cluster would store the other spelling, and then always differ from the file.
             Ok(spelled) => self.refuse(
                 "cors_origins",
@@ -202,6 +181,10 @@ impl EntryCheck<'_> {
 
     fn exists(&self, section: Section, name: &str) -> bool {
         self.names.get(&section).is_none_or(|names| names.contains(name))
+    }
+
+    fn is_shared(&self, user: Option<&str>) -> bool {
+        (user.and_then(|name| self.users.get(name))).is_some_and(|user| user.is(SHARED))
     }
 
     fn reference(&mut self, field: &str, section: Section, name: &str) {
@@ -236,17 +219,20 @@ impl EntryCheck<'_> {
 
     fn fields(&mut self, now: Timestamp) {
         let entry = self.entry;
-        for field in fields_of(entry.section) {
-            let (name, new) = (field.name, &entry.new[field.name]);
+        // A role with named policies needs no policy of its own.
+        let has_named_policies = RoleFields::of(&entry.new).is_some_and(|role| !role.policies.is_empty());
+        let changes_copies = (entry.of::<BucketFields>()).is_some_and(|(old, new)| old.copies != new.copies);
+        for field in entry.section.fields() {
+            let (name, new) = (field.name, &entry.new.get(field));
             // Only a key can change without its secret, because the other routes replace the whole entry.
             let needs_secret = entry.section != Section::Keys || entry.action == EntryAction::Create;
             if let Some(variable) = entry.unset.get(name).filter(|_| needs_secret) {
                 let advice = format!("set it; {name}_env takes the name of a variable, and not its value");
                 self.refuse(name, format!("{variable} is not set"), advice);
-            } else if field.kind.is_secret() && needs_secret && *new == OTHER_SECRET {
+            } else if field.kind.is_secret() && needs_secret && *new == json!(SecretField::Unknown {}) {
                 let why = "the cluster takes this entry only whole, and its secret cannot be read back";
                 self.refuse(name, why, format!("add {name}_env or {name}_file"));
-            } else if new.is_null() && required_fields(entry.section, &entry.new).contains(&name) {
+            } else if new.is_null() && field.is(FieldRule::Required) && !has_named_policies {
                 let advice = match field.kind {
                     FieldKind::Policy => "add a list of rights, or a policy".to_owned(),
                     FieldKind::Secret => format!("add {name}_env or {name}_file"),
@@ -254,25 +240,24 @@ impl EntryCheck<'_> {
                 };
                 self.refuse(name, "it is missing", advice);
             }
-            if !entry.changes(name) {
+            if !entry.changes(field) {
                 continue;
             }
-            let follows_copies = name.ends_with("_quorum") && entry.changes("copies");
-            if field.life == FieldLife::Fixed && entry.action == EntryAction::Change && !follows_copies {
-                let old = written(field.kind, &entry.old[name]).to_string();
+            let follows_copies = changes_copies && matches!(field.kind, FieldKind::Copies);
+            if field.is(FieldRule::Fixed) && entry.action == EntryAction::Change && !follows_copies {
+                let old = written(field.kind, &entry.old.get(field)).to_string();
                 let advice = "keep that value, or declare a new bucket, key or user under another name and id";
                 self.refuse(name, format!("it is fixed at creation, and is {old:.80}"), advice);
             }
+            let has_passed = || {
+                new.as_str()
+                    .is_some_and(|time| time.parse().is_ok_and(|time| now >= time))
+            };
             match field.kind {
-                FieldKind::Time
-                    if new
-                        .as_str()
-                        .and_then(|time| time.parse().ok())
-                        .is_some_and(|time| now >= time) =>
-                {
+                FieldKind::Time if has_passed() => {
                     self.refuse(name, "this time has passed", "choose a later one, or remove the entry");
                 }
-                FieldKind::Policy if !new.is_null() && entry.section != Section::Policies => self.policy(name),
+                FieldKind::Policy if !new.is_null() && entry.section != Section::Policies => self.policy(name, new),
                 _ => {}
             }
         }
@@ -286,19 +271,19 @@ impl EntryCheck<'_> {
                 "policy" | "user" | "boundary" | "expires" | "until" => field,
                 _ => continue,
             };
-            if declared.fields.get(limit).is_none() {
+            if !declared.named.contains(limit) {
                 let (why, advice) = null_limit();
                 self.refuse(field, why, advice);
             }
         }
     }
 
-    fn policy(&mut self, field: &str) {
+    fn policy(&mut self, field: &str, policy: &Value) {
         let holder = match self.entry.section {
             Section::Buckets => PolicyHolder::Bucket(&self.entry.name),
             _ => PolicyHolder::AccessKey,
         };
-        let text = self.entry.new[field].to_string();
+        let text = policy.to_string();
         match AccessPolicy::text_of(text.as_bytes()).and_then(|text| AccessPolicy::parse(text, holder)) {
             Ok(policy) if self.entry.section == Section::Buckets => {
                 // The cluster's own id is a principal, too. We leave that to the server.
@@ -314,88 +299,70 @@ impl EntryCheck<'_> {
         }
     }
 
-    /// A name that stays is judged only if pruning would delete what it names.
-    fn lasting_reference(&mut self, field: &str, section: Section, name: &str, live: &LiveState) {
-        if self.entry.changes(field) || live.sections.get(&section).is_some_and(|all| all.contains_key(name)) {
+    /// Checks a reference that may be unchanged. That is a mistake only if pruning would delete its target.
+    fn lasting_reference(&mut self, field: &str, is_changed: bool, section: Section, name: &str) {
+        if is_changed || (self.live.sections.get(&section)).is_some_and(|all| all.contains_key(name)) {
             self.reference(field, section, name);
         }
     }
 
-    fn audit(&mut self, live: &LiveState) {
-        let new = &self.entry.new;
-        for (field, section) in [("bucket", Section::Buckets), ("webhook", Section::Webhooks)] {
-            if let Some(name) = new[field].as_str() {
-                self.lasting_reference(field, section, name, live);
-            }
+    fn audit(&mut self, old: &AuditFields, new: &AuditFields) {
+        if let Some(name) = &new.bucket {
+            self.lasting_reference("bucket", old.bucket != new.bucket, Section::Buckets, name);
         }
-        if new["bucket"].is_string() && new["webhook"].is_string() {
-            self.refuse(
-                "webhook",
-                "the log goes to a bucket or to a webhook",
-                "keep one of them",
-            );
-        } else if new["prefix"].is_string() && new["bucket"].is_null() {
+        if let Some(name) = &new.webhook {
+            self.lasting_reference("webhook", old.webhook != new.webhook, Section::Webhooks, name);
+        }
+        if new.bucket.is_some() && new.webhook.is_some() {
+            let why = "the log goes to a bucket or to a webhook";
+            self.refuse("webhook", why, "keep one of them");
+        } else if new.prefix.is_some() && new.bucket.is_none() {
             self.refuse("prefix", "it needs a bucket", "add one, or leave the prefix out");
         }
-        if new["keep"].as_u64() > Some(KEEP_DAYS_MAX.into()) {
+        if new.keep > Some(KEEP_DAYS_MAX.into()) {
             let why = format!("the cluster keeps records for {KEEP_DAYS_MAX} days at most");
             self.refuse("keep", why, "send them to a bucket to keep them longer");
         }
     }
 
-    fn key(&mut self, live: &LiveState, users: &FieldsByName<'_>) {
-        let (entry, new) = (self.entry, &self.entry.new);
-        let (id, secret) = (new["id"].as_str(), new["secret"].as_str());
-        if entry.action == EntryAction::Create {
-            let is_named_as_its_shared_user = new["id"] == new["user"] && is_shared(users, &new["user"]);
-            let user = id.filter(|_| is_named_as_its_shared_user);
-            // The function checks both at once, so each is tried with a valid partner.
-            if let Some(Err(why)) = id.map(|id| check_key_of(user, id, "a valid secret", is_valid_key_id)) {
-                self.refuse("id", why, "choose another, or leave it out");
-            } else if id.is_some() && id == live.root_key_id.as_deref() {
-                self.refuse(
-                    "id",
-                    "it is the root key, which cannot be declared",
-                    "remove this entry",
-                );
-            } else if id.is_some_and(|id| self.exists(Section::Users, id)) && !is_named_as_its_shared_user {
-                self.refuse(
-                    "id",
-                    "it is the name of a user, and policies name both alike",
-                    "choose another id",
-                );
-            }
-            if let Some(Err(why)) = secret.map(|secret| check_chosen_key("valid-id", secret, is_valid_key_id)) {
-                self.refuse("secret", why, "make one with `openssl rand -hex 20`");
-            }
-            return;
+    fn new_key(&mut self, new: &KeyFields) {
+        let id = new.id.as_deref();
+        let user = id.filter(|_| new.id == new.user && self.is_shared(id));
+        // Each function checks an id and a secret at once, so each of them is tried with a valid partner.
+        if let Some(Err(why)) = id.map(|id| check_key_of(user, id, "a valid secret", is_valid_key_id)) {
+            self.refuse("id", why, "choose another, or leave it out");
+        } else if id.is_some() && new.id == self.live.root_key_id {
+            let why = "it is the root key, which cannot be declared";
+            self.refuse("id", why, "remove this entry");
+        } else if id.is_some_and(|id| self.exists(Section::Users, id)) && user.is_none() {
+            let why = "it is the name of a user, and policies name both alike";
+            self.refuse("id", why, "choose another id");
         }
+        if let Some(Err(why)) = (new.secret.known()).map(|it| check_chosen_key("valid-id", &it, is_valid_key_id)) {
+            self.refuse("secret", why, "make one with `openssl rand -hex 20`");
+        }
+    }
+
+    fn changed_key(&mut self, old: &KeyFields, new: &KeyFields) {
         let is_strong =
-            |secret: &str| (16..=128).contains(&secret.len()) && secret.bytes().all(|byte| byte.is_ascii_graphic());
-        if entry.changes("secret") && !secret.is_some_and(is_strong) {
+            |secret: String| (16..=128).contains(&secret.len()) && secret.bytes().all(|byte| byte.is_ascii_graphic());
+        if old.secret != new.secret && !new.secret.known().is_some_and(is_strong) {
             let why = "a secret that replaces another needs 16 to 128 ASCII characters, and no spaces";
             self.refuse("secret", why, "make one with `openssl rand -hex 20`");
         }
-        if entry.changes("policy")
-            && new["policy"].is_null()
-            && !(new["boundary"].is_null() && new["expires"].is_null())
-        {
+        if old.policy != new.policy && new.policy.is_null() && (!new.boundary.is_null() || new.expires.is_some()) {
             let why = "a key would lose its boundary and its expiry with its policy";
             self.refuse("policy", why, "write rights = [\"admin\"]");
         }
     }
 
-    fn role(&mut self) {
+    fn role(&mut self, new: &RoleFields) {
         self.grants();
-        let new = &self.entry.new;
-        if new["max_duration"].as_u64() > Some(7 * DAY_S) {
-            self.refuse(
-                "max_duration",
-                "a temporary key lasts 7 days at most",
-                "choose a shorter time",
-            );
+        if new.max_duration > Some(7 * DAY_S) {
+            let why = "a temporary key lasts 7 days at most";
+            self.refuse("max_duration", why, "choose a shorter time");
         }
-        for who in strings(&new["trust"]) {
+        for who in &new.trust {
             match who.splitn(3, ':').collect::<Vec<_>>()[..] {
                 ["key", id] => self.reference("trust", Section::Keys, id),
                 ["user", name] if !name.is_empty() => {}
@@ -411,24 +378,19 @@ impl EntryCheck<'_> {
         }
     }
 
-    fn webhook(&mut self) {
-        let new = &self.entry.new;
-        if new["backlog_max"] == 0 {
+    fn webhook(&mut self, new: &WebhookFields) {
+        if new.backlog_max == Some(0) {
             self.refuse("backlog_max", "it must be at least 1", "raise it, or leave it out");
         }
-        let Some(url) = new["url"].as_str() else { return };
-        let (token, ca) = (new["token"].as_str(), new["ca"].as_str());
-        // Without a `ca`, a failure to load authorities is about this machine, and not about the nodes.
-        let is_local = |why: &WebhookError| matches!(why, WebhookError::Http(_)) && ca.is_none();
-        if let Some(why) = WebhookSender::validate(url, token, ca)
-            .err()
-            .filter(|why| !is_local(why))
-        {
-            self.refuse(
-                "",
-                format!("the webhook cannot be used: {why}"),
-                "check its url, token and ca",
-            );
+        let Some(url) = new.url.known() else { return };
+        match WebhookSender::validate(&url, new.token.known().as_deref(), new.ca.as_deref()) {
+            // Without a `ca`, a failure to load authorities is about this machine, and not about the nodes.
+            Err(WebhookError::Http(_)) if new.ca.is_none() => {}
+            Err(why) => {
+                let why = format!("the webhook cannot be used: {why}");
+                self.refuse("", why, "check its url, token and ca");
+            }
+            Ok(_) => {}
         }
     }
 }

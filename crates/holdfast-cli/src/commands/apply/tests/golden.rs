@@ -21,8 +21,9 @@ use serde_json::{Value, json};
 use crate::commands::apply::difference::{EntryDifference, compare};
 use crate::commands::apply::live::LiveReader;
 use crate::commands::apply::source::Source;
-use crate::commands::apply::state::{Mistake, Section};
+use crate::commands::apply::state::Mistake;
 use crate::commands::apply::steps::phases;
+use crate::commands::apply::tables::Section;
 use crate::commands::apply::{checks, declared, execution, export, identities, overlaps, preview, requests};
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/apply/");
@@ -145,11 +146,9 @@ async fn sent(node: &StubNode, rest: &RestClient, all: &[EntryDifference]) -> Ve
     for (number, phase) in (1..).zip(phases(all).iter().filter(|phase| !phase.is_empty())) {
         output.push(format!("phase {number}"));
         for planned in phase {
-            let entry = planned.entry;
-            let id = entry.new["id"].as_str().filter(|_| entry.section == Section::Keys);
             for step in &planned.steps {
                 // Only the request is compared, so it does not matter that some answers of the stub are incomplete.
-                let _ = requests::send(rest, entry, id.unwrap_or(&entry.name), step).await;
+                let _ = requests::send(rest, planned.entry, planned.entry.id(), step).await;
             }
             output.extend(node.writes.lock().drain(..).map(|request| format!("    {request}")));
         }

@@ -7,13 +7,13 @@ use holdfast_s3::configuration::BucketProperty;
 use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
-use super::description::{BucketDescription, field_names};
 use super::difference::{EntryAction, EntryDifference, compare};
-use super::grammar::{FieldKind, fields_of};
+use super::grammar::FieldKind;
 use super::source::Source;
-use super::state::{Entry, LiveState, Section, Sections};
+use super::state::{Entry, LiveState, Sections};
 use super::steps::{ChangeStep, phases};
-use super::{cautions, checks, declared, export, identities};
+use super::tables::{KeyFields, Section, TableFields, field_names};
+use super::{cautions, checks, declared, export, identities, values};
 
 mod golden;
 mod users;
@@ -35,8 +35,7 @@ fn cluster(text: &str) -> LiveState {
         ..LiveState::default()
     };
     for entry in compare(&file(text), &live, false).expect("comparable") {
-        let id = entry.new["id"].as_str().filter(|_| entry.section == Section::Keys);
-        let name = id.unwrap_or(&entry.name).to_owned();
+        let name = entry.id().to_owned();
         live.sections
             .entry(entry.section)
             .or_default()
@@ -67,31 +66,33 @@ fn steps(before: &str, after: &str) -> Vec<ChangeStep> {
 
 #[test]
 fn the_example_names_every_field() {
-    for field in Section::ALL.into_iter().flat_map(fields_of) {
+    for field in Section::ALL.iter().flat_map(|section| section.fields()) {
         let forms = [" =", "_env =", "_file =", "`"].map(|end| format!("{}{end}", field.name));
         assert!(forms.iter().any(|form| EXAMPLE.contains(form)), "{}", field.name);
     }
 }
 
 #[test]
-fn the_grammar_the_description_and_the_properties_of_a_bucket_have_the_same_fields() {
-    let stored = fields_of(Section::Buckets)
+fn the_table_and_the_properties_of_a_bucket_have_the_same_fields() {
+    let stored = Section::Buckets
+        .fields()
         .iter()
         .filter(|field| !matches!(field.kind, FieldKind::ShortForm));
     let of_grammar = BTreeSet::from_iter(stored.map(|field| field.name));
-    let described = BucketDescription::default().fields();
-    let described = described.as_object().expect("an object").keys();
-    assert_eq!(BTreeSet::from_iter(described.map(String::as_str)), of_grammar);
     let of_properties = BucketProperty::ALL.into_iter().flat_map(field_names);
     assert_eq!(BTreeSet::from_iter(of_properties.copied()), of_grammar);
 }
 
 #[test]
-fn a_description_keeps_every_value_of_the_example() {
-    for (name, bucket) in &cluster(EXAMPLE).sections[&Section::Buckets] {
-        let again = BucketDescription::of(&bucket.fields).fields();
-        for field in fields_of(Section::Buckets) {
-            assert_eq!(again[field.name], bucket.fields[field.name], "{name}.{}", field.name);
+fn the_struct_of_a_bucket_keeps_every_value_of_the_example() {
+    let tree = source(EXAMPLE).tree;
+    for (name, bucket) in &file(EXAMPLE)[&Section::Buckets] {
+        for field in Section::Buckets.fields() {
+            let given = &tree["buckets"][name][field.name];
+            if !given.is_null() && !matches!(field.kind, FieldKind::ShortForm) {
+                let parsed = values::parse(field.kind, given);
+                assert_eq!(Ok(bucket.fields.get(field)), parsed, "{name}.{}", field.name);
+            }
         }
     }
 }
@@ -186,7 +187,7 @@ fn a_name_that_two_keys_have_needs_an_id() {
     let twins = cluster("[keys]\na = { id = 'id-1', name = 'twin' }\nb = { id = 'id-2', name = 'twin' }");
     assert!(compare(&file("[keys.twin]"), &twins, false).is_err());
     let all = compare(&file("[keys.twin]\n[keys.other]\nid = 'id-1'"), &twins, true).expect("one is left");
-    assert_eq!(all[1].old["id"], "id-2");
+    assert_eq!(KeyFields::of(&all[1].old).unwrap().id.as_deref(), Some("id-2"));
 }
 
 #[test]
@@ -229,7 +230,7 @@ fn a_bucket_closes_first_and_opens_last() {
     assert_eq!(
         found[3..],
         [
-            ChangeStep::PublicAccessBlock(Value::Null),
+            ChangeStep::PublicAccessBlock(Vec::new()),
             ChangeStep::UnsignedWrites(true)
         ]
     );
@@ -399,7 +400,7 @@ fn what_opens_access_or_ends_a_protection_is_marked_and_its_reverse_is_not() {
 #[test]
 fn a_dry_run_refuses_what_the_server_would() {
     let mut live = cluster("[buckets]\nthin.copies = 2\nof-bob.owner = 'bob'\nmirror.replica = true");
-    (live.default_erasure, live.serving_members) = (json!("2+1"), Some(5));
+    (live.default_erasure, live.serving_members) = (Some("2+1".to_owned()), Some(5));
     for (text, why) in [
         ("buckets.new = { copies = 2, object_lock = true }", "at least 3 copies"),
         ("buckets.thin = { copies = 4, object_lock = true }", "at least 3 copies"),

@@ -1,12 +1,13 @@
 //! Files with users, groups and named policies against invented clusters.
 
 use holdfast_s3::policy::{AccessPolicy, IdentityAction, Permission, PolicyHolder, PolicyRequest};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{actions, cluster, difference, marks, refusals, steps};
 use crate::commands::apply::difference::EntryAction::{Delete, NotInFile, Unchanged};
 use crate::commands::apply::overlaps;
 use crate::commands::apply::steps::{ChangeStep, between_dialects, phases};
+use crate::commands::apply::tables::PolicyFields;
 
 const TEAM: &str = "
     policies.editors = { rights = ['write'], buckets = ['abc'] }
@@ -94,8 +95,9 @@ fn a_user_loses_its_old_rights_before_it_gets_new_ones() {
     let [ChangeStep::Grants(first), ChangeStep::Grants(last)] = &found[..] else {
         panic!("{found:?}");
     };
-    assert_eq!((&first["groups"], &first["policies"]), (&Value::Null, &json!(["keep"])));
-    assert_eq!(last["policies"], json!(["read-access"]));
+    assert!(first.groups.is_empty());
+    assert_eq!(first.policies, ["keep"]);
+    assert_eq!(last.policies, ["read-access"]);
 }
 
 #[test]
@@ -294,7 +296,12 @@ fn a_change_of_dialect_leaves_an_operator_its_rights() {
         ("minio", "admin:*", false),
     ] {
         let policy = json!({ "Statement": [{ "Effect": "Deny", "Action": denied, "Resource": "*" }] });
-        let text = between_dialects(&json!({ "dialect": dialect, "policy": policy })).to_string();
+        let old = PolicyFields {
+            description: None,
+            dialect: Some(dialect.to_owned()),
+            policy,
+        };
+        let text = between_dialects(&old).to_string();
         let interim = AccessPolicy::parse(&text, PolicyHolder::AccessKey).unwrap();
         assert_eq!(interim.permission(&get), Permission::Denied);
         assert_eq!(
