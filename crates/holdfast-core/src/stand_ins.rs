@@ -59,8 +59,7 @@ impl StandIns {
         homes: &[NodeId],
     ) -> Vec<NodeId> {
         let avoid_slow = |node| step.is_unresponsive(node);
-        let do_hosts_count = step.layout().settings().members_are_disks && !step.is_planted(Planted::SlowHostAvoided);
-        if do_hosts_count && !homes.is_empty() {
+        if step.layout().settings().members_are_disks && !homes.is_empty() {
             // The member that is taken instead of a slow one may occupy the only host that is left for another home.
             let mut trial = tally.clone();
             self.clone()
@@ -117,7 +116,6 @@ impl StandIns {
             self.asked_us.get(node).is_some_and(is_late)
                 && !tally.requires(*node)
                 && tally.get(*home) != Some(Vote::Yes)
-                && !step.is_planted(Planted::HungStandInKept)
         });
         let mut replacements = Vec::new();
         for (home, _) in overdue {
@@ -321,7 +319,7 @@ impl<'a> HostRanking<'a> {
 /// first one. Where hosts count, a home on its own host comes first, then one in its zone, and then one whose whole host is away.
 pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Option<NodeId> {
     let (layout, me) = (step.layout(), step.me());
-    if tally.get(me).is_some() || !layout.is_serving(me) && step.is_planted(Planted::SpareCopyHidden) {
+    if tally.get(me).is_some() {
         return None;
     }
     tally.homes().min_by_key(|home| {

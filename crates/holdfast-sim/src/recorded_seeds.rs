@@ -1,5 +1,6 @@
 //! The planted faults that `--planted` hunts. Each has the features and faults that it needs to do harm, and the
-//! first seed that catches it with these alone. The other planted faults need more coincidences, and have stories.
+//! first seed that catches it with these alone. The other planted faults belong to the simulator of jobs, or destroy
+//! data and have stories.
 //!
 //! Replaying that seed proves as much as finding it again. A change of the nodes or the workload may give a seed
 //! another run. The hunt then searches, and `--planted --record` writes the new seeds here.

@@ -211,7 +211,7 @@ impl ChunkRepairOp {
             "promise P8: a chunk has one repair at a time, and few chunks have one"
         );
         let is_repaired = outcome == RepairOutcome::Repaired;
-        if outcome == RepairOutcome::Interrupted && !step.is_planted(Planted::ChunkRetryIgnoresAbsence) {
+        if outcome == RepairOutcome::Interrupted {
             let not_before_us = step.now().after_ms(RETRY_AWAY_MS);
             step.anti_entropy.chunk_repairs.end_incomplete(header.id, not_before_us);
         } else {

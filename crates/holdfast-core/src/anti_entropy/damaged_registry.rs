@@ -9,16 +9,12 @@ use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::SYSTEM_BUCKET;
-use crate::types::planted::Planted;
 
 /// Time between two attempts, in milliseconds.
 pub(super) const REPAIR_EVERY_MS: u64 = 1_000;
 
 impl AntiEntropyStep<'_> {
     pub(crate) fn repair_registry(&mut self) {
-        if self.is_planted(Planted::DamagedEntryLeftToScrub) {
-            return;
-        }
         let n = self.buckets().n_of(SYSTEM_BUCKET);
         for place in self.buckets().damaged_entries().to_vec() {
             ReadRepairOp::spawn(self, &place, n);
@@ -35,7 +31,7 @@ impl AntiEntropyStep<'_> {
             .anti_entropy
             .next_registry_repair_us
             .is_some_and(|due_us| due_us <= now_us);
-        if is_due && !self.is_planted(Planted::DamagedEntryRequestedOnce) {
+        if is_due {
             self.repair_registry();
         }
         if is_due || self.anti_entropy.next_registry_repair_us.is_none() {

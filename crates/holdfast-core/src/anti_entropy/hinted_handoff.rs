@@ -318,7 +318,6 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
     /// it has a hint of its own or finds the difference in a comparison.
     fn own_chunk_read(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
         if result == Err(ReadError::Corrupt)
-            && !step.is_planted(Planted::DamagedChunkStaysOwed)
             && let Some(chunk) = &self.chunk
         {
             let _ = step.hints_mut().strike_off_chunk(&chunk.key(), self.home);

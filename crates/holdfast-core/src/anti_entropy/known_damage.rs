@@ -18,7 +18,6 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::damage::{DAMAGED_KEY, SCRUB_DUE_KEY};
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::scrub::DamageSummary;
 use crate::types::storage::{Batch, Space, Storage};
 
@@ -53,9 +52,9 @@ pub(crate) struct KnownDamage {
 
 impl KnownDamage {
     /// A row that cannot be read counts as present.
-    pub(super) fn read(storage: &dyn Storage, planted: Option<Planted>) -> Self {
+    pub(super) fn read(storage: &dyn Storage) -> Self {
         let has_row = |key| storage.get(Space::Meta, key) != Ok(None);
-        let is_marked = has_row(DAMAGED_KEY) && !Planted::RestartForgetsDamage.is(planted);
+        let is_marked = has_row(DAMAGED_KEY);
         Self {
             is_marked,
             is_unverified: is_marked,

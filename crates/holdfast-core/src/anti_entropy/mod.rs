@@ -37,7 +37,6 @@ use crate::replica::fingerprints::FingerprintIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::repair::RepairReport;
 use crate::types::scrub::{DiskHealth, RegisterDamage, ScrubReport};
 use crate::types::storage::Storage;
@@ -116,9 +115,9 @@ pub(crate) struct AntiEntropy {
 }
 
 impl AntiEntropy {
-    pub(crate) fn read(storage: &dyn Storage, planted: Option<Planted>) -> Self {
+    pub(crate) fn read(storage: &dyn Storage) -> Self {
         Self {
-            damage: KnownDamage::read(storage, planted),
+            damage: KnownDamage::read(storage),
             ..Self::default()
         }
     }

@@ -21,7 +21,6 @@ use crate::types::event::ClusterEvent;
 use crate::types::ids::{Dot, NodeId};
 use crate::types::invariant::invariant;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError};
 use crate::wire::load::{KeyChange, KeyRows, Load};
@@ -343,7 +342,6 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                         self.answered += 1;
                         self.add(from, Record::new(), Vec::new());
                     }
-                    Err(Refusal::Abstains) if step.is_planted(Planted::AbstentionIsAbsence) => self.answered += 1,
                     // That home repairs its own copy. It has nothing to give now.
                     Err(Refusal::Damaged) => self.damaged.push(from),
                     Ok(ReadResult::Versions(_) | ReadResult::Recalled(_)) | Err(_) => self.is_partial = true,

@@ -14,7 +14,6 @@ use crate::layout::MemberRole;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 
 /// Gossip about hints is not believed for this long after a refill was noticed or any member has returned, in
 /// milliseconds. Meanwhile the writes that the lost disk has confirmed end, and the news of their hints spreads.
@@ -69,9 +68,7 @@ impl Delivered {
     }
 
     fn sample(&mut self, step: &ReplicaStep<'_>) {
-        let is_heard = |node| {
-            (step.is_up(node) || step.is_planted(Planted::RefillTrustsOldGossip)) && run_of(step, node).is_some()
-        };
+        let is_heard = |node| step.is_up(node) && run_of(step, node).is_some();
         let (holders, members) = (
             hint_holders(step),
             step.layout().members().iter().map(|member| member.id),
@@ -98,7 +95,7 @@ impl RefillDeliveries {
             .get(&peer)
             .filter(|delivered| delivered.run == run_of(step, peer));
         let is_blocked = delivered.unwrap_or(&Delivered::default()).blocker(step).is_some();
-        (is_blocked || step.layouts().may_hold_unconverted()) && !step.is_planted(Planted::RefillSkipsUndelivered)
+        is_blocked || step.layouts().may_hold_unconverted()
     }
 
     /// Notes who is without hints, if a sample is due. Returns whether it was.
@@ -122,7 +119,7 @@ impl RefillDeliveries {
             if delivered.run.is_none() {
                 (delivered.run, self.believed_from_us) = (run_of(step, node), now.after_ms(GOSSIP_DELAY_MS));
             }
-            if now.mono_us >= self.believed_from_us && !step.is_planted(Planted::RefillAwaitsLaterHints) {
+            if now.mono_us >= self.believed_from_us {
                 delivered.sample(step);
             }
         }

@@ -16,7 +16,6 @@ use crate::replica::disk::trust::FILL_EVERY_MS;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 
 /// One in so many comparisons is with a member that shares no partition. That keeps the registry equal
 /// between groups of members that have no partition in common.
@@ -147,7 +146,7 @@ impl AntiEntropyStep<'_> {
     /// disk (rule S2), or while damage hides rows of its registry (rule B3).
     fn compare_every_us(&self) -> u64 {
         let every_us = self.config().compare_every_ms.saturating_mul(1_000);
-        if self.buckets().is_registry_cut() && !self.is_planted(Planted::CutRegistryComparedRarely) {
+        if self.buckets().is_registry_cut() {
             return every_us.min(REPAIR_EVERY_MS * 1_000);
         }
         let members = self.layout().members().iter().map(|member| member.id);

@@ -14,10 +14,8 @@ use crate::replica::chunks::span::{ChunkSpan, PAGE_CHUNKS};
 use crate::replica::chunks::sums::{CHUNKS_PER_STEP, ClassSums, Overlap, PieceClass, SEGMENT_CHUNKS_MAX};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::ReadError;
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
@@ -201,10 +199,6 @@ pub(crate) fn is_refilling(step: &ReplicaStep<'_>, node: NodeId) -> bool {
 /// Two homes count a chunk if each holds its own piece. Strays are never compared (rule E5).
 fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, class: PieceClass) -> bool {
     let copies = Placement::of_partition(step.layout(), partition, class.copies);
-    let placement = if class.piece == Piece::Copy && step.is_planted(Planted::StrayCopiesRepaired) {
-        copies
-    } else {
-        copies.with_blocks(class.k_max.into())
-    };
+    let placement = copies.with_blocks(class.k_max.into());
     placement.is_compared_between([step.me(), peer]) && placement.piece_of(step.me()) == Some(class.piece)
 }

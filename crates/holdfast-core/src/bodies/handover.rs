@@ -12,7 +12,6 @@ use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
 use crate::wire::load::Load;
@@ -54,10 +53,7 @@ impl ChunkWalk {
     /// A walk whose pages have up to `count_max` chunks. One that only counts goes in the order of the index, which
     /// spares all members the seeks.
     pub(crate) fn new(step: &ReplicaStep<'_>, count_max: usize, only_counts: bool) -> Self {
-        let (layout, takes_turns) = (
-            step.layout(),
-            !only_counts && !step.is_planted(Planted::PartitionsWalkedInOrder),
-        );
+        let (layout, takes_turns) = (step.layout(), !only_counts);
         let mut cursors = Vec::from_iter(layout.partitions().map(|partition| (partition, None)));
         if takes_turns {
             let mut random = SeededRandom::new(step.me().0);
@@ -147,9 +143,8 @@ impl<'a> ChunkPage<'a> {
 
 /// Whether a piece of an earlier layout may still be on its way to this disk (rule E8).
 fn may_still_arrive(step: &ReplicaStep<'_>, partition: Partition) -> bool {
-    let is_awaited = !step.layout().is_serving(step.me()) && step.chunks().are_changing(partition)
-        || step.layout().has_codes() && step.chunks().awaits_earlier_write(partition);
-    is_awaited && !step.is_planted(Planted::ReportWhileArriving)
+    !step.layout().is_serving(step.me()) && step.chunks().are_changing(partition)
+        || step.layout().has_codes() && step.chunks().awaits_earlier_write(partition)
 }
 
 /// Whether another member sends a chunk to the homes that lack it. That is the first home that holds
@@ -169,7 +164,6 @@ pub(crate) fn hand_over_if_stray(step: &mut ReplicaStep<'_>, partition: Partitio
     if layout.stamp() != LayoutStamp::FOUNDING
         && !layout.has_codes()
         && !Placement::of_partition(layout, partition, step.buckets().copies_of(bucket)).is_home(step.me())
-        && !step.is_planted(Planted::LateChunkKept)
     {
         step.layouts_mut().hand_over_chunks_again();
     }

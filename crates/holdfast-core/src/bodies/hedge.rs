@@ -5,7 +5,6 @@ use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::Piece;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::types::response_times::DiskWork;
 use crate::wire::message::OpId;
 
@@ -30,9 +29,7 @@ pub(super) fn measure(step: &mut ReplicaStep<'_>, op: OpId, node: NodeId, asked_
 pub(super) fn is_avoided(step: &ReplicaStep<'_>, node: NodeId) -> bool {
     let times = step.membership().response_times.of(work_of(step));
     // A read of the own disk cannot get lost, so no further one has to test whether that disk still hangs.
-    let hangs = node == step.me()
-        && (times.is_silent(node) || step.is_planted(Planted::FixedTimeouts))
-        && step.chunks().longest_read_wait_us() >= HEDGE_MS * 1_000;
+    let hangs = node == step.me() && times.is_silent(node) && step.chunks().longest_read_wait_us() >= HEDGE_MS * 1_000;
     hangs || step.is_unresponsive(node) || times.is_avoided(node, step.now().mono_us)
 }
 
@@ -48,8 +45,7 @@ pub(super) fn try_hedge(step: &mut ReplicaStep<'_>, op: OpId, node: NodeId, piec
         Piece::Fragment(fragment) => fragment.code().k(),
     };
     let (work, now_us) = (work_of(step), step.now().mono_us);
-    let is_hedged =
-        step.is_planted(Planted::FixedTimeouts) || step.response_times(work).try_hedge(node, asked_us, now_us, reads);
+    let is_hedged = step.response_times(work).try_hedge(node, asked_us, now_us, reads);
     if is_hedged {
         step.note_unanswered(&[node], asked_us);
         step.chunks_mut().pieces_mut().stats.hedged_reads += 1;

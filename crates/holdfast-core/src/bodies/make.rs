@@ -158,7 +158,6 @@ fn is_probably_lost(step: &ReplicaStep<'_>, id: PieceId) -> bool {
         || layout.lacks_copies_of_removed()
             && !layout.is_converting_in(id.partition)
             && layout.with_role(MemberRole::Leaving).is_empty()
-            && !step.is_planted(Planted::SlowRebuild)
 }
 
 /// The pieces that are known to exist. A rebuild also assumes that the other homes have their fragments, and surveys
@@ -192,7 +191,7 @@ fn known_sources(step: &ReplicaStep<'_>, MakeRequest { wanted, held, .. }: &Make
 /// as long.
 fn throttled_bytes(step: &ReplicaStep<'_>, request: &MakeRequest, sources: &[Source]) -> u64 {
     let (layout, incoming) = (step.layout(), u64::from(incoming_bytes(step, &request.wanted, sources)));
-    if layout.settings().is_throttle_per_member && layout.is_moving_chunks() && !step.is_planted(Planted::SlowRebuild) {
+    if layout.settings().is_throttle_per_member && layout.is_moving_chunks() {
         incoming.min(request.piece_bytes)
     } else {
         incoming

@@ -13,7 +13,6 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::types::erasure::{Piece, WHOLE_CHUNK};
 use crate::types::ids::{ChunkId, NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ReadError, StoredPiece};
 use crate::wire::DAMAGE_LEVEL;
 use crate::wire::link::TRANSIT_US_MAX;
@@ -77,7 +76,7 @@ impl PushChunk {
     pub(crate) fn offer(&self, step: &mut ReplicaStep<'_>, op: OpId, home: NodeId) {
         let may_fetch = step.is_far(home) && step.membership().is_known_to_have(home, DAMAGE_LEVEL);
         match &self.offered {
-            Some(held) if may_fetch && self.body.is_some() && !step.is_planted(Planted::TransitIgnored) => {
+            Some(held) if may_fetch && self.body.is_some() => {
                 let wanted = WantedPiece::of(&self.header, Piece::Copy);
                 step.ask_about_piece(home, op, PieceRequest::Make(wanted, held.clone()));
             }

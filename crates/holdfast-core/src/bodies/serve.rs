@@ -12,7 +12,6 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
 use crate::types::ids::{ChunkId, NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space, WriteSeq};
 use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
@@ -83,7 +82,7 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
 
 /// This disk's answer to a survey.
 pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: ChunkId) -> Result<HeldPieces, Refusal> {
-    let is_busy = step.chunks().is_changing(chunk) && !step.is_planted(Planted::SurveyIgnoresArrivals);
+    let is_busy = step.chunks().is_changing(chunk);
     let chunk = step.chunks().stored(partition, chunk)?;
     Ok(HeldPieces { chunk, is_busy })
 }
@@ -94,7 +93,7 @@ pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: C
 /// have compared their chunks with it.
 pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
-    if !step.layout().has_codes() && (!is_refilling || step.is_planted(Planted::RefillEndsWithRows)) {
+    if !step.layout().has_codes() && !is_refilling {
         return;
     }
     let (work, mut batch) = (step.chunks().pieces(), Batch::default());
@@ -114,7 +113,7 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
             step.chunks_mut().pieces_mut().refill_ends_in = Some(step.disk_mut().write_changes(batch));
         }
         // Before the sync, a power cut would restart the refill, so the budget must not count on this disk yet (rule T1).
-        (_, Some(seq), false) if step.disk().is_synced(seq) || step.is_planted(Planted::RefillEndsUnsynced) => {
+        (_, Some(seq), false) if step.disk().is_synced(seq) => {
             let work = step.chunks_mut().pieces_mut();
             (work.refilled_by, work.refill_ends_in) = (None, None);
         }
@@ -134,8 +133,7 @@ fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<
         return None;
     }
     let mut draining = layout.with_role(MemberRole::Leaving);
-    draining
-        .retain(|node| !layout.is_spare_or_drained_spare(*node) && !step.is_planted(Planted::RefillSkipsUndelivered));
+    draining.retain(|node| !layout.is_spare_or_drained_spare(*node));
     let holders = layout.serving().map(|member| member.id).chain(draining);
     // An earlier release reports its comparisons only in a cluster with codes.
     let never_reports = |node| {
@@ -143,7 +141,6 @@ fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<
         !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
-    let is_skipped = |node| step.is_planted(Planted::RefillSkipsAbsentMembers) && !step.is_up(node);
-    let awaited = holders.filter(|node| !is_done(node) && !is_skipped(*node));
+    let awaited = holders.filter(|node| !is_done(node));
     awaited.min_by_key(|node| step.is_up(*node))
 }

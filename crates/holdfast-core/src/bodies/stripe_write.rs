@@ -425,9 +425,6 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
 
     /// All fragments of a quorum are counted under one stamp. After the answer, the handover takes care of them.
     fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
-        if step.is_planted(Planted::WriteWithOlderStamp) {
-            return None;
-        }
         let left_ms = self.left_ms(step);
         if !self.answered
             && let Some(write) = Self::spawn_if_coded(step, self.origin, left_ms, self.write.clone())

@@ -28,7 +28,6 @@ use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Code, Piece};
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
-use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::response_times::{DiskWork, OUTLIER_FACTOR};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
@@ -122,7 +121,7 @@ impl ConfirmationTimes {
     pub(super) fn lags(&self, step: &ReplicaStep<'_>, node: NodeId, asked_us: u64, latest_us: u64) -> bool {
         let slowest_us = self.slowest_us[usize::from(step.is_far(node))];
         let outlier_us = slowest_us.map_or(u64::MAX, |took_us| asked_us + OUTLIER_FACTOR * took_us);
-        step.now().mono_us >= outlier_us.min(latest_us) || step.is_planted(Planted::FixedTimeouts)
+        step.now().mono_us >= outlier_us.min(latest_us)
     }
 }
 

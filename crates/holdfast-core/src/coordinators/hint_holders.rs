@@ -109,7 +109,7 @@ pub(crate) fn holders_deadline_us(asked_us: u64, deadline_us: u64) -> u64 {
 /// Counts the known or likely holders of a partition's hints that are down, or may have lost their hints with their rows.
 /// Each of them may have had one of a write's W copies, so a read must wait for the remaining holders (rule Q3).
 pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> usize {
-    if !settings.sloppy || step.is_planted(Planted::AbsentStandInIgnored) {
+    if !settings.sloppy {
         return 0;
     }
     let mut stand_ins = BTreeSet::from_iter(likely_stand_ins(step, settings, partition));

@@ -56,9 +56,8 @@ pub(super) fn possible_holders(
     partition: Partition,
 ) -> Vec<NodeId> {
     let known = known_holders(step, settings, partition);
-    let may_be_any = settings.sloppy && !step.is_planted(Planted::HoldersKnownByGossip);
     let members = storing_members(step);
-    members.filter(|node| may_be_any || known.contains(node)).collect()
+    members.filter(|node| settings.sloppy || known.contains(node)).collect()
 }
 
 /// The header of a read's messages.
@@ -110,9 +109,6 @@ impl ReadGap {
             return;
         }
         silent.retain(|node| !is_heard(*node));
-        if step.is_planted(Planted::SilentStandInIgnored) {
-            silent.retain(|node| step.layout().is_home(*node, partition, settings.copies()));
-        }
         let copies = copies_of_write(step, settings, partition).max(1);
         if silent.len() >= copies && !step.half().is_some_and(|half| half.is_guaranteed(&silent, copies)) {
             let known = known_holders(step, settings, partition);

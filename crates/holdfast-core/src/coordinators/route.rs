@@ -55,7 +55,7 @@ impl CoordinatorStep<'_> {
             && put.is_by_import()
         {
             // A copy that has read its settings after the import's end would pass the fence (rule M4).
-            if !put.settings.has_source() && !self.is_planted(Planted::CopyWithoutSource) {
+            if !put.settings.has_source() {
                 return origin.answer(self, unchanged(WriteFault::SettingsChanged));
             }
             self.restrict_copy(put);

@@ -19,7 +19,6 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Partition, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
 use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::message::{Message, OpId};
@@ -159,7 +158,7 @@ impl HintSurveyOp {
         let mut roll = RollCall::new(step, settings, left_ms as u32);
         // A get may answer from a hint without proof, so it must not overlook a newer one that a spare has coordinated.
         let mut spares = step.layout().with_role(MemberRole::Spare);
-        spares.retain(|spare| place.is_some() && step.is_up(*spare) && !step.is_planted(Planted::SpareCopyHidden));
+        spares.retain(|spare| place.is_some() && step.is_up(*spare));
         roll.call(step, storing_members(step).chain(spares));
         let survey = HintSurvey {
             roll,

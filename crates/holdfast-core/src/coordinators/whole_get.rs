@@ -16,7 +16,6 @@ use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::{NodeId, VersionId};
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::wire::fault::timed_out_read;
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy};
 use crate::wire::operation::{Operation, Progress};
@@ -106,9 +105,9 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
 
     fn begin_stage(&mut self, step: &mut CoordinatorStep<'_>, is_last: bool) -> Progress {
         (self.id, self.is_last_stage) = (step.new_op(), is_last);
-        let asks_homes = is_last != step.is_planted(Planted::HomesAskedBeforeStandIns);
         let mut members = self.members_to_ask(step);
-        members.retain(|node| self.is_home(step, *node) == asks_homes && step.is_up(*node));
+        // The homes are asked last, so that no handoff can slip between the two stages (rule M11).
+ members.retain(|node| self.is_home(step, *node) == is_last && step.is_up(*node));
         self.roll.call(step, members.into_iter());
         self.ask(step)
     }

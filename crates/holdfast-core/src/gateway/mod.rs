@@ -31,7 +31,6 @@ use crate::gateway::request::{
 };
 use crate::gateway::route_cache::RouteCache;
 use crate::types::ids::{ClusterId, NodeId, Partition, Position, Tick};
-use crate::types::planted::Planted;
 use crate::types::response_times::{JUDGE_AGAIN_MS, ResponseTimes};
 use crate::types::time::Now;
 use crate::wire::effect::ClientToken;
@@ -82,7 +81,6 @@ pub enum GatewayEffect {
 #[derive(Debug)]
 pub struct Gateway {
     cluster: ClusterId,
-    planted: Option<Planted>,
     known_nodes: KnownNodes,
     routes: RouteCache,
     response_times: ResponseTimes,
@@ -95,16 +93,9 @@ impl Gateway {
     /// A gateway that knows these nodes of the cluster. `run` is a new random number for each
     /// start, because nodes remember the ids of requests.
     #[must_use]
-    pub fn new(
-        now: Now,
-        cluster: ClusterId,
-        run: u64,
-        known_nodes: &[(NodeId, String)],
-        planted: Option<Planted>,
-    ) -> Self {
+    pub fn new(now: Now, cluster: ClusterId, run: u64, known_nodes: &[(NodeId, String)]) -> Self {
         let mut gateway = Self {
             cluster,
-            planted,
             known_nodes: KnownNodes::default(),
             routes: RouteCache::default(),
             response_times: ResponseTimes::default(),
@@ -365,9 +356,6 @@ impl GatewayTurn<'_> {
     }
 
     fn lease_requested(&mut self, from: NodeId, lease: OpId, op: OpId, up_to: Tick) {
-        if Planted::GatewayGrantsLate.is(self.gateway.planted) && !self.gateway.pending.contains_key(&op) {
-            self.send(from, Message::LeaseGrant { op: lease, up_to }, None);
-        }
         let Some(mut pending) = self.take_request(op) else {
             return;
         };

@@ -87,7 +87,7 @@ impl TestGateway {
             wall_ms: 1_000_000,
             mono_us: 5_000_000,
         };
-        let gateway = Gateway::new(now, CLUSTER, 3, &known_nodes, None);
+        let gateway = Gateway::new(now, CLUSTER, 3, &known_nodes);
         let effects = Vec::new();
         let mut test = Self { gateway, now, effects };
         for node in nodes {

@@ -6,7 +6,6 @@
 use crate::gc::GcStep;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::types::planted::Planted;
 use crate::types::storage::default_reserve_bytes;
 
 /// The wait is whole while the fullest disk has room for this multiple of the garbage. It is gone once the room is no larger than the garbage.
@@ -22,7 +21,7 @@ impl Grace {
     pub(super) fn now(step: &GcStep<'_>) -> Self {
         // Garbage that waits for an absent member would go no sooner.
         let garbage_bytes = step.garbage().index().bytes().saturating_sub(step.gc.held_bytes);
-        if garbage_bytes == 0 || step.is_planted(Planted::FullDiskWaits) {
+        if garbage_bytes == 0 {
             return Self::WHOLE;
         }
         let up = step.layout().serving().filter(|member| step.is_up(member.id));

@@ -18,7 +18,6 @@ use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::garbage::{ChunkRange, GcBlocker, OWED_PREFIX};
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 
@@ -124,9 +123,7 @@ impl OwedRemovalsOp {
         }
         let parts;
         (self.keys, parts, self.cursor) = step.garbage().owed_from(from);
-        if !step.is_planted(Planted::OwedRemovalsForgotten) {
-            self.unremoved = parts.iter().map(ChunkRange::of).collect();
-        }
+        self.unremoved = parts.iter().map(ChunkRange::of).collect();
         self.advance(step)
     }
 

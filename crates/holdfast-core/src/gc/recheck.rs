@@ -9,7 +9,6 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::Partition;
 use crate::types::place::first_u64;
-use crate::types::planted::Planted;
 use crate::types::storage::ChunkHeader;
 
 const LAP_DAYS: u64 = 30;
@@ -42,15 +41,11 @@ fn disks_hash(step: &GcStep<'_>) -> u64 {
 impl Recheck {
     pub(super) fn begin(step: &GcStep<'_>) -> Self {
         let (today, disks_hash) = (step.now().wall_ms / step.config().sweep_ms().max(1), disks_hash(step));
-        let stored = |key| {
-            step.stored_number(key)
-                .filter(|_| !step.is_planted(Planted::SweptNeverRechecked))
-        };
         Self {
             today,
-            days_due: stored(DAY_KEY).map_or(0, |day| today.saturating_sub(day)),
+            days_due: step.stored_number(DAY_KEY).map_or(0, |day| today.saturating_sub(day)),
             disks_hash,
-            have_disks_changed: stored(DISKS_KEY).is_some_and(|hash| hash != disks_hash),
+            have_disks_changed: step.stored_number(DISKS_KEY).is_some_and(|hash| hash != disks_hash),
         }
     }
 

@@ -85,10 +85,7 @@ fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
             && step.membership().is_known_to_have(*home, EVIDENCE_LEVEL)
             && facts.is_none_or(|facts| facts.trust == Trust::Sound)
     };
-    homes_to_ask(step, place)
-        .into_iter()
-        .find(can_answer)
-        .filter(|_| !step.is_planted(Planted::SweepRepeatsItself))
+    homes_to_ask(step, place).into_iter().find(can_answer)
 }
 
 /// What the sweep does with the present batch of parts.
@@ -154,9 +151,6 @@ impl SweepOp {
         let (is_first, has_passed) = (!core::mem::replace(&mut step.gc.has_swept, true), has_passed(step));
         for partition in step.layout().partitions() {
             let mut taken = core::mem::replace(step.unswept(partition), Unswept::NONE);
-            if step.is_planted(Planted::SweepRepeatsItself) {
-                taken.from_ms = 0;
-            }
             if is_first || has_passed(step, taken.from_ms) || self.recheck.turn_in(partition).is_some() {
                 self.spans.push_back(ChunkSpan::whole(partition));
             } else {

@@ -13,7 +13,6 @@ use crate::gc::GcStep;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::{ChunkId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space};
 use crate::wire::format::rows::{decode, encode};
 
@@ -106,7 +105,7 @@ impl GcStep<'_> {
     /// A later sweep must ask about this chunk, because a piece of it was written or an answer was not final.
     pub(crate) fn sweep_later(&mut self, partition: Partition, id: ChunkId, deadline_ms: u64) {
         self.unswept(partition).insert(deadline_ms, id);
-        if deadline_ms < self.mark_ms(partition) && !self.is_planted(Planted::LatePieceUnswept) {
+        if deadline_ms < self.mark_ms(partition) {
             self.store_number(&mark_key(partition), deadline_ms);
         }
     }

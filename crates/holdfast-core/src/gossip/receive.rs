@@ -130,8 +130,8 @@ impl Gossip {
             } else if !self.peers.contains_key(&identity.node) {
                 return None;
             }
-            let is_hearsay = claim.state() == SwimState::Down && !Planted::HearsayBelieved.is(self.planted);
-            Some(if is_hearsay {
+            // Another node's verdict that a member is down counts only as a suspicion (rule F3).
+            Some(if claim.state() == SwimState::Down {
                 Member::new(identity, claim.incarnation(), SwimState::Suspect)
             } else {
                 claim
@@ -163,9 +163,6 @@ impl Gossip {
     /// Takes a higher generation, because the other members remember facts of another disk of this
     /// node, perhaps under the current generation. They would ignore the present facts.
     pub(crate) fn disown_earlier_facts(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if Planted::OldGenerationKept.is(self.planted) {
-            return;
-        }
         let generation = self.swim.identity().generation;
         self.renew_above(now, generation, effects);
         self.reschedule();

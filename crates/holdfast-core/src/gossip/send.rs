@@ -9,7 +9,6 @@ use crate::gossip::{Gossip, Swim};
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::types::member::identity::GossipIdentity;
-use crate::types::planted::Planted;
 use crate::types::time::Now;
 use crate::wire::effect::Effect;
 use crate::wire::format::datagram::{FACTS_MAX, GossipDatagram, MARKS_MAX, PeerRegard};
@@ -119,9 +118,7 @@ impl Gossip {
         // Facts spread further than foca's claims. After the receiver has lost its disk, a third
         // member may still spread facts of the old one, under a higher generation. The receiver
         // must then go above that.
-        if let Some(generation) = self.facts.generation_of(to).filter(|of| *of > peer.generation)
-            && !Planted::GenerationOfFactsUntold.is(self.planted)
-        {
+        if let Some(generation) = self.facts.generation_of(to).filter(|of| *of > peer.generation) {
             regard = PeerRegard {
                 generation,
                 incarnation: 0,

@@ -306,7 +306,7 @@ impl Layout {
     /// fewer pieces. The layout therefore records the increase as that many removed members.
     pub(crate) fn defer_raised_quorum(&mut self, joint: &Self, facts: &CodeFacts) {
         let has_sent_all = joint.sends_chunks_first() && !joint.has_codes();
-        if has_sent_all || Planted::RaisedQuorumCountsEarly.is(facts.planted) {
+        if has_sent_all {
             return;
         }
         let [before, now] = [joint, &*self].map(|layout| layout.spare_copies(&layout.quorums_of(facts)));

@@ -12,7 +12,6 @@ use alloc::vec::Vec;
 use crate::layout::{CodeFacts, Layout, N_ALL, QuorumsInUse};
 use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 
 /// The fewest lost members that can take a write of this code along. The quorums do not name their buckets, so the
@@ -37,11 +36,8 @@ impl Layout {
         if self.cover(&lost, quorums, facts.planted).is_some() {
             return Vec::new();
         }
-        let counts_refills = !Planted::RemovalTrustsRefillingMembers.is(facts.planted);
-        let refilling = facts.refilling.iter().filter(|_| counts_refills);
-        let incomplete = Vec::from_iter(refilling.chain(&facts.damaged).copied());
+        let incomplete = Vec::from_iter(facts.refilling.iter().chain(&facts.damaged).copied());
         let loses_copies = self.loses_copies(gone, &incomplete, quorums);
-        let counts_slots = !Planted::RemovalCountsNHomes.is(facts.planted);
         let steady = self
             .codes
             .as_ref()
@@ -53,7 +49,7 @@ impl Layout {
                     && (steady.contains(&code) || self.is_converting_with(partition, code))
             })
         };
-        let is_at_risk = |at: &Partition| loses_copies(*at) || (counts_slots && loses_fragments(*at));
+        let is_at_risk = |at: &Partition| loses_copies(*at) || loses_fragments(*at);
         self.partitions().filter(is_at_risk).collect()
     }
 

@@ -103,11 +103,4 @@ impl Layout {
     pub fn empty_slots_count(&self, code: Code) -> usize {
         usize::from(code.width()).saturating_sub(self.old_list(Partition(0), N_ALL).len())
     }
-
-    /// The planted fault `SlotsByRank`.
-    pub(crate) fn order_slots_by_rank(&mut self) {
-        for (code, slots) in self.codes.iter_mut().flat_map(|codes| &mut codes.slots) {
-            *slots = Slots::by_rank(*code, &self.lists);
-        }
-    }
 }

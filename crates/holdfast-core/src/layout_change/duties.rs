@@ -17,7 +17,6 @@ use crate::layout_change::{AutopilotObstacle, CHECK_MS, ChooseOp, LayoutStep};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::member::state::MemberState;
-use crate::types::planted::Planted;
 use crate::wire::effect::{Effect, Notice};
 
 /// The pause between two plans doubles up to this, in milliseconds. Planning is costly, and a refusal may last for days.
@@ -86,7 +85,6 @@ impl LayoutStep<'_> {
         };
         let membership = self.membership();
         let members = layout.members().iter().map(|member| member.id);
-        let members = members.filter(|node| *node == predecessor || !self.is_planted(Planted::SuccessorIgnoresOthers));
         let views = members.map(|node| {
             membership
                 .gossip

@@ -17,7 +17,6 @@ use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
 use crate::types::place::{Place, bucket_of_row};
-use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::load::Load;
@@ -88,7 +87,7 @@ impl FillOp {
         match (&self.stage, reply) {
             (FillStage::Vote, LayoutReply::Report(report)) => {
                 step.layouts_mut().copy_layout_promise(&report);
-                if report.is_choosing && !step.is_planted(Planted::LostDiskIgnoresChoice) {
+                if report.is_choosing {
                     return None;
                 }
                 Some((
@@ -155,7 +154,7 @@ impl FillOp {
                 self.source,
                 place.partition,
                 step.buckets().known_n(place.bucket),
-            ) && !step.is_planted(Planted::RegistersNotMoved)
+            )
         });
         if page.states.iter().any(|(_, copy)| copy.is_none()) && !step.layout().gives_up() {
             return None;

@@ -171,15 +171,7 @@ impl<'a> LayoutStep<'a> {
     fn may_chunks_have_moved(&self) -> bool {
         let could_all_agree = self.layouts().handover() == HandoverStage::Done
             && self.layout().chunk_holders().all(|node| self.is_up(node));
-        (self.layout().is_moving_chunks() || self.layout().awaits_conversion_step())
-            && (could_all_agree || self.advances_cursor_early())
-    }
-
-    /// The planted fault `CursorAdvancesEarly`.
-    fn advances_cursor_early(&self) -> bool {
-        self.is_planted(Planted::CursorAdvancesEarly)
-            && !self.layout().is_moving_chunks()
-            && !self.layout().is_changing()
+        (self.layout().is_moving_chunks() || self.layout().awaits_conversion_step()) && could_all_agree
     }
 
     fn plan(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {

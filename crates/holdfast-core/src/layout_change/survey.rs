@@ -62,10 +62,7 @@ impl SurveyOp {
         let has_handed_over = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
         if !layout.is_joint() {
             let partitions_count = layout.step_partitions_count(step.me(), step.stored_bytes());
-            return layout.after_reports(
-                |node| has_handed_over(node) || step.advances_cursor_early(),
-                partitions_count,
-            );
+            return layout.after_reports(has_handed_over, partitions_count);
         }
         // A majority of the voters knows every bucket, and so every N for which homes must be filled.
         let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();
@@ -91,9 +88,6 @@ impl SurveyOp {
             && !would_end_host_cover(step);
         let mut settled = (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())?;
         settled.defer_raised_quorum(layout, &step.code_facts());
-        if step.is_planted(Planted::SlotsByRank) {
-            settled.order_slots_by_rank();
-        }
         Some(settled)
     }
 }
@@ -107,13 +101,11 @@ fn would_end_host_cover(step: &LayoutStep<'_>) -> bool {
     let layout = step.layout();
     let members = layout.members().iter().map(|member| member.id);
     let (lost, cover) = step.judge_losses(&members.filter(|node| !step.is_up(*node)).collect());
-    let is_awaited = |node| !step.is_up(node) || step.is_planted(Planted::SettlingWaitsForRefill);
     cover == Some(Cover::Host)
         && lost
             .iter()
-            .any(|node| is_awaited(*node) && layout.role(*node) != Some(MemberRole::Gone))
+            .any(|node| !step.is_up(*node) && layout.role(*node) != Some(MemberRole::Gone))
         && !layout.gives_up()
-        && !step.is_planted(Planted::HostReplacedPiecemeal)
 }
 
 impl Operation<LayoutLayer> for SurveyOp {

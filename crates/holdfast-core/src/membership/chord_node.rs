@@ -15,7 +15,6 @@ use crate::gossip::Gossip;
 use crate::membership::Membership;
 use crate::types::ids::{NodeId, Position};
 use crate::types::place::partition_of;
-use crate::types::planted::Planted;
 use crate::types::time::Now;
 use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::format::chord;
@@ -178,9 +177,7 @@ impl Membership {
         let layout = &config.layout;
         // After a rolling restart a node may know no successor for some cycles, and the lookup ends there.
         let is_end = !matches!(&hop, Hop::Closer(closer) if !closer.is_empty());
-        let is_withheld = Planted::RouteOnlyFromOwner.is(config.planted)
-            && !matches!(&hop, Hop::Owners(owners) if owners.first().is_some_and(|owner| owner.node == config.node));
-        let route = (is_end && !is_withheld).then(|| {
+        let route = is_end.then(|| {
             let partition = partition_of(to, layout.partition_bits());
             KeyRoute {
                 partition_bits: layout.partition_bits(),

@@ -20,11 +20,6 @@ pub(crate) fn code_facts(
         planted,
         ..CodeFacts::default()
     };
-    if Planted::HiddenBucketKeepsThree.is(planted) {
-        let rows = registry.buckets().zip(&mut facts.buckets);
-        rows.filter(|(bucket, _)| bucket.name.starts_with('_'))
-            .for_each(|(_, row)| row.r = 1);
-    }
     if layout.has_codes() {
         let live: BTreeSet<_> = facts.buckets.iter().map(|row| row.id).collect();
         let known = registry.all_bucket_settings().map(|row| row.id);
@@ -45,7 +40,7 @@ pub(crate) fn code_facts(
         if told.is_some_and(|told| told.pieces.is_refilling || told.trust == Trust::Filling) {
             facts.refilling.insert(node);
         }
-        if told.is_some_and(|told| told.pieces.is_damaged) && !Planted::DamageUncounted.is(planted) {
+        if told.is_some_and(|told| told.pieces.is_damaged) {
             facts.damaged.insert(node);
         }
     }

@@ -3,7 +3,6 @@
 use super::{Node, Turn};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::wire::DAMAGE_LEVEL;
 use crate::wire::effect::Effect;
 use crate::wire::link::{LinkReport, Transfer};
@@ -20,9 +19,6 @@ impl Node {
 
 impl Turn<'_> {
     pub(super) fn take_link_report(&mut self, node: NodeId, report: LinkReport) {
-        if self.step.is_planted(Planted::TransitIgnored) {
-            return;
-        }
         let io = self.step.io_mut();
         for transfer in io.membership.links.take_report(node, report, io.now.mono_us) {
             if let Transfer::Reply(op) = transfer

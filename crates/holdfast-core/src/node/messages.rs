@@ -23,7 +23,6 @@ use crate::types::erasure::PieceRange;
 use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
-use crate::types::planted::Planted;
 use crate::types::response_times::DiskWork;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
 use crate::wire::load::{Load, LoadToken};
@@ -228,9 +227,7 @@ impl Turn<'_> {
     /// Rule G2: a message with records expires. A late one could bring back a key that all homes
     /// have forgotten.
     fn is_expired(&self, envelope: &Envelope) -> bool {
-        envelope.message.carries_records()
-            && self.step.is_outlived(envelope.header.content_ms)
-            && !self.step.is_planted(Planted::MessagesNeverDie)
+        envelope.message.carries_records() && self.step.is_outlived(envelope.header.content_ms)
     }
 
     pub(super) fn loaded(&mut self, token: LoadToken, result: Result<(), ReadError>) {

@@ -153,11 +153,11 @@ impl Turn<'_> {
         None
     }
 
+    /// Whether a planted fault lets a message with an older stamp pass.
     fn is_stamp_ignored(&self, message: &Message) -> bool {
         self.step.is_planted(match message {
             Message::Piece { ask, .. } => match **ask {
-                PieceRequest::Write(..) => Planted::WriteWithOlderStamp,
-                PieceRequest::Survey { .. } => Planted::SurveyAcrossLayouts,
+                PieceRequest::Write(..) | PieceRequest::Survey { .. } => return false,
                 _ => Planted::CodeOutsideLayout,
             },
             _ => Planted::OlderStampTaken,

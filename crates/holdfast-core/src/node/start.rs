@@ -30,7 +30,7 @@ impl Node {
         let trust = replica.disk().trust();
         let mut gossip = Gossip::start(&config, trust.announcement(), trust.trust(), storage)?;
         gossip.set_hinted_partitions(&replica.hints().partitions());
-        let anti_entropy = AntiEntropy::read(storage, config.planted);
+        let anti_entropy = AntiEntropy::read(storage);
         let seq = storage.write(batch);
         let mut membership = Membership::new(&config, gossip, storage);
         let facts = replica.chunks().pieces().facts(anti_entropy.is_damaged());

@@ -14,7 +14,6 @@ use crate::types::content::CHUNK_BYTES;
 use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
 use crate::wire::format::field::Field;
 use crate::wire::format::rows::{decode, encode};
@@ -183,7 +182,7 @@ impl Layouts<'_> {
     /// after the sync.
     pub(super) fn store(&mut self, layout: &Arc<Layout>) {
         let newest = self.state.incoming.as_ref().map_or(self.layout(), |(layout, _)| layout);
-        let is_rival = newest.is_rivalled_by(layout, self.me()) && !self.is_planted(Planted::HigherEraWins);
+        let is_rival = newest.is_rivalled_by(layout, self.me());
         if layout.stamp() > newest.stamp() && !is_rival {
             self.state.incoming = Some((layout.clone(), self.write_meta(LAYOUT_KEY, layout)));
         }

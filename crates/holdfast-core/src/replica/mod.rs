@@ -57,7 +57,6 @@ use crate::replica::layouts::LayoutState;
 use crate::replica::parts::ReplicaStep;
 use crate::replica::rows::RowCache;
 use crate::replica::step::{Loads, SelfChecks};
-use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Storage};
 use crate::wire::message::OpId;
 use crate::wire::operation::Layer;
@@ -90,11 +89,7 @@ impl Replica {
     pub(crate) fn start(config: &NodeConfig, storage: &dyn Storage, batch: &mut Batch) -> Result<Self, ReadError> {
         let (identity, bound) = identify(config, storage, batch)?;
         continue_log(storage, identity.boot, config.started_ms, batch);
-        let run = if Planted::OperationIdsRepeat.is(config.planted) {
-            0
-        } else {
-            config.fresh_actor.0
-        };
+        let run = config.fresh_actor.0;
         Ok(Self {
             buckets: RegistryCache::read(config, storage)?,
             disk: DiskState::read(config, identity, bound, storage)?,

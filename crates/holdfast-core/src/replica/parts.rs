@@ -209,9 +209,6 @@ impl ReplicaStep<'_> {
         {
             return self.rows_mut().repair_bodies(place, &own, copy);
         }
-        if self.is_planted(Planted::CountCorrectedLater) {
-            self.rows_mut().replace_damaged(place, copy, Batch::default())?;
-        }
         let mut batch = self.rows_mut().clear_damaged(place, &copy.record)?;
         self.acceptor_mut().note_healed(place, &copy.record, &mut batch);
         self.rows_mut().replace_damaged(place, copy, batch)

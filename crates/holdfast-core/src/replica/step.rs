@@ -269,7 +269,7 @@ pub(crate) trait Step<'a> {
     /// Whether a member is late only because all disks are congested, so that no other should be asked (rule Q2).
     fn is_queued(&mut self, work: DiskWork, node: NodeId, asked_us: u64) -> bool {
         let now_us = self.now().mono_us;
-        !self.is_planted(Planted::FixedTimeouts) && self.response_times(work).is_queued(work, node, asked_us, now_us)
+        self.response_times(work).is_queued(work, node, asked_us, now_us)
     }
 
     /// Removes the members that are only queued. Returns whether there were some, and no others.
@@ -282,7 +282,6 @@ pub(crate) trait Step<'a> {
     fn distance_to(&self, node: NodeId) -> Distance {
         match self.layout().member(self.me()).zip(self.layout().member(node)) {
             _ if node == self.me() => Distance::ThisNode,
-            _ if self.is_planted(Planted::DistanceIgnored) => Distance::OtherZone(0),
             Some((me, other)) if me.zone == other.zone && me.host == other.host => Distance::SameHost,
             Some((me, other)) if me.zone == other.zone => Distance::SameZone,
             _ => Distance::OtherZone(self.membership().links.far_us(node) / FAR_US),
@@ -336,8 +335,7 @@ pub(crate) trait Step<'a> {
     /// Whether the rows of a load are in memory, so that a step may read them (rule Q5). A load serves one
     /// step, because the same scan may reach further rows once that step has written.
     fn take_loaded(&mut self, load: &Load) -> bool {
-        let takes_any_scan = self.is_planted(Planted::ScansLookAlike) && load.is_one_scan();
-        let is_same = |loaded: &mut Arc<Load>| **loaded == *load || takes_any_scan && loaded.is_one_scan();
+        let is_same = |loaded: &mut Arc<Load>| **loaded == *load;
         load.is_empty() || self.io_mut().loaded.take_if(is_same).is_some() || self.is_planted(Planted::RowsNotLoaded)
     }
 

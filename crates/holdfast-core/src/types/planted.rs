@@ -1,537 +1,302 @@
-//! Faults that can be planted to prove that the simulator's checkers see them. Each is one line
+//! Bugs that the simulators can switch on, to prove that a test would notice them. Each is one line
 //! away from a plausible implementation.
 //!
-//! Without the cargo feature `planted`, which only holdfast-sim enables, [`Planted::is`] is always
+//! A switch sits in the very condition that a reader must verify, so only two kinds of fault may be planted:
+//!
+//! - A fault that proves a checker. A simulator lists it with a seed that must catch it, in `recorded_seeds.rs`
+//!   or in the `PLANTED` of a job's workload.
+//! - A fault that makes the product drop or overwrite data. A scripted story must fail with it, so that
+//!   the story cannot go blind unnoticed.
+//!
+//! Any other bug gets a story without a switch.
+//!
+//! Without the cargo feature `planted`, which only the simulators and tests enable, [`Planted::is`] is always
 //! false and the compiler removes the faults.
 
-/// A fault, with the rule that it breaks.
+/// A fault. Its comment begins with the rule that it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
-    /// Q5: a step reads its rows without loading them first.
+    // Random seeds must catch the following faults.
+    /// Q5: A step reads rows that have not been loaded into memory.
     RowsNotLoaded,
-    /// Q5: a step takes the rows of any other scan for its own.
-    ScansLookAlike,
-    /// Q6: one home and an empty stand-in answer a read, whatever that home has missed.
+    /// Q6: One home and an empty stand-in answer a read, although that home has missed writes.
     OutdatedHomeBelieved,
-    /// Q3: R homes answer a read alone, although they have just returned.
+    /// Q3: R homes answer a read without the holders of hints, although the homes have just returned from an outage.
     ReturnedHomesSuffice,
-    /// Q3: a read does without a slow home, although the stand-in with the only other copy is down.
-    AbsentStandInIgnored,
-    /// Q6: a minority serves a former home's row as if it had been written on its side, or a hint that is older.
-    FormerRowTakenForHint,
-    /// Q6: a spare that coordinates a put keeps its copy where no read looks.
-    SpareCopyHidden,
-    /// H4: rounds, completions and puts beside a frozen home leave no hint.
+    /// H4: Rounds, completions of uploads and puts leave no hint for a home that has missed them.
     MissedWriteNotHinted,
-    /// Q2: a write waits for a stand-in whose disk hangs, although another member could take its place.
-    HungStandInKept,
-    /// Q2: every request that passes a fixed timeout is replaced or carried out again, however busy all disks are.
-    FixedTimeouts,
-    /// Q2: a read joins one that began before its chunk was written.
-    ReadJoinedAcrossWrite,
-    /// Q7: reads and forwarded puts go to the first home, however far away it is.
-    DistanceIgnored,
-    /// Z1: timeouts keep running while a message is queued for a slow link, so the message is resent endlessly.
-    TransitIgnored,
-    /// Z2: a stand-in beside the coordinator completes a quorum, although another zone can be reached.
-    AcknowledgedInOneZone,
-    /// K6: a write avoids a slow stand-in, although the quorum then lacks a host.
-    SlowHostAvoided,
-    /// B1: a deleted bucket has the default number of copies once its name is used again.
-    PastCopiesForgotten,
-    /// G3: no home notes the tombstones of a deleted bucket whose name is used again.
-    PastTombstonesKept,
-    /// J2: the sweep judges the deadlines of uploads and chunks by its own clock alone.
-    SweptByOwnClock,
-    /// D10: every sweep asks all homes about every chunk.
-    SweepRepeatsItself,
-    /// D10: a piece that is written after its deadline does not lower the stored mark.
-    LatePieceUnswept,
-    /// D10: a part that only an open upload names is not swept again.
-    UploadedPartSweptOnce,
-    /// D10: a chunk that a sweep has found in an object is never asked about again.
-    SweptNeverRechecked,
-    /// A2: a change of one chunk drops the sums of its whole partition.
-    ChunkSumsDropped,
-    /// A2: a removed chunk stays in its sum.
-    RemovedChunkCounted,
-    /// A2: a write is added to a sum that was read while the write was under way.
-    ChunkCountedTwice,
-    /// T5: half of a machine acknowledges writes with fewer than W copies.
+    /// T5: The surviving half of a machine's disks acknowledges writes with fewer than W copies.
     HalfWrites,
-    /// T5: half of a machine answers for a key whose proposal the other half may have committed.
-    HalfIgnoresProposals,
-    /// T6: of two halves that have both taken over, the one with the lower era gives up its disks.
-    HigherEraWins,
-    /// L2: an empty disk replaces its predecessor although another member is away too.
-    SuccessorIgnoresOthers,
-    /// T1: the budget counts lost members only among the homes of one partition.
+    /// T1: The failure budget counts lost members only among the homes of one partition.
     OnlyHomesCounted,
-    /// T1: the budget forgets a removed member before its pieces are rebuilt.
+    /// T1: The failure budget stops counting a removed member before its pieces are rebuilt.
     EarlierRemovalForgotten,
-    /// T1: a raised W counts as soon as its layout is settled.
-    RaisedQuorumCountsEarly,
-    /// T1: a member reports its handover although a chunk has too few copies, because the other homes are down.
-    HandoverSkipsAbsentHomes,
-    /// T1: without codes, a wiped disk counts again before it has its chunks.
-    RefillEndsWithRows,
-    /// T1: a refilled disk counts in the budget before it has synced the end of its refill.
-    RefillEndsUnsynced,
-    /// E8: a refill ends without the members that are down.
-    RefillSkipsAbsentMembers,
-    /// E8: a member that cannot read the chunks that a refill lacks does not count as damaged.
-    UnreadableChunksForgotten,
-    /// R5: removals ignore the known damage of other members.
-    DamageUncounted,
-    /// R5: a restart forgets that the disk has damage.
-    RestartForgetsDamage,
-    /// E6: without codes, a home confirms a copy that it knows to be damaged.
-    DamagedCopyConfirmed,
-    /// R6: a member does not tell a salvage that it has erased a tombstone.
-    ErasureNotRecalled,
-    /// E8: a refill ends although hints, strays or the chunks of a draining member have not reached their homes.
-    RefillSkipsUndelivered,
-    /// E8: a refill also waits for the hints of writes that came long after the loss.
-    RefillAwaitsLaterHints,
-    /// E8: a refill takes a member that is down for one without hints, because its last gossip said so.
-    RefillTrustsOldGossip,
-    /// E5, K5: a rebuild makes two pieces at once, surveys for each, and is throttled by the bytes that it reads.
-    SlowRebuild,
-    /// L5: all members hand over one partition after the other, in the same order.
-    PartitionsWalkedInOrder,
-    /// G4: a removal assumes that refilling members hold their copies.
-    RemovalTrustsRefillingMembers,
-    /// T4: neither the autopilot nor a swapped disk acts in a joint layout.
+    /// T4: Neither the autopilot nor a swapped disk replaces a dead member while the layout is joint.
     AutopilotWaitsWhileJoint,
-    /// T4: a layout settles although only their host covers some dead disks that it keeps.
-    HostReplacedPiecemeal,
-    /// T4: the removal of a disk does not settle while another disk of its host is refilling.
-    SettlingWaitsForRefill,
-    /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
+    /// D2: An actor never begins a new life, even if its disk has lost writes.
     LivesLeftOut,
-    /// D4: a write without a context is not written again above what the homes showed.
+    /// D4: A write without a context skips its second pass, so it does not supersede the siblings that the homes
+    /// reported.
     SecondPassLeftOut,
-    /// Q1 and D2: a write is answered before the coordinator's own sync, and an unclean start
-    /// begins no new life.
+    /// Q1 and D2: A write is acknowledged before the coordinator has synced it, and a start after a crash begins no new
+    /// life.
     AnswerBeforeOwnSync,
-    /// D4: a home shows the dots that it held, without the context that covers what they had
-    /// replaced.
+    /// D4: A home reports the dots of its siblings, but not the context that covers what those siblings replaced.
     DotsWithoutContexts,
-    /// D7: a retry is taken for a new write.
+    /// D7: A retry is treated as a new write.
     RequestIdIgnored,
-    /// D7: a home does a forwarded write without asking for a lease.
+    /// D7: A home executes a forwarded write without asking the forwarding node for a lease.
     ClaimLeftOut,
-    /// D7: a gateway grants a lease for a write that it has given to another home.
-    GatewayGrantsLate,
-    /// H3: a home's confirmation of an older hint removes a newer one.
+    /// H3: A home's confirmation of an older hint removes a newer hint.
     HintStruckOffUnseen,
-    /// H3: a hint that is not confirmed in time is given up.
-    HintGivenUp,
-    /// D3: a merge keeps only the newest sibling.
+    /// D3: A merge keeps only the newest sibling.
     SiblingDropped,
-    /// Q3: a copy that cannot be read is taken for one that does not exist.
+    /// Q3: An unreadable copy is treated as one that does not exist.
     DamagedIsAbsent,
-    /// Q1: a stand-in and the home that it stands in for both count.
+    /// Q1: A stand-in and the home that it stands in for both count towards the quorum.
     StandInCountsBesideHome,
-    /// K6: a stand-in counts although another copy lies on its host.
+    /// K6: A stand-in counts towards the quorum although another counted copy is on the same host.
     StandInOnCountedHost,
-    /// D10: a body is collected because one home no longer names it. The other homes are not asked.
-    DeadUnasked,
-    /// G1: garbage is collected at once, though a hint may name it.
-    GateLeftOut,
-    /// X1: a new body is collected although the absent members may be taking writes among themselves.
+    /// X1: A new body is collected although the absent members may form a write quorum of their own.
     AbsentQuorumIgnored,
-    /// X1: a body is collected although a home that can be reached has not heard of its replacement.
-    ReplacementUnconfirmed,
-    /// X1: a body is collected although too few homes can be reached to outvote the absent ones.
+    /// X1: A body is collected although too few homes are reachable to outvote the absent ones.
     TooFewHomesReached,
-    /// X1: a body is collected although a hint names it.
+    /// X1: A body is collected although a hint references it.
     HintedPartsUnasked,
-    /// X1: a body is collected although it was committed while the absent member was leaving.
+    /// X1: A body is collected although it was committed at about the time when the absent member left.
     DepartureIgnored,
-    /// X1: a repeated completion leaves the earlier comparisons with its coordinator valid.
-    RepeatedCompletionTrusted,
-    /// X1: a body counts as new although the absent member knew parts of its upload.
-    EarlyPartsIgnored,
-    /// X1: a member that returns is not told which chunks were removed meanwhile.
-    OwedRemovalsForgotten,
-    /// X2: garbage waits for its readers even if the disks are full.
-    FullDiskWaits,
-    /// G3: tombstones are removed after some time, whatever the other homes hold.
-    TombstonesTimed,
-    /// G2: a message is accepted however old it is.
-    MessagesNeverDie,
-    /// G3: a node that has forgotten a deletion writes below its ticks, so a copy of the deletion
-    /// that is left somewhere hides the new write.
-    DoomedByTombstone,
-    /// D3: a record forgets lives that go on.
+    /// D3: A record's context drops lives that can still issue dots.
     PresentLifeForgotten,
-    /// D10: bodies that never became a sibling are not looked for.
+    /// D10: The sweep does not search for chunks of writes that were never committed.
     AbandonedKept,
-    /// A2: writes are not counted while the disk is read through for the first time.
+    /// A2: Writes during the first scan of the disk do not update the fingerprints.
     WrittenWhileReadUncounted,
-    /// A1: the digest that homes compare covers only the newest sibling.
-    DigestOmitsSiblings,
-    /// S4: a node whose clock is off coordinates writes.
+    /// S4: A node coordinates writes although its clock disagrees with the cluster.
     ClockOffCoordinates,
-    /// S1: a member that knows of later starts of a disk does not say so.
-    OldCopyUnnoticed,
-    /// T7: the pieces of an old copy go aside with its rows.
+    /// T7: A rolled-back disk sets its pieces aside together with its rows.
     SegmentsMovedAside,
-    /// T7: an old copy keeps its records, too.
+    /// T7: A rolled-back disk keeps its outdated records as well as its pieces.
     OldRowsMerged,
-    /// T7: a disk that gives up takes its old records although a sound home is left.
-    OldRecordsBesideSoundHome,
-    /// T7: a rolled-back disk that has given up counts as a sound home for the others.
-    FellowCountsAsSound,
-    /// S2: a node that lost its disk answers for it at once.
-    LostDiskAnswers,
-    /// F2: a node does not refute a suspicion.
+    /// F2: A node does not refute a suspicion.
     RefutationLeftOut,
-    /// F3: a node believes that a member is down because one other node says so.
-    HearsayBelieved,
-    /// C1: one home is enough for a round.
+    /// C1: The vote of one home decides a round.
     MajorityOfOne,
-    /// C1: a promise is answered before it is synced.
-    PromiseNotSynced,
-    /// C1: a node issues the ballots of an earlier run again.
-    BallotReused,
-    /// C1: a round ignores the proposals that homes have accepted.
+    /// C1: A round ignores the proposals that homes have accepted in earlier rounds.
     ProposalLeftUnfinished,
-    /// C1: the next member votes in place of a home that is down.
+    /// C1: The next member of the preference list votes in place of a home that is down.
     StandInVotes,
-    /// C2: the sibling of a round has the actor and life of its coordinator.
-    RoundUsesOwnActor,
-    /// C3: a failed condition is told right after the prepare.
+    /// C3: A failed condition is reported after the prepare phase, without an accept phase.
     RefusalWithoutAccept,
-    /// C3: clients are answered as soon as the proposal is chosen.
+    /// C3: Clients are answered when the proposal is chosen, before it is committed.
     AnswerBeforeCommit,
-    /// C4: a slow plain put writes once more above the round that has replaced it.
-    PutRisesAboveRound,
-    /// C5: a home answers a strict read while it has an unfinished proposal.
-    ReadIgnoresProposals,
-    /// C6: a home votes although it has lost its disk.
-    VoteWithoutRegisters,
-    /// C6: a home replaces an acceptor state while coordinators still count the votes that it has lost.
-    RejoinWithoutWait,
-    /// C7: a tombstone is collected although its key has an acceptor state.
-    TombstoneBesideRegister,
-    /// C8: a round takes a retry for a new write.
+    /// C8: A round treats a retry as a new write.
     ReceiptsIgnored,
-    /// B5: homes take objects for a bucket that is being deleted.
+    /// B5: Homes accept objects for a bucket that is being deleted.
     ClosedBucketTakesWrites,
-    /// L2: a member votes for a layout although it has lost its disk.
-    LostDiskChoosesLayout,
-    /// L3: a request in a joint layout needs only the new homes.
+    /// L3: A request in a joint layout needs a quorum of the new homes only.
     OneQuorumWhenJoint,
-    /// A request keeps the R and W of its bucket's former N (rule B2).
+    /// B2: A request keeps the R and W of its bucket's former N.
     QuorumOfOutdatedN,
-    /// A bucket's N changes without copying its rows (rules B2, L5).
-    NewCopiesNotFilled,
-    /// L3: a layout is settled before the new homes are filled.
+    /// L3: A joint layout is settled before the new homes have copied their rows.
     SettledBeforeFilled,
-    /// L3: what a home has copied in an earlier change counts in this one.
-    FillKeptAcrossLayouts,
-    /// L4: a home serves a request of an older layout.
+    /// L4: A home serves a request that is stamped with an older layout.
     OlderStampTaken,
-    /// L4: a coordinator goes on with the homes of the layout in which it began.
+    /// L4: After a layout change, a coordinator continues with the homes of the old layout.
     CoordinatorKeepsOldHomes,
-    /// L5: new homes copy no acceptor states.
-    RegistersNotMoved,
-    /// L5: a former home drops what the present homes have not confirmed.
+    /// L5: A former home drops data that the present homes have not confirmed.
     DroppedUnconfirmed,
-    /// H2: hints stay owed to the homes of an older layout.
+    /// H2: After a layout change, hints stay addressed to the old homes.
     HintsNotRedirected,
-    /// S2: a lost disk is trusted again while the next layout is being chosen.
-    LostDiskIgnoresChoice,
-    /// G3: tombstones are collected while former homes still hold rows.
-    CollectedBesideFormerHomes,
-    /// D6: an expiry takes its tick from the clock.
-    ExpiryAtPresentTime,
-    /// D10: garbage that was noted by a clock that was ahead waits for that time.
-    GarbageFromFutureKept,
-    /// L5: a chunk that reaches a former home after its handover stays there.
-    LateChunkKept,
-    /// K2: a node whose disk has failed says goodbye.
+    /// K2: A node whose disk has failed announces an orderly shutdown.
     GoodbyeAfterFailure,
-    /// K3: after its disk has failed, a node trusts that the kernel has kept what was not synced.
+    /// K3: After a disk failure, a node assumes that the kernel has kept its unsynced writes.
     RemountTakenForKill,
-    /// D6: an expiry takes the tick after the highest one that its job has read.
-    ExpiryAboveReadTick,
-    /// J1: R answers count as evidence, even those of one outdated home and an empty stand-in.
-    SloppyQuorumIsEvidence,
-    /// D7: the last home's refusal is reported as *nothing changed*, although an earlier home had the write.
-    RefusalHidesEarlierAttempt,
-    /// D7: a home does not renew the lease of a write that is still in flight.
-    LeaseNotRenewed,
-    /// D7: a node does not remember which writes were replaced.
-    ReplacedWritesForgotten,
-    /// D7: a slow blind write makes its second pass although it has been replaced.
-    SecondPassAfterReplacement,
-    /// D7: the retry of a replaced write returns the coordinator's whole context.
-    SettledWithWholeContext,
-    /// D7: the retry of a replaced write with a context returns a context that covers its own dot.
-    SettledWithOwnDot,
-    /// D4: the retry of a replaced blind write succeeds beside a sibling that it should have replaced.
-    SettledBesideSibling,
-    /// D7: a write does not cover the attempts that other homes have made at it.
-    AttemptsNotCovered,
-    /// D7: a write covers an earlier attempt by its dot, and so all earlier dots of that life.
-    AttemptCoveredByDot,
-    /// D7: the entry for the attempts of one forwarding also covers the later retries of its client.
-    RetryCoveredAsAttempt,
-    /// D4: a home that holds only an earlier attempt at a write does not show its context.
-    AttemptNotShown,
-    /// D4: a home that has merged an earlier attempt away does not show its context.
-    MergedAttemptNotShown,
-    /// D7: a retry claims neither the earlier attempts nor what its write has replaced.
-    RetryClaimsOnlyItsDot,
-    /// D7: a retry does not claim what its write has replaced.
-    RetryOmitsWhatItReplaced,
-    /// D4: no pass follows the second one, even if stand-ins helped to meet the first.
-    PassMetByStandInsIsLast,
-    /// D2: a write fails although the home that it needs is about to repair its copy.
-    RepairNotAwaited,
-    /// D9: a repeated completion does not close the upload on its coordinator's disk.
-    RetryLeavesUploadOpen,
-    /// D9: the row of an outdated home replaces the damaged row of a completed upload.
-    DamagedUploadReopened,
-    /// L6: a node stores rows of uploads although it is not one of their homes.
-    UploadRowsKeptByAnybody,
-    /// L6: only the owner of a position on the Chord ring tells a gateway the homes.
-    RouteOnlyFromOwner,
-    /// H1: a coordinator counts as a stand-in for a home that its hint does not name.
-    HintNamesFirstHomeOnly,
-    /// H3: a chunk that is still being written is taken for one that was never stored.
-    ChunkInWritingStruckOff,
-    /// H3: a stand-in tries for ever to deliver a damaged chunk.
-    DamagedChunkStaysOwed,
-    /// Scrub: a chunk repair that could not ask every member is retried as late as one that could.
-    ChunkRetryIgnoresAbsence,
-    /// D2: a repair takes a home that cannot answer yet for one that has nothing.
-    AbstentionIsAbsence,
-    /// D3: the repair of a body replaces the record instead of merging it.
-    RepairOverwritesRecord,
-    /// Scrub: a repaired row and its corrected count are written in two batches.
-    CountCorrectedLater,
-    /// Scrub: a node does not look for the damaged rows that make a count a guess.
-    OtherDamageNotSought,
-    /// Scrub: a node reports a count that it has guessed.
-    GuessedCountReported,
-    /// B3: a damaged entry of the registry waits for the next scrub.
-    DamagedEntryLeftToScrub,
-    /// B3: a damaged entry of the registry is requested only when a member connects.
-    DamagedEntryRequestedOnce,
-    /// B3: an entry of the registry is not read after its body was repaired.
-    RepairedEntryNotRead,
-    /// B3: a node that cannot list its registry compares no more often than usual.
-    CutRegistryComparedRarely,
-    /// B3: a damaged entry that other damage had hidden is not requested.
-    HiddenEntryNotRequested,
-    /// B3: a node assumes the default N for a bucket whose entry it cannot read.
-    ForgottenBucketHasDefaultN,
-    /// S2: a node that refills its disk waits for others to send the rows of uploads.
-    UploadRowsNotFetched,
-    /// S2: a node on a new disk uses the operation ids of its old disk again.
-    OperationIdsRepeat,
-    /// F2: a node on a new disk keeps the generation under which its old disk was known.
-    OldGenerationKept,
-    /// F2: a member does not tell a node of a generation that it knows only from facts.
-    GenerationOfFactsUntold,
-    /// G3: a collection removes the note of a tombstone that was written during the gate.
-    NewTombstoneCrossedOff,
-    /// G3: a home does not confirm that a life is over which a power cut has ended.
-    EndedLifeKept,
-    /// G3: a home cannot remove a closed upload whose row was damaged after it had confirmed it.
-    DamagedUploadNotErased,
-    /// G1: a collection leaves the gate when it opens for the first collection of the pass.
-    GateOfEarlierCollection,
-    /// G1: after the gate, a collection takes whatever its notes stand for by then.
-    UnconfirmedPassesGate,
-    /// V1: the id of a version depends on the request id alone.
+    /// V1: The id of a version depends on the request id alone.
     VersionIdIgnoresContent,
-    /// V2: a home merges the records of a version by their contexts.
-    VersionsMergedByContext,
-    /// V3: a put skips its second pass, so it may rank below an older version that has a higher tick.
+    /// V3: A put skips its second pass, so it may rank below an older version that has a higher tick.
     VersionNotLifted,
-    /// V3: a put ignores the ticks of removed versions when it chooses its own.
-    RemovedTicksForgotten,
-    /// V4: a write is accepted although versioning has changed since its settings were read.
+    /// V4: A write is accepted although the bucket's versioning has changed since the write read the settings.
     StaleSettingsAccepted,
-    /// V5: garbage collection considers only the null version's references to chunks.
+    /// V5: Garbage collection considers only the null version's references to chunks.
     VersionPartsUnnamed,
-    /// V6: a merge ignores the amendments of a sibling that the home already has.
+    /// V6: A merge ignores new tags or locks of a sibling that the home already has.
     AmendmentLostInMerge,
-    /// V7: a round passes on the receipts of the last commit without its versions.
-    LastCommitNotPassedOn,
-    /// V7: the second pass of a put can still raise a version that a conditional write has matched.
-    FoundVersionRises,
-    /// V8: a round writes a removal for a version that no home has reported.
-    UnreadVersionRemoved,
-    /// V8: a round judges retention by its coordinator's clock.
-    LockJudgedByOwnClock,
-    /// V8: a plain removal replaces a locked version.
-    RemovalBeatsLock,
-    /// V9: a lifecycle job's marker takes the tick after that of the expired version, so it can hide a concurrent put.
-    MarkerAtNextTick,
-    /// V10: markers are collected like removals.
+    /// V10: Delete markers are garbage-collected like tombstones.
     MarkerCollected,
-    /// V10: a removal is collected although an unfinished proposal names its version.
-    RemovalCollectedBesideProposal,
-    /// V11: the deletion of a bucket looks only for current versions.
+    /// V11: A bucket counts as empty, and can be deleted, if it has no current versions.
     MarkersLookEmpty,
-    /// Q4: the deletion of a bucket takes a short page without entries for the end of the listing.
-    ShortPageLooksEmpty,
-    /// X3: a listing shows an outdated home's row, although another home has skipped the tombstone of that key.
-    SkippedTombstonesMaskNothing,
-    /// V3: a get returns the newest version that any node reports, without checking for its removal on other nodes.
+    /// V3: A get returns the newest version that any node reports, without checking for its removal on other nodes.
     NewestNameBelieved,
-    /// M1: a copy takes its tick from the clock.
+    /// M1: An imported object takes its tick from the local clock.
     CopyAtPresentTime,
-    /// M1: a copy takes the source's time as its tick.
+    /// M1: An imported object takes its tick from its modification time at the source.
     CopyAtSourceTime,
-    /// M2: an imported sibling stays beside a higher one.
+    /// M2: A merge keeps an imported sibling although a sibling with a higher tick exists.
     ImportedSiblingKept,
-    /// M3: a client's tombstone is collected while its bucket has a source.
+    /// M3: A client's tombstone is collected while its bucket is still being imported.
     ClientDeletionCollected,
-    /// M3: a client's plain removal looks like that of a copy.
+    /// M3: A client's removal of a version is stored like a removal by the import.
     RemovalUnmarked,
-    /// M3: a client's removal leaves that of a copy as it is, which is then collected.
-    RemovalLeftToCopy,
-    /// M4: an import ends without refusing the copies that began earlier.
+    /// M4: An import ends without fencing off its writes that are still in flight.
     ImportNotFenced,
-    /// M4: stand-ins take a copy.
+    /// M4: Stand-ins accept the writes of an import.
     HintTakesCopy,
-    /// M4: the last pass of an import asks only R homes.
+    /// M4: The last pass of an import reads from R homes instead of all.
     LastPassAsksQuorum,
-    /// M4: a copy is taken although its settings say that the bucket has no source.
-    CopyWithoutSource,
-    /// M5: each copy of a version gets a new id.
+    /// M5: A version gets a new id each time it is imported.
     CopyGetsNewId,
-    /// M6: a get serves a copy without asking the source.
+    /// M6: A get serves an imported object without checking the source.
     CopyBelieved,
-    /// M6: a get does not tell that a client has removed a version.
+    /// M6: A get does not report that a client has removed a version.
     RemovalUntold,
-    /// M6: a client removes a version without copying its key first.
+    /// M6: A client's removal of a version does not import the key first.
     RemovalBeforeCopy,
-    /// M7: a copy removes what the source's listing lacks, without asking for it.
+    /// M7: An import removes an object that the source's listing lacks, without requesting it from the source.
     ListingBelieved,
-    /// M7: a copy may bypass governance retention.
-    CopyBypassesGovernance,
-    /// V8: a copy replaces a null version that a client has locked since the copy read it.
+    /// V8: An import replaces a null version that a client has locked since the import read it.
     CopyReplacesLockedNull,
-    /// M11: a whole read asks only the holders of hints that gossip has reported.
-    HoldersKnownByGossip,
-    /// M11: a read counts as whole although the stand-ins that hold a write are silent.
-    SilentStandInIgnored,
-    /// M11: a whole read asks the homes before the stand-ins, so a handoff can pass between the two.
-    HomesAskedBeforeStandIns,
-    /// M12: a replica ranks a null version by its arrival, so an old put can follow its own deletion.
+    /// M12: A replica orders writes of the null version by arrival, so a delayed put can undo its own deletion.
     ReadTimeIgnored,
-    /// M12: a replica does not store the deletion of a version that it lacks.
+    /// M12: A replica does not store the deletion of a version that it has not received yet.
     AbsentDeletionUnwritten,
-    /// M14: a received null version leaves the value of a client beside it, as a sibling.
-    ClientValueKept,
-    /// M12: the job drops an entry after a plain read, which may lack the write.
+    /// M12: The replication job drops a queue entry after a plain read, which may have missed the write.
     EntryDroppedUnread,
-    /// M12: a job drops its entries although another node is sending, too.
+    /// M12: The replication job drops its queue entries although another node is sending them, too.
     OtherJobIgnored,
-    /// M12: a pass deletes at the target what the origin lacks.
+    /// M12: A replication pass deletes objects at the target that the origin does not have.
     SurplusDeleted,
-    /// M12: the removal of a marker reaches a replica only if the rule sends removals.
+    /// M12: The removal of a delete marker is replicated only if the rule replicates removals.
     MarkerRemovalUnsent,
-    /// M12: a replica does not reorder a version that has had a lock.
+    /// M12: A replica does not reorder a version that has ever been locked.
     LockedVersionNotMoved,
-    /// M12: the lifting of a hold is not sent once its version is gone.
+    /// M12: The release of a legal hold is not replicated once its version is gone at the origin.
     LiftedHoldSkipped,
-    /// J3 and M12: versions expire before they are sent, and the entry of a marker that is gone is skipped.
+    /// J3 and M12: Versions expire before they are replicated, and the queue entry of an expired delete marker is
+    /// skipped.
     ExpiredMarkerSkipped,
-    /// J3: a version expires before it is sent.
+    /// J3: A version expires before it is replicated.
     UnsentVersionExpires,
     /// As in release 0.3.0, one member expires a whole bucket without checkpoints, and every worker measures quotas.
     WorkNotShared,
-    /// Q3, Q6 and H4 together, as in release 0.3.0: any R nodes answer a read, and rounds leave no hint.
+    /// Q3, Q6 and H4: As in release 0.3.0, any R nodes answer a read, and rounds leave no hint.
     AnyQuorumAnswers,
-    /// J1, as in release 0.3.0: a job judges by such a read, and its expiry has no condition.
+    /// J1: As in release 0.3.0, a job decides from the answers of any R nodes, and its expiry is unconditional.
     ExpiryByPlainRead,
-    /// V9: an expiry by tags is written although the tags have changed since its read.
+    /// V9: An object expires by its tags although they have changed since the job read them.
     ExpiryIgnoresRetag,
-    /// J2: a job deletes by its own clock, whatever the other hosts and the stored time say.
+    /// J2: A job deletes by its own clock, ignoring the other hosts and the cluster's stored time.
     OwnClockTrusted,
-    /// J4: a move deletes any source that has the ETag of the one that it has copied.
+    /// J4: A move deletes whichever object at the source has the ETag of the copied one.
     MoveDeletesByEtag,
-    /// J4: a move that may replace its target copies by a plain write.
+    /// J4: A move that may replace its target copies with a plain write instead of a round.
     MoveCopiesWithoutRound,
-    /// E1: a home confirms and makes pieces for a member that has another layout.
-    CodeOutsideLayout,
-    /// E2: fragment i follows rank i of the preference list.
-    SlotsByRank,
-    /// E3: a write is acknowledged once k fragments are synced.
+    /// E3: A write is acknowledged once k fragments are synced.
     AckAtK,
-    /// E3: a write that falls back counts the fragments that are synced as copies.
+    /// E3: A write that falls back to full copies counts its synced fragments as copies.
     FragmentsCountAsCopies,
-    /// E3: a home stores a fragment for a coordinator with an older layout, which counts it.
-    WriteWithOlderStamp,
-    /// E3: a write counts its fragments without regard to their hosts and zones.
+    /// E3: A write counts its fragments without regard to their hosts and zones.
     FragmentsCountedWithoutHosts,
-    /// T2: a hidden bucket is taken for one with its own quorums, and keeps N=3 when the default is raised.
-    HiddenBucketKeepsThree,
-    /// T2: new homes are also filled for N=3, which no bucket has.
+    /// T2: A layout change also waits for the homes of N=3 to be filled, although no bucket has that N.
     FillingWaitsForThree,
-    /// T2: a quorum with stand-ins needs three hosts if three of five homes do.
-    HostsUncapped,
-    /// T3: the copies of a chunk are counted as three of three homes.
+    /// T3: A write that falls back to full copies needs all of three homes, even if the bucket has five.
     FallbackNeedsThreeHosts,
-    /// T3: a member that has a fragment of the stripe takes that of an absent home as well.
+    /// T3: A member that holds a fragment of a stripe also accepts the fragment of an absent home.
     TwoFragmentsOnOneDisk,
-    /// T3: a fragment on a stand-in counts as if it lay on the host of its home.
+    /// T3: A fragment on a stand-in counts as if it were on the host of its home.
     FragmentStandInIgnoresHosts,
-    /// E4: a rebuilt block is served without a look at its checksum.
+    /// E4: A rebuilt block is served without verifying its checksum.
     RebuiltBlockUnchecked,
-    /// E4: new parity is stored without its test.
+    /// E4: New parity is stored without a trial decode.
     ParityUntested,
-    /// E4: pieces are combined, and confirm each other, although their checksums differ.
+    /// E4: Pieces are combined, and confirm each other, although their lists of checksums differ.
     ListsCombined,
-    /// E5: comparisons count and restore the copies of a coded chunk.
-    StrayCopiesRepaired,
-    /// E6: a stray is dropped once k + W - 1 homes have confirmed.
+    /// E6: A stray piece is dropped once k + W - 1 homes have confirmed theirs, instead of all homes.
     DropAtWriteQuorum,
-    /// E6: a fragment is dropped once its new home has it.
-    DropWhenOwnPieceMoved,
-    /// E6: confirmations of an earlier layout still count.
-    ConfirmationsKept,
-    /// E6: a home confirms a piece that it is still writing.
-    ConfirmUnsynced,
-    /// E6: a home confirms a piece that it is removing.
-    ConfirmWhileDropping,
-    /// E6: a home confirms whichever piece of the chunk it holds.
+    /// E6: A home confirms a piece although it holds only another piece of that chunk.
     ConfirmAnyPiece,
-    /// E6: a slot without a member counts as confirmed.
-    EmptySlotConfirms,
-    /// E6: a stray piece shuts the gate, as a hint does.
-    StraysShutGate,
-    /// E7: a chunk is short after one survey.
-    OneSurvey,
-    /// E7: the answers to a survey may come from different layouts.
-    SurveyAcrossLayouts,
-    /// E7: a member that is writing a piece answers a survey as if it were not.
-    SurveyIgnoresArrivals,
-    /// E7: a short chunk that no version names holds up the handover.
-    ShortStripeAwaited,
-    /// E8: a member reports its handover although other homes of its stripes have not confirmed.
-    ReportWithoutOtherHomes,
-    /// E8: a member walks its chunks while a piece of an earlier layout is on its way to its disk.
-    ReportWhileArriving,
-    /// E8: a removal counts gone members among the first N homes only.
-    RemovalCountsNHomes,
-    /// E9: a conversion takes its next step before all members have handed over.
-    CursorAdvancesEarly,
-    /// D10: a collection removes only the piece that the layout wants on a member.
+    /// D10: Garbage collection removes only the piece that the layout assigns to a member, and leaves its strays.
     CollectsWantedOnly,
-    /// R1: a store takes a damaged journal for a torn tail, and goes on without the batches behind the damage.
+    /// R1: A store treats a damaged journal as a torn tail, and continues without the batches after the damage.
     DamageTakenForCrash,
-    /// R2: a start does not notice that a segment is missing, so the index still names its pieces.
+    /// R2: A store does not notice a missing segment at its start, so the index still lists the lost pieces.
     MissingSegmentUnnoticed,
+
+    // The following faults drop or overwrite data, and scripted stories must catch them.
+    /// J2: The sweep checks the deadlines of uploads and chunks against its own clock only.
+    SweptByOwnClock,
+    /// E6: Without erasure coding, a home confirms a copy that it knows to be damaged, so a former home drops the
+    /// intact one.
+    DamagedCopyConfirmed,
+    /// H3: A hint is dropped if its home does not confirm it in time.
+    HintGivenUp,
+    /// D10: A body is collected because one home no longer references it, without asking the other homes.
+    DeadUnasked,
+    /// G1: Garbage is collected without waiting for hints that may reference it.
+    GateLeftOut,
+    /// X1: A body is collected although a reachable home has not stored its replacement.
+    ReplacementUnconfirmed,
+    /// X1: A body is collected as unknown to the absent member, although that member knew parts of its upload.
+    EarlyPartsIgnored,
+    /// G3: Tombstones are removed after a fixed time, even if other homes still hold the deleted value.
+    TombstonesTimed,
+    /// G3: A node erases a tombstone and then issues lower ticks, so a leftover copy of the tombstone supersedes a new
+    /// write.
+    DoomedByTombstone,
+    /// C4: A delayed put is retried, and overwrites a later conditional write.
+    PutRisesAboveRound,
+    /// C7: A tombstone is collected although its key has an acceptor state, which could restore the deleted value.
+    TombstoneBesideRegister,
+    /// G3: Tombstones are collected while former homes still hold rows that could restore the deleted values.
+    CollectedBesideFormerHomes,
+    /// D6: An expiry takes its tick from the clock, so it supersedes a write that the job has not read.
+    ExpiryAtPresentTime,
+    /// D6: An expiry takes the tick after the highest one that its job has read, so it can supersede a concurrent
+    /// write.
+    ExpiryAboveReadTick,
+    /// J1: A job deletes on the evidence of any R answers, even those of one outdated home and an empty stand-in.
+    SloppyQuorumIsEvidence,
+    /// D7: A node does not remember which writes were replaced, so a retry overwrites a later write.
+    ReplacedWritesForgotten,
+    /// D7: A delayed write without a context makes its second pass, and overwrites the write that has replaced it.
+    SecondPassAfterReplacement,
+    /// D7: A write supersedes an earlier attempt by its dot, and thereby all earlier siblings of that life.
+    AttemptCoveredByDot,
+    /// D7: A merge drops a client's retry as an attempt of an earlier forwarding, together with the write that it
+    /// replaced.
+    RetryCoveredAsAttempt,
+    /// H3: The hint of a chunk is dropped while the chunk is still being written.
+    ChunkInWritingStruckOff,
+    /// D3: The repair of a damaged body overwrites the record instead of merging into it.
+    RepairOverwritesRecord,
+    /// G1: A collection waits only until the gate opens for the first collection of its pass.
+    GateOfEarlierCollection,
+    /// G1: A collection erases tombstones that were written while it waited at the gate, and that no home has
+    /// confirmed.
+    UnconfirmedPassesGate,
+    /// V8: A round removes a version that no home has reported, so its lock goes unchecked.
+    UnreadVersionRemoved,
+    /// V8: A round checks retention against its coordinator's clock only.
+    LockJudgedByOwnClock,
+    /// V8: A removal without a round supersedes a locked version.
+    RemovalBeatsLock,
+    /// V10: The tombstone of a version is collected although an unfinished proposal could restore that version.
+    RemovalCollectedBesideProposal,
+    /// Q4: A bucket with objects is deleted, because an empty page is treated as the end of the listing.
+    ShortPageLooksEmpty,
+    /// M7: An import may remove or unlock versions that are under governance retention.
+    CopyBypassesGovernance,
+    /// E1: A home confirms and makes pieces for a member with another layout, which then drops a piece that is needed.
+    CodeOutsideLayout,
+    /// E6: A fragment is dropped once its new home has it, without waiting for the other homes.
+    DropWhenOwnPieceMoved,
+    /// E6: A stray piece is dropped on confirmations that were given in an earlier layout.
+    ConfirmationsKept,
+    /// E6: A home confirms a piece that it is still writing, so the sender drops its own too early.
+    ConfirmUnsynced,
+    /// E6: A home confirms a piece that it is removing, so both members drop theirs.
+    ConfirmWhileDropping,
+    /// E6: A stray piece is dropped although one fragment of its stripe has no home.
+    EmptySlotConfirms,
 }
 
 impl Planted {
@@ -545,7 +310,7 @@ impl Planted {
         }
     }
 
-    /// A fault of an earlier release may need several lines.
+    /// Whether this fault switches on `part`, too. The behaviour of an earlier release may need several switches.
     const fn includes(self, part: Self) -> bool {
         matches!(
             (self, part),
@@ -553,7 +318,6 @@ impl Planted {
                 Self::AnyQuorumAnswers | Self::ExpiryByPlainRead,
                 Self::OutdatedHomeBelieved | Self::ReturnedHomesSuffice | Self::MissedWriteNotHinted
             ) | (Self::ExpiryByPlainRead, Self::ExpiryIgnoresRetag)
-                | (Self::SlowRebuild, Self::PartitionsWalkedInOrder)
                 | (Self::ExpiredMarkerSkipped, Self::UnsentVersionExpires)
         )
     }

@@ -193,11 +193,6 @@ impl Load {
         PlannedRead::Scan(ScanPlan(Arc::new((args, visit)))).into()
     }
 
-    /// Only a planted fault calls this.
-    pub(crate) fn is_one_scan(&self) -> bool {
-        matches!(self.reads[..], [PlannedRead::Scan(_)])
-    }
-
     /// The rows of both loads.
     pub(crate) fn and(mut self, other: impl Into<Self>) -> Self {
         self.reads.extend(other.into().reads);

@@ -88,7 +88,7 @@ impl ClusterLink {
         let started = Instant::now();
         let now = read_clocks(started);
         let run = random_u64() >> 32;
-        let machine = Gateway::new(now, admitted.cluster, run, &admitted.known_nodes, None);
+        let machine = Gateway::new(now, admitted.cluster, run, &admitted.known_nodes);
         let link = Arc::new(Self {
             machine: Mutex::new(machine),
             connections: OnceLock::new(),

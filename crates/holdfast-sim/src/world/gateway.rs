@@ -74,7 +74,7 @@ impl World {
             .filter(|id| *id == first || self.plan.changes.is_some())
             .collect();
         let contacts: Vec<_> = wanted.iter().map(|id| (*id, format!("{id}:9002"))).collect();
-        let machine = Gateway::new(now, self.cluster, u64::from(incarnation), &contacts, self.planted);
+        let machine = Gateway::new(now, self.cluster, u64::from(incarnation), &contacts);
         self.gateway = Some(SimulatedGateway {
             machine,
             incarnation,

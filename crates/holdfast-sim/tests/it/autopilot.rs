@@ -8,8 +8,8 @@ use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::message::Message;
 
 use crate::members::{MINUTE_MS, cluster, edits, exists, members, object, wait_minutes, write};
-use crate::planted::{holds_only_without, must_be_caught};
-use crate::small_cluster::{SmallCluster, member, node_at};
+use crate::planted::must_be_caught;
+use crate::small_cluster::{SmallCluster, member, must_hold, node_at};
 
 const GIB: u64 = 1 << 30;
 
@@ -197,8 +197,8 @@ fn a_disk_that_fails_during_a_drain_is_replaced() {
 }
 
 /// Five members, and a spare on the host of the second.
-fn with_empty_disk(fault: Option<Planted>) -> (SmallCluster, usize) {
-    let mut cluster = cluster(5, 1, fault);
+fn with_empty_disk() -> (SmallCluster, usize) {
+    let mut cluster = cluster(5, 1, None);
     let spare = Member {
         host: member(2).host,
         ..member(6)
@@ -210,7 +210,7 @@ fn with_empty_disk(fault: Option<Planted>) -> (SmallCluster, usize) {
 
 #[test]
 fn a_swapped_disk_replaces_its_predecessor_as_soon_as_no_other_member_is_away() {
-    holds_only_without(Planted::SuccessorIgnoresOthers, with_empty_disk, |cluster, spare| {
+    must_hold(with_empty_disk(), |cluster, spare| {
         let duty = DiskDuty::Replace(node_at(1));
         cluster.feed(spare, Input::Duty(duty));
         cluster.pass_ms(5_000);

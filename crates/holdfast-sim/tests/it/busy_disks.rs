@@ -10,21 +10,18 @@ use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, PartId};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, ReadChunk, Request, WantedBodies, WriteChunk};
 use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
 use holdfast_sim::rng::{Rng, Stream};
 
 use crate::one_key::register_bucket;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, member, put, settings};
+use crate::small_cluster::{SmallCluster, key, member, must_hold, put, settings};
 
 const DISKS: usize = 8;
 const CHUNKS: u64 = 600;
 const BLOCK_BYTES: u32 = 8;
 const CODE: Option<Code> = Code::new(6, 2);
-const OLD: Option<Planted> = Some(Planted::FixedTimeouts);
 pub(crate) const BUCKET: BucketSettings = BucketSettings {
     shards: 64,
     ..settings(2)
@@ -65,7 +62,7 @@ pub(crate) const fn read(number: u64) -> Request {
     })
 }
 
-fn machine(code: Option<Code>, fault: Option<Planted>, chunks: u64, costs: DiskCosts) -> SmallCluster {
+fn machine(code: Option<Code>, chunks: u64, costs: DiskCosts) -> SmallCluster {
     let disks = (1..=DISKS as u64).map(|id| Member {
         host: "h".into(),
         ..member(id)
@@ -74,7 +71,7 @@ fn machine(code: Option<Code>, fault: Option<Planted>, chunks: u64, costs: DiskC
     if let Some(code) = code {
         layout = layout.with_default_code(code).expect("the code fits");
     }
-    let mut cluster = SmallCluster::founded(layout, fault, |config| config.block_bytes = BLOCK_BYTES);
+    let mut cluster = SmallCluster::founded(layout, None, |config| config.block_bytes = BLOCK_BYTES);
     register_bucket(&mut cluster, "bucket", BUCKET);
     (0..chunks).for_each(|number| assert_eq!(cluster.ask(0, write(number)), Answer::ChunkWritten));
     cluster.pass_ms(20_000);
@@ -136,7 +133,7 @@ fn load(cluster: &mut SmallCluster, in_flight: usize, request: fn(u64) -> Reques
         work.seeks += disk.counts.seeks;
         work.written_bytes += disk.counts.written_bytes;
     }
-    println!("{in_flight} in flight, planted {:?}: {work:?}", cluster.fault);
+    println!("{in_flight} in flight: {work:?}");
     work
 }
 
@@ -152,9 +149,9 @@ fn hard_disk_figure_more_readers_of_copies_cost_no_more_seeks() {
 
 fn compare_readers(name: &str, code: Option<Code>) {
     // A download has five ranges in flight.
-    let run = |fault, clients: usize| load(&mut machine(code, fault, CHUNKS, COSTS), 5 * clients, read);
-    let [few, some, many, crowd] = [4, 12, 32, 96].map(|clients| run(None, clients));
-    let (ratio, old) = (many.seeks_each() / few.seeks_each(), run(OLD, 32));
+    let run = |clients: usize| load(&mut machine(code, CHUNKS, COSTS), 5 * clients, read);
+    let [few, some, many, crowd] = [4, 12, 32, 96].map(run);
+    let ratio = many.seeks_each() / few.seeks_each();
     println!(
         "figure: load | seeks for a read of {name}, 32 clients against 4 | {ratio:.2} | at most 1.25 | \
              {} seeks for {} reads, against {} for {}",
@@ -166,7 +163,6 @@ fn compare_readers(name: &str, code: Option<Code>) {
             "{more:?}"
         );
     }
-    assert!(old.seeks_each() > 1.25);
 }
 
 #[test]
@@ -174,7 +170,7 @@ fn a_disk_that_hangs_or_crawls_is_bypassed_under_any_load() {
     let mut runs = Vec::new();
     for code in [CODE, None] {
         for (in_flight, seek_us) in [(20, 3_600_000_000), (160, 3_600_000_000), (20, 400_000), (160, 400_000)] {
-            let mut cluster = machine(code, None, CHUNKS, COSTS);
+            let mut cluster = machine(code, CHUNKS, COSTS);
             cluster
                 .hard_disks
                 .insert(3, HardDisk::new(DiskCosts { seek_us, ..COSTS }));
@@ -188,20 +184,18 @@ fn a_disk_that_hangs_or_crawls_is_bypassed_under_any_load() {
 #[test]
 fn congested_disks_write_each_piece_once() {
     let ratios = [(CODE, 8, 100), (None, 18, 60)].map(|(code, blocks, in_flight)| {
-        [None, OLD].map(|fault| {
-            let costs = DiskCosts {
-                bytes_per_s: 400,
-                ..COSTS
-            };
-            let mut cluster = machine(code, fault, 0, costs);
-            // This is the deadline of an upload's chunks.
-            cluster.deadline_ms = 60_000;
-            let work = load(&mut cluster, in_flight, write);
-            assert!(fault.is_some() || work.failed == 0);
-            work.written_bytes as f64 / (work.served * blocks * u64::from(BLOCK_BYTES)) as f64
-        })
+        let costs = DiskCosts {
+            bytes_per_s: 400,
+            ..COSTS
+        };
+        let mut cluster = machine(code, 0, costs);
+        // This is the deadline of an upload's chunks.
+        cluster.deadline_ms = 60_000;
+        let work = load(&mut cluster, in_flight, write);
+        assert_eq!(work.failed, 0);
+        work.written_bytes as f64 / (work.served * blocks * u64::from(BLOCK_BYTES)) as f64
     });
-    assert!(ratios.iter().all(|[new, old]| *new <= 1.25 && old > new), "{ratios:?}");
+    assert!(ratios.iter().all(|ratio| *ratio <= 1.25), "{ratios:?}");
 }
 
 #[test]
@@ -219,16 +213,15 @@ fn gets_on_congested_disks_ask_only_r_homes() {
         has_cold_rows: true,
         ..COSTS
     };
-    let [new, old] = [None, OLD].map(|fault| load(&mut machine(None, fault, 0, costs), 160, get));
-    assert!(new.failed == 0 && new.seeks_each() <= 2.5 && old.seeks_each() > 2.5);
+    let work = load(&mut machine(None, 0, costs), 160, get);
+    assert!(work.failed == 0 && work.seeks_each() <= 2.5, "{work:?}");
 }
 
 #[test]
 fn puts_on_congested_disks_leave_hints_only_for_a_disk_that_hangs() {
-    let hints = |fault, hangs: bool| {
+    let hints = |hangs: bool| {
         let mut cluster = machine(
             None,
-            fault,
             0,
             DiskCosts {
                 sync_us: 600_000,
@@ -252,13 +245,14 @@ fn puts_on_congested_disks_leave_hints_only_for_a_disk_that_hangs() {
         println!("{} messages with hints", hints.get());
         hints.get()
     };
-    let [new, old, hung] = [hints(None, false), hints(OLD, false), hints(None, true)];
-    assert!(20 * new < old && hung > new + 20 && hung <= hints(OLD, true));
+    let [congested, hung] = [false, true].map(hints);
+    // With fixed timeouts, these runs sent 2,316 and 2,175 messages with hints.
+    assert!(20 * congested < 2_316 && hung > congested + 20 && hung <= 2_175);
 }
 
 /// A cluster, the first home of chunk 0, and a node that is no home of it.
-fn holder_and_reader(fault: Option<Planted>) -> (SmallCluster, [usize; 2]) {
-    let cluster = SmallCluster::with_fault(4, fault);
+fn holder_and_reader() -> (SmallCluster, [usize; 2]) {
+    let cluster = SmallCluster::with_fault(4, None);
     let homes = Placement::of_chunk(&cluster.layout, chunk(0), BUCKET.copies()).homes();
     let homes = Vec::from_iter(homes.map(|home| home.0 as usize - 1));
     let reader = (0..4).find(|at| !homes.contains(at)).expect("one is no home");
@@ -267,41 +261,33 @@ fn holder_and_reader(fault: Option<Planted>) -> (SmallCluster, [usize; 2]) {
 
 #[test]
 fn equal_reads_share_one_seek() {
-    holds_only_without(
-        Planted::FixedTimeouts,
-        holder_and_reader,
-        |cluster, [holder, reader]| {
-            cluster.ask(reader, write(0));
-            cluster.hard_disks.insert(holder, HardDisk::new(COSTS));
-            (0..3).for_each(|id| cluster.begin(id, reader, read(0)));
-            cluster.pass_ms(300);
-            assert_eq!(
-                cluster.answers(),
-                vec![Answer::ChunkRead(Bytes::from_static(&[7; 8])); 3]
-            );
-            cluster.hard_disks[&holder].counts.read_bytes == u64::from(BLOCK_BYTES)
-        },
-    );
+    must_hold(holder_and_reader(), |cluster, [holder, reader]| {
+        cluster.ask(reader, write(0));
+        cluster.hard_disks.insert(holder, HardDisk::new(COSTS));
+        (0..3).for_each(|id| cluster.begin(id, reader, read(0)));
+        cluster.pass_ms(300);
+        assert_eq!(
+            cluster.answers(),
+            vec![Answer::ChunkRead(Bytes::from_static(&[7; 8])); 3]
+        );
+        cluster.hard_disks[&holder].counts.read_bytes == u64::from(BLOCK_BYTES)
+    });
 }
 
 #[test]
 fn a_read_after_a_write_does_not_join_one_from_before() {
-    holds_only_without(
-        Planted::ReadJoinedAcrossWrite,
-        holder_and_reader,
-        |cluster, [holder, reader]| {
-            cluster.hang_reads(holder);
-            cluster.begin(1, reader, read(0));
-            assert_eq!(cluster.ask(reader, write(0)), Answer::ChunkWritten);
-            (0..4)
-                .filter(|at| ![holder, reader].contains(at))
-                .for_each(|at| cluster.part(reader, at));
-            cluster.begin(2, reader, read(0));
-            cluster.release_reads();
-            cluster
-                .answers()
-                .iter()
-                .any(|answer| matches!(answer, Answer::ChunkRead(_)))
-        },
-    );
+    must_hold(holder_and_reader(), |cluster, [holder, reader]| {
+        cluster.hang_reads(holder);
+        cluster.begin(1, reader, read(0));
+        assert_eq!(cluster.ask(reader, write(0)), Answer::ChunkWritten);
+        (0..4)
+            .filter(|at| ![holder, reader].contains(at))
+            .for_each(|at| cluster.part(reader, at));
+        cluster.begin(2, reader, read(0));
+        cluster.release_reads();
+        cluster
+            .answers()
+            .iter()
+            .any(|answer| matches!(answer, Answer::ChunkRead(_)))
+    });
 }

@@ -2,13 +2,11 @@
 //! operation as it was first published breaks it, and lookups take as long as the papers measured.
 
 use holdfast_core::chord::ChordFlaw;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId};
 use holdfast_sim::chord::{figures, invariant};
 
 use crate::one_key::four_nodes;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{CLUSTER, node_at};
+use crate::small_cluster::{CLUSTER, must_hold, node_at};
 
 #[test]
 fn the_invariant_holds_after_every_step_and_the_ring_heals() {
@@ -68,30 +66,28 @@ fn lookups_go_on_while_nodes_come_and_go() {
 /// knows the homes as well, and now names them.
 #[test]
 fn a_gateway_gets_its_route_without_the_owner() {
-    holds_only_without(
-        Planted::RouteOnlyFromOwner,
-        four_nodes,
-        |cluster, [owner, others @ ..]| {
-            let find = Envelope {
-                header: MessageHeader {
-                    cluster: CLUSTER,
-                    era: cluster.layout.era(),
-                    epoch: cluster.layout.epoch(),
-                    ..MessageHeader::default()
-                },
-                message: Message::Find {
-                    op: OpId(1),
-                    to: cluster.nodes[owner].0.chord().me().at,
-                    dead: Vec::new(),
-                },
-            };
-            // The test asks in the owner's name, to catch the replies on the links to it.
-            others.into_iter().any(|at| {
+    must_hold(four_nodes(None), |cluster, [owner, others @ ..]| {
+        let find = Envelope {
+            header: MessageHeader {
+                cluster: CLUSTER,
+                era: cluster.layout.era(),
+                epoch: cluster.layout.epoch(),
+                ..MessageHeader::default()
+            },
+            message: Message::Find {
+                op: OpId(1),
+                to: cluster.nodes[owner].0.chord().me().at,
+                dead: Vec::new(),
+            },
+        };
+        // The test asks in the owner's name, to catch the replies on the links to it.
+        others.into_iter().any(|at| {
             cluster.hold(at, owner);
             cluster.deliver(at, vec![(node_at(owner), find.clone())]);
             let replies = cluster.copy_held(at, owner);
-            replies.iter().any(|(_, reply)| matches!(&reply.message, Message::FindReply { route, .. } if route.key_route.is_some()))
+            replies.iter().any(
+                |(_, reply)| matches!(&reply.message, Message::FindReply { route, .. } if route.key_route.is_some()),
+            )
         })
-        },
-    );
+    });
 }

@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::ids::VersionId;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, List, ListScope, Listed, PageEntry, Put, PutValue, Request};
@@ -32,8 +31,8 @@ fn name_of(number: u64) -> String {
 }
 
 impl Store {
-    fn new(node_count: u64, fault: Option<Planted>, settings: BucketSettings) -> Self {
-        let mut cluster = SmallCluster::with_fault(node_count, fault);
+    fn new(node_count: u64, settings: BucketSettings) -> Self {
+        let mut cluster = SmallCluster::with_fault(node_count, None);
         cluster.loses_comparisons = true;
         cluster.pass_ms(20_000);
         register_bucket(&mut cluster, "bucket", settings);
@@ -138,7 +137,7 @@ fn a_repeated_listing_reads_few_of_many_tombstones() {
         ..settings(2)
     };
     for (node_count, settings) in [(1, alone), (3, sharded), (4, settings(2))] {
-        let mut store = Store::new(node_count, None, settings);
+        let mut store = Store::new(node_count, settings);
         if node_count == 4 {
             store.cluster.stop(roles()[2]);
         }
@@ -158,36 +157,28 @@ fn a_repeated_listing_reads_few_of_many_tombstones() {
 
 #[test]
 fn a_skipped_tombstone_masks_the_row_of_an_outdated_home() {
-    let holds = |fault| {
-        let mut store = Store::new(
-            3,
-            fault,
-            BucketSettings {
-                sloppy: false,
-                ..settings(2)
-            },
-        );
-        store.put_and_delete(0..200);
-        store.put("m/0/missed");
-        store.cluster.isolate(2);
-        store.write("m/0/missed", PutValue::Deletion);
-        assert!(store.keys(0).is_empty());
-        // The outdated home returns, but gets no write that could repair it.
-        store.cluster.loses = |_, to, message| to == 2 && matches!(message, Message::Write(_));
-        store.cluster.isolate(1);
-        store.cluster.join(0, 2);
-        store.keys(0).is_empty()
-    };
-    assert!(holds(None));
-    assert!(
-        !holds(Some(Planted::SkippedTombstonesMaskNothing)),
-        "the story does not notice the fault"
+    let mut store = Store::new(
+        3,
+        BucketSettings {
+            sloppy: false,
+            ..settings(2)
+        },
     );
+    store.put_and_delete(0..200);
+    store.put("m/0/missed");
+    store.cluster.isolate(2);
+    store.write("m/0/missed", PutValue::Deletion);
+    assert!(store.keys(0).is_empty());
+    // The outdated home returns, but gets no write that could repair it.
+    store.cluster.loses = |_, to, message| to == 2 && matches!(message, Message::Write(_));
+    store.cluster.isolate(1);
+    store.cluster.join(0, 2);
+    assert!(store.keys(0).is_empty());
 }
 
 #[test]
 fn a_key_that_is_put_into_a_run_is_listed() {
-    let mut store = Store::new(3, None, settings(2));
+    let mut store = Store::new(3, settings(2));
     store.put_and_delete(0..1_000);
     let mut expected = BTreeSet::new();
     for name in [500, 0, 999, 501, 250].map(name_of) {
@@ -202,7 +193,6 @@ fn a_key_that_is_put_into_a_run_is_listed() {
 fn removed_versions_are_skipped_until_one_is_put_among_them() {
     let mut store = Store::new(
         3,
-        None,
         BucketSettings {
             versioning: Versioning::Enabled,
             ..settings(2)
@@ -230,7 +220,7 @@ fn removed_versions_behind_a_live_key_are_skipped() {
         ..settings(2)
     };
     let rows_read_behind = |removed_count| {
-        let mut store = Store::new(3, None, settings);
+        let mut store = Store::new(3, settings);
         store.put("a");
         store.put_and_remove(0..removed_count);
         store.put("z");
@@ -246,7 +236,7 @@ fn random_listings_match_the_keys_that_were_written() {
     for seed in 0..6 {
         let mut rng = Rng::new(seed, Stream::Factors);
         let shards = 1 + seed as u16 % 2;
-        let mut store = Store::new(4, None, BucketSettings { shards, ..settings(2) });
+        let mut store = Store::new(4, BucketSettings { shards, ..settings(2) });
         let (mut live, mut away) = (BTreeSet::new(), None);
         store.put_and_delete(0..KEY_COUNT);
         for _ in 0..150 {

@@ -23,7 +23,7 @@ use crate::one_key::{
     chunk, four_nodes_with_bucket, has_chunk, must_put, place, read, register_bucket, roles, row_of, stored, value,
 };
 use crate::planted::{holds_only_without, is_saved_by};
-use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, node_at, put, settings};
+use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, must_hold, node_at, put, settings};
 
 /// Longer than the nodes need to remove a tombstone.
 const FORGOTTEN_MS: u64 = 100 * MINUTE_MS;
@@ -65,12 +65,13 @@ fn has_a_row(cluster: &SmallCluster, at: usize) -> bool {
 
 /// Whether a home has a row of an object again whose tombstone was removed, after a message of its
 /// put arrived once more.
-fn comes_back(planted: Option<Planted>) -> bool {
-    let mut cluster = with_bucket(3, planted);
+fn comes_back() -> bool {
+    let mut cluster = with_bucket(3, None);
     cluster.hold(0, 2);
     let answer = cluster.ask_as(1, 0, put(settings(2), key("k")));
     assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
     let late = cluster.copy_held(0, 2);
+    assert!(late.iter().any(|(_, sent)| matches!(sent.message, Message::Write(_))));
     cluster.release(0, 2);
     cluster.pass_ms(1_000);
     delete(&mut cluster, 0, 3);
@@ -83,8 +84,7 @@ fn comes_back(planted: Option<Planted>) -> bool {
 
 #[test]
 fn a_message_that_comes_hours_late_brings_nothing_back() {
-    assert!(!comes_back(None));
-    assert!(comes_back(Some(Planted::MessagesNeverDie)));
+    assert!(!comes_back());
 }
 
 /// Whether an object can be read that was written again after its deletion, when a message of that
@@ -126,18 +126,16 @@ fn a_deletion_from_the_future_hides_nothing_written_after_it() {
 /// A single node has no other home that could collect for it.
 #[test]
 fn garbage_that_a_wrong_clock_has_noted_is_collected() {
-    for planted in [None, Some(Planted::GarbageFromFutureKept)] {
-        let mut cluster = with_bucket(1, planted);
-        put_chunked(&mut cluster, 1);
-        cluster.set_clock(0, YEAR_MS);
-        let answer = cluster.ask_as(2, 0, put(settings(1), key("k")));
-        assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
-        cluster.set_clock(0, 0);
-        cluster.pass_ms(30 * 60_000);
-        assert!(cluster.nodes[0].0.garbage().bytes > 0, "readers still get their hour");
-        cluster.pass_ms(FORGOTTEN_MS);
-        assert_eq!(cluster.nodes[0].0.garbage().bytes == 0, planted.is_none());
-    }
+    let mut cluster = with_bucket(1, None);
+    put_chunked(&mut cluster, 1);
+    cluster.set_clock(0, YEAR_MS);
+    let answer = cluster.ask_as(2, 0, put(settings(1), key("k")));
+    assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
+    cluster.set_clock(0, 0);
+    cluster.pass_ms(30 * 60_000);
+    assert!(cluster.nodes[0].0.garbage().bytes > 0, "readers still get their hour");
+    cluster.pass_ms(FORGOTTEN_MS);
+    assert_eq!(cluster.nodes[0].0.garbage().bytes, 0);
 }
 
 #[test]
@@ -199,22 +197,18 @@ const fn gc_request(message: &Message) -> Option<&GcRequest> {
 /// answered. By then the object had been deleted again, and the new tombstone lost its note.
 #[test]
 fn a_tombstone_that_is_written_during_a_collection_keeps_its_note() {
-    holds_only_without(
-        Planted::NewTombstoneCrossedOff,
-        four_nodes_with_bucket,
-        |cluster, [a, ..]| {
-            must_put(cluster, 1, a, object_of_parts("k", 0..1));
-            must_put(cluster, 2, a, deletion("k"));
-            must_put(cluster, 3, a, value("again"));
-            cluster.loses = |_, _, message| matches!(gc_request(message), Some(GcRequest::Named(_)));
-            await_pass(cluster, a);
-            cluster.pass_ms(2_000);
-            must_put(cluster, 4, a, deletion("k"));
-            cluster.loses = |_, _, _| false;
-            cluster.pass_ms(6 * MINUTE_MS);
-            row_of(cluster, a, Space::Dead, &place("k")).is_some()
-        },
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
+        must_put(cluster, 1, a, object_of_parts("k", 0..1));
+        must_put(cluster, 2, a, deletion("k"));
+        must_put(cluster, 3, a, value("again"));
+        cluster.loses = |_, _, message| matches!(gc_request(message), Some(GcRequest::Named(_)));
+        await_pass(cluster, a);
+        cluster.pass_ms(2_000);
+        must_put(cluster, 4, a, deletion("k"));
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(6 * MINUTE_MS);
+        row_of(cluster, a, Space::Dead, &place("k")).is_some()
+    });
 }
 
 /// Each collection takes one tombstone, and its gate takes 25 s. Messages expire after 10 s.
@@ -327,7 +321,7 @@ fn a_backlog_is_counted_after_a_restart_and_is_overdue_until_it_is_collected() {
 /// still refused to forget that life, so the key's context never shrank.
 #[test]
 fn a_life_that_a_power_cut_has_ended_is_forgotten() {
-    holds_only_without(Planted::EndedLifeKept, four_nodes_with_bucket, |cluster, [a, b, ..]| {
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, ..]| {
         must_put(cluster, 1, a, value("earlier life"));
         cluster.cut_power(a);
         // This write raises the tick bound, for which the next one would wait on a stalled disk.

@@ -22,7 +22,7 @@ use holdfast_core::wire::round_message::RoundRequest;
 use crate::members::{edits, wait_minutes};
 use crate::one_key::{acknowledged, etags, place, register_bucket, stored, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, settings};
 
 /// Capped at the number of disks, this is 2 of 2, 3 of 4, and 3 of 5 on six disks.
 const WIDE: BucketSettings = BucketSettings {
@@ -208,8 +208,7 @@ fn each_half_has_all_acknowledged_writes() {
 
 #[test]
 fn a_half_does_not_answer_for_a_key_that_the_other_half_may_have_committed() {
-    let setting = |fault| (machine(4, STRICT, fault), ());
-    holds_only_without(Planted::HalfIgnoresProposals, setting, |cluster, ()| {
+    must_hold((machine(4, STRICT, None), ()), |cluster, ()| {
         let homes = cluster.layout.new_homes(place("k").partition, 4);
         let [a, b, c, d] = [0, 1, 2, 3].map(|rank| homes[rank].0 as usize - 1);
         // The commit reaches only a and b, and d never sees the proposal.
@@ -513,7 +512,7 @@ fn two_take_overs_by_the_same_half_at_once_are_no_fork() {
 
 #[test]
 fn two_halves_that_have_both_taken_over_keep_their_histories() {
-    holds_only_without(Planted::HigherEraWins, mirror, |cluster, ()| {
+    must_hold(mirror(None), |cluster, ()| {
         lose(cluster, 1..2);
         for at in 0..2 {
             cluster.change(at, take_over()).expect("takes over");

@@ -1,10 +1,7 @@
 //! A node does not take another node's word that a member is down (rule F3).
 
-use holdfast_core::types::planted::Planted;
-
 use crate::one_key::four_nodes;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 /// Lets time pass, and returns whether the two nodes of each side have never held each other down.
 fn sides_stay_up(cluster: &mut SmallCluster, [a, b, c, d]: [usize; 4], time_ms: u64) -> bool {
@@ -27,7 +24,7 @@ fn sides_stay_up(cluster: &mut SmallCluster, [a, b, c, d]: [usize; 4], time_ms: 
 /// Partitions of growing length end while the verdicts on the other side are still being gossiped.
 #[test]
 fn verdicts_from_beyond_a_partition_take_no_neighbour_down() {
-    holds_only_without(Planted::HearsayBelieved, four_nodes, |cluster, nodes @ [a, b, c, d]| {
+    must_hold(four_nodes(None), |cluster, nodes @ [a, b, c, d]| {
         let links = [(a, c), (a, d), (b, c), (b, d)];
         (5_000..13_000).step_by(200).all(|parted_ms| {
             links.into_iter().for_each(|(one, other)| cluster.part(one, other));

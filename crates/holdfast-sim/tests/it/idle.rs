@@ -10,14 +10,12 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, PartId};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
 
 use crate::one_key::{must_put, register_bucket, value};
-use crate::planted::holds_only_without;
-use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, member, settings};
+use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, member, must_hold, settings};
 use crate::work::Work;
 
 const DAY_MS: u64 = 72_000;
@@ -79,10 +77,21 @@ fn put_small_and_large(cluster: &mut SmallCluster, part: u128) {
     put(cluster, 2 * part + 1, &format!("small/{part}"), value("small").value);
 }
 
+/// Whether sweeps ask again about the chunks that they have found in an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recheck {
+    Monthly,
+    /// Nodes never find the record of their last recheck, so none falls due.
+    Never,
+}
+
 /// A cluster with so many small objects and as many large ones, all of which have been swept. Its next sweep is half a
 /// day away.
-fn swept(layout: Layout, fault: Option<Planted>, configure: fn(&mut NodeConfig), objects: u64) -> SmallCluster {
-    let mut cluster = SmallCluster::founded(layout, fault, configure);
+fn swept(layout: Layout, recheck: Recheck, configure: fn(&mut NodeConfig), objects: u64) -> SmallCluster {
+    let mut cluster = SmallCluster::founded(layout, None, configure);
+    if recheck == Recheck::Never {
+        cluster.hidden_meta_keys = &[b"rechecked-day", b"rechecked-disks"];
+    }
     register_bucket(&mut cluster, "bucket", SETTINGS);
     cluster.pass_ms(DAY_MS / 2);
     (0..objects).for_each(|part| put_small_and_large(&mut cluster, part.into()));
@@ -100,9 +109,9 @@ fn coded_disks() -> Layout {
     layout.expect("the code fits").with_raised_default()
 }
 
-fn three_nodes(fault: Option<Planted>) -> (SmallCluster, ()) {
+fn three_nodes(recheck: Recheck) -> (SmallCluster, ()) {
     (
-        swept(Layout::new((1..=3).map(member).collect(), 4), fault, short_days, 100),
+        swept(Layout::new((1..=3).map(member).collect(), 4), recheck, short_days, 100),
         (),
     )
 }
@@ -124,23 +133,15 @@ fn hard_disk_figure_of_an_idle_day() {
         config.compare_every_ms = DAY_MS / 1_440;
     };
     let days =
-        |fault| [200, 2_000].map(|objects| swept(coded_disks(), fault, every_minute, objects).work_in_ms(DAY_MS));
-    let [[few, many], bare, old] = [
-        None,
-        Some(Planted::SweptNeverRechecked),
-        Some(Planted::SweepRepeatsItself),
-    ]
-    .map(days);
-    let (bare_reads, old_reads) = (bare.map(reads), old.map(reads));
+        |recheck| [200, 2_000].map(|objects| swept(coded_disks(), recheck, every_minute, objects).work_in_ms(DAY_MS));
+    let [[few, many], bare] = [Recheck::Monthly, Recheck::Never].map(days);
+    let bare_reads = bare.map(reads);
     let figures = [
         (
             "questions about each untouched large object",
             many.questions as f64 / 2_000.0,
             2.0,
-            format!(
-                "{} for 2,000; {} if each sweep asks about all",
-                many.questions, old[1].questions
-            ),
+            format!("{} for 2,000", many.questions),
         ),
         (
             "messages at ten times the objects, as a factor",
@@ -158,10 +159,7 @@ fn hard_disk_figure_of_an_idle_day() {
             "reads for each large object, with the monthly recheck",
             reads(many) as f64 / 2_000.0,
             0.5,
-            format!(
-                "{:?}; {old_reads:?} if each sweep asks about all",
-                [few, many].map(reads)
-            ),
+            format!("{:?}", [few, many].map(reads)),
         ),
     ];
     for (what, value, bound, counts) in &figures {
@@ -173,7 +171,7 @@ fn hard_disk_figure_of_an_idle_day() {
 #[test]
 fn apart_from_the_recheck_a_day_costs_the_same_among_ten_times_the_objects() {
     let [few, many] = [30, 300].map(|objects| {
-        let mut cluster = swept(coded_disks(), Some(Planted::SweptNeverRechecked), short_days, objects);
+        let mut cluster = swept(coded_disks(), Recheck::Never, short_days, objects);
         assert_eq!(holders(&cluster, 0), 6);
         assert_eq!(reads(cluster.work_in_ms(DAY_MS)), 0);
         put_small_and_large(&mut cluster, 1_000);
@@ -188,7 +186,7 @@ fn apart_from_the_recheck_a_day_costs_the_same_among_ten_times_the_objects() {
 
 #[test]
 fn a_restart_does_not_repeat_the_questions() {
-    holds_only_without(Planted::SweepRepeatsItself, three_nodes, |cluster, ()| {
+    must_hold(three_nodes(Recheck::Monthly), |cluster, ()| {
         (0..3).for_each(|at| cluster.restart(at));
         cluster.work_in_ms(DAY_MS).questions < 20
     });
@@ -196,8 +194,9 @@ fn a_restart_does_not_repeat_the_questions() {
 
 #[test]
 fn a_piece_that_is_written_after_its_deadline_is_swept_despite_a_restart() {
-    holds_only_without(Planted::LatePieceUnswept, three_nodes, |cluster, ()| {
+    must_hold(three_nodes(Recheck::Monthly), |cluster, ()| {
         (200..210).for_each(|part| write_chunk(cluster, part));
+        assert_eq!(holders(cluster, 200), 3);
         (0..3).for_each(|at| cluster.restart(at));
         cluster.pass_ms(2 * DAY_MS);
         (200..210).all(|part| holders(cluster, part) == 0)
@@ -210,7 +209,7 @@ fn a_piece_that_is_written_after_its_deadline_is_swept_despite_a_restart() {
 fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
     let [with_one, with_many] = [1, 100].map(|younger| {
         let layout = Layout::new((1..=3).map(member).collect(), 0);
-        let mut cluster = swept(layout, Some(Planted::SweptNeverRechecked), short_days, 0);
+        let mut cluster = swept(layout, Recheck::Never, short_days, 0);
         (0..100).for_each(|part| write_chunk(&mut cluster, part));
         (100..100 + younger).for_each(|part| put_small_and_large(&mut cluster, part));
         cluster.pass_ms(DAY_MS * 5 / 4);
@@ -225,7 +224,7 @@ fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
 #[test]
 fn a_collector_that_holds_only_the_first_chunk_of_a_part_leaves_the_notes_of_the_second() {
     let layout = Layout::new((1..=4).map(member).collect(), 2);
-    let mut cluster = swept(layout, Some(Planted::SweptNeverRechecked), short_days, 0);
+    let mut cluster = swept(layout, Recheck::Never, short_days, 0);
     for part in 0..200 {
         (0..2).for_each(|index| write_chunk_at(&mut cluster, part, index));
     }
@@ -238,7 +237,7 @@ fn a_collector_that_holds_only_the_first_chunk_of_a_part_leaves_the_notes_of_the
 
 #[test]
 fn a_chunk_is_swept_once_all_its_homes_can_answer() {
-    let (mut cluster, ()) = three_nodes(Some(Planted::SweptNeverRechecked));
+    let (mut cluster, ()) = three_nodes(Recheck::Never);
     write_chunk(&mut cluster, 200);
     cluster.isolate(2);
     cluster.pass_ms(DAY_MS);
@@ -253,14 +252,14 @@ fn a_swept_chunk_whose_notes_are_lost_goes_within_a_month_or_after_a_lost_disk()
         |cluster| (0..4).for_each(|at| cluster.set_clock(at, 30 * DAY_MS as i64)),
         |cluster| cluster.wipe(3, true),
     ];
-    let with_spare = |fault| {
-        let (mut cluster, ()) = three_nodes(fault);
+    let with_spare = || {
+        let (mut cluster, ()) = three_nodes(Recheck::Monthly);
         cluster.add_spare();
         cluster.pass_ms(DAY_MS);
         (cluster, ())
     };
     for cause in causes {
-        holds_only_without(Planted::SweptNeverRechecked, with_spare, |cluster, ()| {
+        must_hold(with_spare(), |cluster, ()| {
             (0..10).for_each(|part| put(cluster, 500 + part, &format!("large/{part}"), value("small").value));
             for (_, store) in &mut cluster.nodes {
                 let changes = store

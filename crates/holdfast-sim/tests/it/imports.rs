@@ -17,7 +17,7 @@ use holdfast_core::wire::round_message::RoundRequest;
 use crate::members::MINUTE_MS;
 use crate::one_key::{bucket, etags, four_nodes, must_put, read, register, register_bucket, stored, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{BEGINNING_MS, SmallCluster, key};
+use crate::small_cluster::{BEGINNING_MS, SmallCluster, key, must_hold};
 
 /// Longer than the nodes need to collect garbage.
 const COLLECTED_MS: u64 = 20 * MINUTE_MS;
@@ -175,7 +175,7 @@ fn a_clients_removal_outlasts_garbage_collection() {
 /// The source has lost a version for a while, and shows it again when a client removes it.
 #[test]
 fn a_clients_removal_outlasts_that_of_a_copy() {
-    holds_only_without(Planted::RemovalLeftToCopy, locked, |cluster, [a, ..]| {
+    must_hold(locked(None), |cluster, [a, ..]| {
         must_put(cluster, 1, a, write(Versioning::Locked, imported(ID, 1, Vec::new())));
         must_put(cluster, 2, a, removal(Versioning::Locked, true));
         must_put(cluster, 3, a, removal(Versioning::Locked, false));
@@ -194,7 +194,7 @@ fn a_stalled_copy_is_refused_after_the_end() {
 
 #[test]
 fn a_copy_that_reads_its_settings_after_the_end_is_refused() {
-    holds_only_without(Planted::CopyWithoutSource, plain, |cluster, [a, ..]| {
+    must_hold(plain(None), |cluster, [a, ..]| {
         finish(cluster);
         let mut late = copy(1);
         (late.settings.version, late.settings.import) = (3, ImportState::Finished);
@@ -298,7 +298,7 @@ fn a_slow_copy_replaces_no_held_null_version() {
 /// Only its proposer has accepted the copy, and would otherwise commit it after the verification.
 #[test]
 fn a_read_of_all_homes_finds_a_copy_that_is_only_accepted() {
-    holds_only_without(Planted::ReadIgnoresProposals, locked, |cluster, [a, b, ..]| {
+    must_hold(locked(None), |cluster, [a, b, ..]| {
         cluster.loses =
             |_, _, message| matches!(message, Message::Round { ask, .. } if matches!(**ask, RoundRequest::Accept(..)));
         cluster.ask_as(1, a, Request::Put(copy_of_locked_null(1_000)));

@@ -4,13 +4,11 @@
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::types::member::facts::Trust;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{Answer, Get, ReadFault, Request, Upload, UploadStep, WantedBodies};
 use holdfast_store::MemoryStore;
 
 use crate::one_key::{four_nodes, must_put, value};
-use crate::planted::holds_only_without;
-use crate::small_cluster::{self as small, SmallCluster, key, node_at, settings};
+use crate::small_cluster::{self as small, SmallCluster, key, must_hold, node_at, settings};
 
 /// Three message lives, and time to compare.
 const FILLED_MS: u64 = 3 * MESSAGE_LIFE_MS + 30_000;
@@ -74,7 +72,7 @@ fn a_node_that_lost_its_disk_says_of_nothing_that_it_is_not_there() {
 /// Of the two homes that can be asked, one has missed the write and the other has lost it.
 #[test]
 fn an_empty_disk_completes_no_read_quorum() {
-    holds_only_without(Planted::LostDiskAnswers, four_nodes, |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         cluster.isolate(c);
         must_put(cluster, 1, a, value("acknowledged"));
         cluster.wipe(b, true);
@@ -86,7 +84,7 @@ fn an_empty_disk_completes_no_read_quorum() {
 /// The same with a backup from before the write.
 #[test]
 fn an_old_copy_completes_no_read_quorum() {
-    holds_only_without(Planted::OldCopyUnnoticed, four_nodes, |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         let backup = cluster.nodes[b].1.clone();
         cluster.restart(b);
         cluster.isolate(c);
@@ -280,7 +278,7 @@ fn a_disk_is_taken_for_itself_however_often_it_was_started_alone() {
 /// took a forwarded write for one that it had received before, and ignored it.
 #[test]
 fn a_node_on_a_new_disk_has_new_operation_ids() {
-    holds_only_without(Planted::OperationIdsRepeat, four_nodes, |cluster, [a, .., other]| {
+    must_hold(four_nodes(None), |cluster, [a, .., other]| {
         for id in 1..=200 {
             must_put(cluster, id, other, value("from the old disk"));
         }
@@ -302,7 +300,7 @@ fn is_believed_after_a_wipe(cluster: &mut SmallCluster, wiped: usize, by: usize)
 /// the old disk, and kept the facts of that disk, which had changed more often.
 #[test]
 fn the_facts_of_a_lost_disk_are_superseded() {
-    holds_only_without(Planted::OldGenerationKept, four_nodes, |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         for used_bytes in 0..50 {
             cluster.nodes[b].0.set_disk(used_bytes, 100);
         }
@@ -315,23 +313,19 @@ fn the_facts_of_a_lost_disk_are_superseded() {
 /// each other. No claim of gossip told the node how high its generation had been.
 #[test]
 fn facts_of_a_lost_disk_that_others_pass_on_are_superseded() {
-    holds_only_without(
-        Planted::GenerationOfFactsUntold,
-        four_nodes,
-        |cluster, [a, b, c, other]| {
-            for _ in 0..5 {
-                cluster.restart(b);
-                cluster.pass_ms(2_000);
-            }
-            cluster.isolate(b);
-            cluster.pass_ms(60_000);
-            for [at, first, second] in [[a, c, other], [c, a, other], [other, a, c]] {
-                cluster.restart_alone(at);
-                cluster.join(at, first);
-                cluster.join(at, second);
-                cluster.pass_ms(30_000);
-            }
-            is_believed_after_a_wipe(cluster, b, a)
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
+        for _ in 0..5 {
+            cluster.restart(b);
+            cluster.pass_ms(2_000);
+        }
+        cluster.isolate(b);
+        cluster.pass_ms(60_000);
+        for [at, first, second] in [[a, c, other], [c, a, other], [other, a, c]] {
+            cluster.restart_alone(at);
+            cluster.join(at, first);
+            cluster.join(at, second);
+            cluster.pass_ms(30_000);
+        }
+        is_believed_after_a_wipe(cluster, b, a)
+    });
 }

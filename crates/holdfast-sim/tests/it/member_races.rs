@@ -22,7 +22,7 @@ use crate::members::{
 };
 use crate::one_key::{must_put, stored_at};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SmallCluster, collect_soon, node_at};
+use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SmallCluster, collect_soon, must_hold, node_at};
 
 /// The founders 0 to 2 and the spare 3.
 fn with_a_spare(fault: Option<Planted>) -> (SmallCluster, ()) {
@@ -64,7 +64,7 @@ fn is_taken(cluster: &mut SmallCluster, at: usize) -> bool {
 /// 0 and 1 choose a layout, while 2 keeps asking for votes. Then 1 forgets its vote.
 #[test]
 fn a_lost_disk_does_not_vote_a_second_time() {
-    holds_only_without(Planted::LostDiskChoosesLayout, with_a_spare, |cluster, ()| {
+    must_hold(with_a_spare(None), |cluster, ()| {
         cluster.loses = |from, to, _| from > 1 || to > 1;
         cluster.change(0, wait_minutes(1)).expect("chosen");
         cluster.feed(2, Input::ChangeLayout(ClientToken(1), wait_minutes(2)));
@@ -78,7 +78,7 @@ fn a_lost_disk_does_not_vote_a_second_time() {
 /// Only 3 learns what 0 and 1 have chosen. 1 loses its disk, and 0 cannot finish the choice.
 #[test]
 fn a_lost_disk_waits_for_a_choice_that_is_under_way() {
-    holds_only_without(Planted::LostDiskIgnoresChoice, with_a_spare, |cluster, ()| {
+    must_hold(with_a_spare(None), |cluster, ()| {
         cluster.loses = |_, to, message| to == 2 || matches!(asked(message), Some(Adopt(_)));
         cluster.change(3, wait_minutes(1)).expect("chosen");
         cluster.loses = |from, _, message| from == 3 || matches!(asked(message), Some(Accept(..)));
@@ -93,7 +93,7 @@ fn a_lost_disk_waits_for_a_choice_that_is_under_way() {
 /// 3 is filled, the change is cancelled, 0 and 2 take a write, and 3 replaces 2 after all.
 #[test]
 fn a_home_that_joins_again_is_filled_again() {
-    holds_only_without(Planted::FillKeptAcrossLayouts, with_a_spare, |cluster, ()| {
+    must_hold(with_a_spare(None), |cluster, ()| {
         cluster.loses = |_, _, message| asked(message) == Some(&Report);
         cluster.change(0, edits(&[replace(2, 3)])).expect("chosen");
         cluster.pass_ms(10_000);
@@ -113,7 +113,7 @@ fn a_home_that_joins_again_is_filled_again() {
 /// `a` and `b` choose a value that only `a` commits. 3 replaces `a`, and runs a round with `c`.
 #[test]
 fn a_new_home_knows_what_the_old_ones_have_accepted() {
-    holds_only_without(Planted::RegistersNotMoved, with_a_spare, |cluster, ()| {
+    must_hold(with_a_spare(None), |cluster, ()| {
         let homes = cluster
             .layout
             .new_homes(Place::of(&BUCKET, "k", PARTITION_BITS).partition, 3);
@@ -255,8 +255,7 @@ fn a_spare_that_is_starting_becomes_a_home_when_it_can_answer() {
 /// Otherwise the two new homes, and an old one that missed a write, would be a read quorum.
 #[test]
 fn more_copies_count_only_once_their_homes_are_filled() {
-    let five_nodes = |fault| (cluster(5, 0, fault), ());
-    holds_only_without(Planted::NewCopiesNotFilled, five_nodes, |cluster, ()| {
+    must_hold((cluster(5, 0, None), ()), |cluster, ()| {
         write(cluster, 0, object("k"));
         cluster.loses_comparisons = true;
         let (bucket, from) = (BUCKET.id, BUCKET.n);
@@ -272,8 +271,7 @@ fn more_copies_count_only_once_their_homes_are_filled() {
 /// The former home held hints for another key, so its outdated row passed for something that the minority had written.
 #[test]
 fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
-    let setting = |fault| (cluster(5, 0, fault), ());
-    holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
+    must_hold((cluster(5, 0, None), ()), |cluster, ()| {
         let partition_of = |name: &str| Place::of(&BUCKET, name, PARTITION_BITS).partition;
         write(cluster, 0, object("k"));
         for to in [5, 3] {
@@ -327,14 +325,13 @@ fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
 /// removal of that one, answered that it had no hint. A former home that could not read its rows did the same.
 #[test]
 fn a_hint_is_not_served_beside_the_newer_row_of_a_former_home() {
-    let setting = |fault| (cluster(6, 0, fault), ());
     let settings = BucketSettings {
         versioning: Versioning::Enabled,
         sloppy: true,
         ..BUCKET
     };
     for (is_removed, is_damaged) in [(false, false), (true, false), (true, true)] {
-        holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
+        must_hold((cluster(6, 0, None), ()), |cluster, ()| {
             let partition = Place::of(&BUCKET, "k", PARTITION_BITS).partition;
             let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(partition));
             let [a, b, c, d, e, f] = [0, 1, 2, 3, 4, 5].map(|rank| list[rank].0 as usize - 1);

@@ -388,44 +388,41 @@ fn a_second_dead_member_stays_while_the_chunks_of_the_first_are_being_copied() {
 
 #[test]
 fn a_chunk_that_reaches_a_former_home_late_is_handed_over_too() {
-    for planted in [None, Some(Planted::LateChunkKept)] {
-        let mut cluster = cluster(3, 1, planted);
-        cluster.hold(0, 2);
-        write_chunks(&mut cluster, 30);
-        let mut late = cluster.copy_held(0, 2);
-        cluster.release(0, 2);
-        cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
-        cluster.pass_ms(20_000);
-        assert_eq!(chunk_count(&cluster), 3 * 30);
-        // The new stamp stands for a disk that was this slow to finish the writes.
-        for (_, envelope) in &mut late {
-            envelope.header.epoch = cluster.nodes[2].0.layout().epoch();
-        }
-        cluster.deliver(2, late);
-        cluster.pass_ms(MINUTE_MS);
-        assert_eq!(chunk_count(&cluster) == 3 * 30, planted.is_none());
+    let mut cluster = cluster(3, 1, None);
+    cluster.hold(0, 2);
+    write_chunks(&mut cluster, 30);
+    let mut late = cluster.copy_held(0, 2);
+    assert!(!late.is_empty());
+    cluster.release(0, 2);
+    cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
+    cluster.pass_ms(20_000);
+    assert_eq!(chunk_count(&cluster), 3 * 30);
+    // The new stamp stands for a disk that was this slow to finish the writes.
+    for (_, envelope) in &mut late {
+        envelope.header.epoch = cluster.nodes[2].0.layout().epoch();
     }
+    cluster.deliver(2, late);
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(chunk_count(&cluster), 3 * 30);
 }
 
 /// Only copies that other members had sent restarted the handover, so a coordinator kept its own.
 #[test]
 fn a_coordinator_hands_over_the_copy_that_its_disk_finishes_late() {
-    for planted in [None, Some(Planted::LateChunkKept)] {
-        let mut cluster = cluster(3, 1, planted);
-        cluster.loses_comparisons = true;
-        // The writes of clients have even tokens.
-        cluster.stall_chunks(
-            0,
-            |event| matches!(event, StoreEvent::ChunkWritten(token, _) if token.0 % 2 == 0),
-        );
-        write_chunks(&mut cluster, 30);
-        cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
-        cluster.pass_ms(MINUTE_MS);
-        assert_eq!(chunk_count(&cluster), 3 * 30);
-        cluster.resume_chunks();
-        cluster.pass_ms(MINUTE_MS);
-        assert_eq!(chunk_count(&cluster) == 3 * 30, planted.is_none());
-    }
+    let mut cluster = cluster(3, 1, None);
+    cluster.loses_comparisons = true;
+    // The writes of clients have even tokens.
+    cluster.stall_chunks(
+        0,
+        |event| matches!(event, StoreEvent::ChunkWritten(token, _) if token.0 % 2 == 0),
+    );
+    write_chunks(&mut cluster, 30);
+    cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(chunk_count(&cluster), 3 * 30);
+    cluster.resume_chunks();
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(chunk_count(&cluster), 3 * 30);
 }
 
 /// The layout was settled while most chunks still lay on the first node alone. When that node was

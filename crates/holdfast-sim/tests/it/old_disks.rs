@@ -4,7 +4,6 @@ use holdfast_core::layout::LayoutChange;
 use holdfast_core::layout::LayoutEdit::Remove;
 use holdfast_core::node::Input;
 use holdfast_core::salvage::{OldRecordWalk, OldSource};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Put, PutValue};
@@ -12,15 +11,14 @@ use holdfast_core::wire::salvage::{SalvageOffer, SalvageOutcome};
 
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{must_put, read, register_bucket, settled_roles, stored, value};
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, collect_soon, node_at, settings};
+use crate::small_cluster::{SmallCluster, collect_soon, must_hold, node_at, settings};
 
 /// Longer than the nodes need to erase a tombstone.
 const FORGOTTEN_MS: u64 = 100 * MINUTE_MS;
 
 /// Two of five nodes are given up with the only copies of `k`. Returns one of them, and a node that is left.
-fn lost_write(fault: Option<Planted>) -> (SmallCluster, [usize; 2]) {
-    let mut cluster = SmallCluster::configured(5, fault, collect_soon);
+fn lost_write() -> (SmallCluster, [usize; 2]) {
+    let mut cluster = SmallCluster::configured(5, None, collect_soon);
     register_bucket(&mut cluster, "bucket", settings(2));
     let [a, b, c, ..] = settled_roles(&mut cluster)[..] else {
         unreachable!("five nodes")
@@ -65,7 +63,7 @@ fn delete_and_forget(cluster: &mut SmallCluster, at: usize) {
 
 #[test]
 fn a_lost_write_returns_once() {
-    let (mut cluster, roles @ [_, at]) = lost_write(None);
+    let (mut cluster, roles @ [_, at]) = lost_write();
     assert_eq!(salvage(&mut cluster, roles), SalvageOutcome::StoredRecord);
     assert_eq!(read(&mut cluster, at, 3), ["lost"]);
     assert_eq!(salvage(&mut cluster, roles), SalvageOutcome::Unneeded);
@@ -73,7 +71,7 @@ fn a_lost_write_returns_once() {
 
 #[test]
 fn a_lost_write_stays_out_after_a_deletion_whose_tombstone_is_erased() {
-    holds_only_without(Planted::ErasureNotRecalled, lost_write, |cluster, roles @ [_, at]| {
+    must_hold(lost_write(), |cluster, roles @ [_, at]| {
         delete_and_forget(cluster, at);
         salvage(cluster, roles);
         read(cluster, at, 3).is_empty()
@@ -83,10 +81,11 @@ fn a_lost_write_stays_out_after_a_deletion_whose_tombstone_is_erased() {
 /// The salvage has decided rightly, but its writes arrive after the key was deleted and forgotten.
 #[test]
 fn a_late_write_of_a_salvage_brings_nothing_back() {
-    holds_only_without(Planted::MessagesNeverDie, lost_write, |cluster, roles @ [_, at]| {
+    must_hold(lost_write(), |cluster, roles @ [_, at]| {
         cluster.delay(|_, _, message| matches!(message, Message::Write(_)));
         assert_eq!(salvage(cluster, roles), SalvageOutcome::Undecided);
         let late = std::mem::take(&mut cluster.delayed);
+        assert!(!late.is_empty());
         cluster.end_delays();
         delete_and_forget(cluster, at);
         cluster.delayed = late;

@@ -17,7 +17,7 @@ use holdfast_sim::rng::{Rng, Stream};
 use crate::members::{BUCKET, edits, with_bucket_and_spares};
 use crate::one_key::{four_nodes, must_put, place, settled_roles, sloppy_value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, settings};
 use crate::writes::uploads::{complete, create};
 
 const ABSENT: &str = "not found";
@@ -376,7 +376,7 @@ fn two_homes_that_return_wait_for_those_that_have_the_write() {
 /// A stand-in that had just restarted left out its own hint (rule S1), and gave up on the only other holder within milliseconds.
 #[test]
 fn a_slow_home_is_waited_for_by_a_stand_in_that_abstains() {
-    holds_only_without(Planted::AbsentStandInIgnored, five_nodes, |cluster, [a, b, c, d, e]| {
+    must_hold(five_nodes(None), |cluster, [a, b, c, d, e]| {
         [a, b, e].into_iter().for_each(|away| cluster.isolate(away));
         must_put(cluster, 1, c, sloppy_value("new", 2));
         stall_catching_up(cluster);
@@ -395,7 +395,7 @@ fn a_slow_home_is_waited_for_by_a_stand_in_that_abstains() {
 #[test]
 fn a_slow_home_is_waited_for_if_the_stand_ins_are_down() {
     for read in [get(settings(2)), list(settings(2))] {
-        holds_only_without(Planted::AbsentStandInIgnored, five_nodes, |cluster, [a, b, c, d, e]| {
+        must_hold(five_nodes(None), |cluster, [a, b, c, d, e]| {
             cluster.isolate(a);
             cluster.isolate(b);
             must_put(cluster, 1, c, sloppy_value("new", 2));
@@ -415,7 +415,7 @@ fn a_slow_home_is_waited_for_if_the_stand_ins_are_down() {
 /// A stand-in that had lost its rows knew of no hint, so it gave up on the only other holder within milliseconds.
 #[test]
 fn a_slow_home_is_waited_for_by_a_stand_in_that_has_lost_its_hint() {
-    holds_only_without(Planted::AbsentStandInIgnored, five_nodes, |cluster, [a, b, c, d, e]| {
+    must_hold(five_nodes(None), |cluster, [a, b, c, d, e]| {
         [a, b, e].into_iter().for_each(|away| cluster.isolate(away));
         must_put(cluster, 1, c, sloppy_value("new", 2));
         stall_catching_up(cluster);
@@ -433,13 +433,13 @@ fn a_slow_home_is_waited_for_by_a_stand_in_that_has_lost_its_hint() {
 /// A spare kept its copy as a stray row. When the counted stand-in failed, gets served an older hint beside it.
 #[test]
 fn a_get_finds_the_write_that_a_spare_has_coordinated() {
-    let setting = |fault| {
-        let (cluster, roles) = five_nodes(fault);
+    let setting = || {
+        let (cluster, roles) = five_nodes(None);
         (with_bucket_and_spares(cluster, 1), roles)
     };
     // The new version is a record of its own, for which no counted stand-in answers.
     for (versioning, expected) in [(Versioning::Off, "new"), (Versioning::Enabled, UNAVAILABLE)] {
-        holds_only_without(Planted::SpareCopyHidden, setting, |cluster, [a, b, c, d, e]| {
+        must_hold(setting(), |cluster, [a, b, c, d, e]| {
             let spare = 5;
             let settings = BucketSettings {
                 versioning,

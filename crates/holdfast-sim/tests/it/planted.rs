@@ -1,6 +1,5 @@
-//! Planted faults show that a test would notice its bug. Scripted stories use
-//! [`holds_only_without`]. The checkers get a few faults here, and all of theirs from
-//! `cargo xtask sim --planted`.
+//! Planted faults show that a test would notice its bug. A scripted story that has a planted fault uses
+//! [`holds_only_without`]. The checkers get a few faults here, and all of theirs from `cargo xtask sim --planted`.
 
 use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::planted::Planted;

@@ -10,7 +10,7 @@ use holdfast_core::wire::request::{Answer, Get, List, Listed, Put, PutValue, Rea
 
 use crate::one_key::{four_nodes, must_put, register_bucket, roles, sloppy_value, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, node_at, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 
 fn whole_get(settings: BucketSettings) -> Request {
     Request::WholeGet(Get {
@@ -44,8 +44,8 @@ fn found(answer: Answer) -> (bool, ReadGap) {
 }
 
 /// The last home and the stand-in have acknowledged a put, cut off from the other homes and from their gossip.
-fn with_a_hint(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
-    let (mut cluster, [a, b, c, d]) = four_nodes(fault);
+fn with_a_hint() -> (SmallCluster, [usize; 4]) {
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     for (one, other) in [(a, c), (a, d), (b, c), (b, d)] {
         cluster.part(one, other);
     }
@@ -55,13 +55,11 @@ fn with_a_hint(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
 
 #[test]
 fn w_silent_members_are_named_although_gossip_knows_of_no_hint() {
-    for fault in [Planted::SilentStandInIgnored, Planted::HoldersKnownByGossip] {
-        for request in [whole_get, whole_list] {
-            holds_only_without(fault, with_a_hint, |cluster, [a, _, c, d]| {
-                let (_, gap) = found(cluster.ask(a, request(settings(2))));
-                [c, d].iter().all(|at| gap.silent.contains(&node_at(*at)))
-            });
-        }
+    for request in [whole_get, whole_list] {
+        must_hold(with_a_hint(), |cluster, [a, _, c, d]| {
+            let (_, gap) = found(cluster.ask(a, request(settings(2))));
+            [c, d].iter().all(|at| gap.silent.contains(&node_at(*at)))
+        });
     }
 }
 
@@ -69,7 +67,7 @@ fn w_silent_members_are_named_although_gossip_knows_of_no_hint() {
 fn a_read_is_whole_without_one_member_whatever_its_r() {
     for request in [whole_get, whole_list] {
         for heard in [2, 3] {
-            let (mut cluster, roles) = with_a_hint(None);
+            let (mut cluster, roles) = with_a_hint();
             cluster.join(roles[0], roles[heard]);
             let answer = cluster.ask(roles[0], request(BucketSettings { r: 1, ..settings(2) }));
             assert_eq!(found(answer), (true, ReadGap::default()), "{heard}");
@@ -90,8 +88,7 @@ fn a_frozen_member_leaves_no_gap() {
 /// The question to the stand-in is lost until it has delivered its hint.
 #[test]
 fn a_handoff_does_not_slip_past_a_whole_get() {
-    let fault = Planted::HomesAskedBeforeStandIns;
-    holds_only_without(fault, with_a_hint, |cluster, [a, b, c, d]| {
+    must_hold(with_a_hint(), |cluster, [a, b, c, d]| {
         cluster.part(c, d);
         [a, b].into_iter().for_each(|home| cluster.join(home, d));
         cluster.loses = |_, to, message| to == roles()[3] && matches!(message, Message::Read { .. });
@@ -139,7 +136,7 @@ fn a_version_does_not_follow_its_removal_into_a_replica() {
 /// One home misses the deletion, and its copy of the client's value must not survive the merge.
 #[test]
 fn a_demoted_bucket_replaces_what_its_clients_have_written() {
-    holds_only_without(Planted::ClientValueKept, four_nodes, |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         must_put(cluster, 1, a, value("of a client"));
         cluster.pass_ms(100);
         let settings = BucketSettings {

@@ -4,14 +4,12 @@
 use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::types::bucket::{BucketSettings, BucketState};
 use holdfast_core::types::place::Place;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request};
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{bucket, must_put, stored_at, value};
-use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, collect_soon};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, collect_soon, must_hold};
 
 const NAME: &str = "reused";
 
@@ -46,8 +44,8 @@ fn write_row(cluster: &mut SmallCluster, at: usize, deletions: u32, state: Bucke
 }
 
 /// Five nodes with the first bucket, and the first and the last home of its key.
-fn five_homes(fault: Option<Planted>) -> (SmallCluster, [usize; 2]) {
-    let mut cluster = SmallCluster::configured(5, fault, collect_soon);
+fn five_homes() -> (SmallCluster, [usize; 2]) {
+    let mut cluster = SmallCluster::configured(5, None, collect_soon);
     write_row(&mut cluster, 0, 0, BucketState::Live);
     let homes = cluster.layout.new_homes(place().partition, 5);
     let roles = [0, 4].map(|rank| homes[rank].0 as usize - 1);
@@ -80,7 +78,7 @@ fn is_collected(cluster: &mut SmallCluster) -> bool {
 /// orphan.
 #[test]
 fn a_deletion_reaches_the_fifth_home_of_a_bucket_whose_name_was_reused() {
-    holds_only_without(Planted::PastCopiesForgotten, five_homes, |cluster, [first, last]| {
+    must_hold(five_homes(), |cluster, [first, last]| {
         write(cluster, 1, first, value("deleted").value);
         cluster.isolate(last);
         write(cluster, 2, first, PutValue::Deletion);
@@ -94,10 +92,11 @@ fn a_deletion_reaches_the_fifth_home_of_a_bucket_whose_name_was_reused() {
 /// The deletion of an orphan left a tombstone that no home noted as garbage.
 #[test]
 fn the_tombstone_of_a_discarded_orphan_is_collected() {
-    holds_only_without(Planted::PastTombstonesKept, five_homes, |cluster, [first, _]| {
+    must_hold(five_homes(), |cluster, [first, _]| {
         write(cluster, 1, first, value("orphan").value);
         reuse_name_twice(cluster, first);
         write(cluster, 2, first, PutValue::Deletion);
+        assert!(stored_at(cluster, first, &place()).is_some_and(|record| record.is_tombstone()));
         is_collected(cluster)
     });
 }

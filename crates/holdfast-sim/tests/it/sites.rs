@@ -6,15 +6,13 @@ use holdfast_core::layout::{Layout, Member, ZoneSettings};
 use holdfast_core::node::Input;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, PartId};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::wire::request::{Answer, PutOutcome, ReadChunk, Request, WriteChunk};
 use holdfast_sim::uplinks::WideArea;
 
 use crate::busy_disks::BUCKET;
 use crate::one_key::register_bucket;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, put};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, put};
 
 const CHUNK_BYTES: usize = 40 << 10;
 const THIN: WideArea = WideArea {
@@ -35,8 +33,8 @@ fn layout(rule: ZoneRule) -> Layout {
     Layout::new(members.collect(), PARTITION_BITS).with_zone_settings(zones)
 }
 
-fn spread(layout: Layout, fault: Option<Planted>) -> SmallCluster {
-    let mut cluster = SmallCluster::founded(layout, fault, |config| config.block_bytes = 1_024);
+fn spread(layout: Layout) -> SmallCluster {
+    let mut cluster = SmallCluster::founded(layout, None, |config| config.block_bytes = 1_024);
     register_bucket(&mut cluster, "bucket", BUCKET);
     cluster.pass_ms(20_000);
     cluster.spread(THIN);
@@ -44,13 +42,13 @@ fn spread(layout: Layout, fault: Option<Planted>) -> SmallCluster {
     cluster
 }
 
-fn copies(fault: Option<Planted>) -> (SmallCluster, ()) {
-    (spread(layout(ZoneRule::Counted), fault), ())
+fn copies() -> (SmallCluster, ()) {
+    (spread(layout(ZoneRule::Counted)), ())
 }
 
-fn coded(fault: Option<Planted>) -> (SmallCluster, ()) {
+fn coded() -> (SmallCluster, ()) {
     let coded = layout(ZoneRule::Counted).with_default_code(Code::new(4, 2).expect("a code"));
-    (spread(coded.expect("the code fits").with_raised_default(), fault), ())
+    (spread(coded.expect("the code fits").with_raised_default()), ())
 }
 
 const fn chunk(number: u128) -> ChunkId {
@@ -100,21 +98,21 @@ fn small_put(cluster: &mut SmallCluster, number: u128) -> Option<PutOutcome> {
 /// The last chunk waits longer than its deadline.
 #[test]
 fn each_copy_crosses_a_thin_link_once() {
-    holds_only_without(Planted::TransitIgnored, copies, |cluster, ()| {
+    must_hold(copies(), |cluster, ()| {
         write_chunks(cluster, 30) && (2.0..2.05).contains(&take_crossed(cluster, 30))
     });
 }
 
 #[test]
 fn a_thin_link_is_no_reason_to_give_up_a_code() {
-    holds_only_without(Planted::TransitIgnored, coded, |cluster, ()| {
+    must_hold(coded(), |cluster, ()| {
         write_chunks(cluster, 30) && (1.0..1.1).contains(&take_crossed(cluster, 30))
     });
 }
 
 #[test]
 fn a_returning_site_fetches_each_missed_chunk_once() {
-    holds_only_without(Planted::TransitIgnored, copies, |cluster, ()| {
+    must_hold(copies(), |cluster, ()| {
         cut_off(cluster, 2);
         let is_written = write_chunks(cluster, 8);
         take_crossed(cluster, 8);
@@ -131,7 +129,7 @@ fn a_returning_site_fetches_each_missed_chunk_once() {
 
 #[test]
 fn reads_of_fragments_are_not_repeated_while_they_wait_for_the_link() {
-    let (mut cluster, ()) = coded(None);
+    let (mut cluster, ()) = coded();
     assert!(write_chunks(&mut cluster, 30));
     take_crossed(&mut cluster, 30);
     for number in 0..30 {
@@ -152,7 +150,7 @@ fn reads_of_fragments_are_not_repeated_while_they_wait_for_the_link() {
 
 #[test]
 fn with_one_site_down_a_put_waits_for_the_other() {
-    holds_only_without(Planted::AcknowledgedInOneZone, copies, |cluster, ()| {
+    must_hold(copies(), |cluster, ()| {
         cut_off(cluster, 2);
         // The stand-ins of the second site are down, too, so that the first site's are chosen.
         let (absent, present) = (3, 2);
@@ -173,7 +171,7 @@ fn with_one_site_down_a_put_waits_for_the_other() {
 #[test]
 fn a_site_that_is_alone_takes_writes_unless_a_second_zone_is_required() {
     for (rule, is_taken) in [(ZoneRule::Counted, true), (ZoneRule::Required, false)] {
-        let mut cluster = spread(layout(rule), None);
+        let mut cluster = spread(layout(rule));
         let promised_zones =
             |cluster: &SmallCluster| Vec::from_iter(cluster.nodes.iter().map(|(node, _)| node.budget().zones));
         assert_eq!(promised_zones(&cluster), [1; 6]);
@@ -188,12 +186,12 @@ fn a_site_that_is_alone_takes_writes_unless_a_second_zone_is_required() {
 
 #[test]
 fn no_zone_is_promised_while_zones_do_not_count() {
-    assert_eq!(spread(layout(ZoneRule::Ignored), None).nodes[0].0.budget().zones, 0);
+    assert_eq!(spread(layout(ZoneRule::Ignored),).nodes[0].0.budget().zones, 0);
 }
 
 #[test]
 fn a_copy_is_read_from_the_nearer_site() {
-    let (mut cluster, ()) = copies(None);
+    let (mut cluster, ()) = copies();
     assert!(write_chunks(&mut cluster, 12));
     cluster.uplinks = None;
     cluster.latency_us = |from, to| if from / 2 == 1 || to / 2 == 1 { 100_000 } else { 10_000 };

@@ -5,7 +5,6 @@ use holdfast_core::node::Input;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::RequestId;
 use holdfast_core::types::place::Place;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::request::{
     Answer, ClientRequest, Get, List, Listed, Request, StateChange, WantedBodies, WriteError,
@@ -15,8 +14,7 @@ use holdfast_store::LoadedRows;
 
 use crate::hosts::write_chunk;
 use crate::outdated_homes::five_nodes;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, put, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, must_hold, put, settings};
 
 fn get() -> Request {
     Request::Get(Get {
@@ -128,7 +126,7 @@ fn a_put_that_timed_out_while_it_waited_for_its_rows_never_happens() {
 #[test]
 fn a_stand_in_whose_disk_hangs_is_replaced() {
     for write in [write_chunk(3), put(settings(3), key("k"))] {
-        holds_only_without(Planted::HungStandInKept, five_nodes, |cluster, [a, _, c, d, _]| {
+        must_hold(five_nodes(None), |cluster, [a, _, c, d, _]| {
             cluster.isolate(c);
             cluster.stall_disk(d);
             matches!(cluster.ask(a, write.clone()), Answer::ChunkWritten | Answer::Put(_))
@@ -155,8 +153,7 @@ fn a_slow_stand_in_counts_if_it_answers_before_its_replacement() {
 /// load for its own, and read the headers of chunks from the disk under the core's lock.
 #[test]
 fn a_sweep_does_not_take_the_load_of_a_get_for_its_own() {
-    let setting = |fault| (SmallCluster::with_fault(1, fault), ());
-    holds_only_without(Planted::ScansLookAlike, setting, |cluster, ()| {
+    must_hold((SmallCluster::with_fault(1, None), ()), |cluster, ()| {
         let mut what = get();
         if let Request::Get(get) = &mut what {
             get.settings.versioning = Versioning::Enabled;

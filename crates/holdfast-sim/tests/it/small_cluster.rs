@@ -14,6 +14,7 @@ use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, PartId, RequestId};
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect, Notice};
 use holdfast_core::wire::format::message::encode;
@@ -135,6 +136,8 @@ pub(crate) struct SmallCluster {
     pub(crate) starts: u64,
     /// The fault that is planted in each start.
     pub(crate) fault: Option<Planted>,
+    /// Keys of `Space::Meta` whose rows are removed before each step, so that no node ever finds them.
+    pub(crate) hidden_meta_keys: &'static [&'static [u8]],
     /// Changes the configuration of each start.
     configure: fn(&mut NodeConfig),
     /// The node whose disk syncs nothing.
@@ -173,6 +176,15 @@ pub(crate) struct SmallCluster {
     layout_answer: Option<Result<LayoutStamp, LayoutRefusal>>,
     /// The answer to the last offer of a salvage.
     pub(crate) salvaged: Option<SalvageOutcome>,
+}
+
+/// Plays a scripted story on a cluster whose nodes have roles. The story returns whether its promise held.
+#[track_caller]
+pub(crate) fn must_hold<Roles>(
+    (mut cluster, roles): (SmallCluster, Roles),
+    story: impl FnOnce(&mut SmallCluster, Roles) -> bool,
+) {
+    assert!(story(&mut cluster, roles), "the promise is broken");
 }
 
 impl SmallCluster {
@@ -235,6 +247,7 @@ impl SmallCluster {
             layout_answer: None,
             salvaged: None,
             fault,
+            hidden_meta_keys: &[],
             configure,
         };
         for id in 1..=count {
@@ -590,6 +603,12 @@ impl SmallCluster {
             assert!(steps < 100_000, "they never come to rest");
             let now = self.now_at(at);
             let (node, store) = &mut self.nodes[at];
+            for key in self.hidden_meta_keys {
+                if store.get(Space::Meta, key) != Ok(None) {
+                    let changes = vec![(Space::Meta, key.to_vec(), None)];
+                    store.write(Batch { changes });
+                }
+            }
             let mut effects = Vec::new();
             let reads = store.reads();
             node.handle(now, input, store, &mut effects);

@@ -11,7 +11,7 @@ use holdfast_core::wire::request::{Answer, Request, Upload, UploadPart, UploadSt
 use crate::members::write;
 use crate::one_key::{chunk, has_chunk, register_bucket};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{BEGINNING_MS, SmallCluster, key, settings};
+use crate::small_cluster::{BEGINNING_MS, SmallCluster, key, must_hold, settings};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 const UPLOAD: UploadId = UploadId(1);
@@ -121,7 +121,7 @@ fn a_part_outlives_its_own_deadline_until_all_homes_agree_that_its_upload_has_ex
 /// No home notes a part that is replaced, so an upload's name for it is not final.
 #[test]
 fn a_part_that_is_replaced_after_a_sweep_is_swept_again() {
-    holds_only_without(Planted::UploadedPartSweptOnce, uploading, |cluster, ()| {
+    must_hold(uploading(None), |cluster, ()| {
         put_part(cluster, chunk().part);
         store_time(cluster, TrustedTime::at(BEGINNING_MS + 2 * DAY_MS));
         assert_eq!(sweep_on(cluster, 2), (true, true));

@@ -1,7 +1,6 @@
 //! Three zones of four disks, 30 ms apart. Requests stay as near as they can (rule Q7).
 
 use holdfast_core::layout::{Layout, Member};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::Answer;
 use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
 
@@ -10,16 +9,15 @@ use crate::one_key::register_bucket;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, put};
 
 const ROUND_TRIP_MS: u64 = 30;
-const FAULTS: [Option<Planted>; 2] = [None, Some(Planted::DistanceIgnored)];
 
 /// The first four nodes are one zone, with two hosts.
-fn three_zones(fault: Option<Planted>) -> SmallCluster {
+fn three_zones() -> SmallCluster {
     let disks = (0..12).map(|at| Member {
         zone: format!("z{}", at / 4),
         host: format!("h{}", at / 2),
         ..member(at + 1)
     });
-    let mut cluster = SmallCluster::founded(Layout::of_disks(disks.collect(), PARTITION_BITS), fault, |_| {});
+    let mut cluster = SmallCluster::founded(Layout::of_disks(disks.collect(), PARTITION_BITS), None, |_| {});
     register_bucket(&mut cluster, "bucket", BUCKET);
     cluster.pass_ms(20_000);
     cluster.latency_us = |from, to| u64::from(from / 4 != to / 4) * ROUND_TRIP_MS * 1_000 / 2;
@@ -28,51 +26,47 @@ fn three_zones(fault: Option<Planted>) -> SmallCluster {
 
 #[test]
 fn hard_disk_figure_reads_stay_in_their_zone() {
-    let [(far, all), (old_far, old_all)] = FAULTS.map(|fault| {
-        let mut cluster = three_zones(fault);
-        (0..100).for_each(|number| assert_eq!(cluster.ask(0, write(number)), Answer::ChunkWritten));
+    let mut cluster = three_zones();
+    (0..100).for_each(|number| assert_eq!(cluster.ask(0, write(number)), Answer::ChunkWritten));
+    cluster
+        .hard_disks
+        .extend((0..12).map(|at| (at, HardDisk::new(DiskCosts::TYPICAL))));
+    for number in 0..100 {
+        assert!(matches!(
+            cluster.ask(number as usize % 4, read(number)),
+            Answer::ChunkRead(_)
+        ));
+    }
+    let bytes_from = |first: usize| {
         cluster
             .hard_disks
-            .extend((0..12).map(|at| (at, HardDisk::new(DiskCosts::TYPICAL))));
-        for number in 0..100 {
-            assert!(matches!(
-                cluster.ask(number as usize % 4, read(number)),
-                Answer::ChunkRead(_)
-            ));
-        }
-        let bytes_from = |first: usize| {
-            cluster
-                .hard_disks
-                .range(first..)
-                .map(|(_, disk)| disk.counts.read_bytes)
-                .sum::<u64>()
-        };
-        (bytes_from(4), bytes_from(0))
-    });
+            .range(first..)
+            .map(|(_, disk)| disk.counts.read_bytes)
+            .sum::<u64>()
+    };
+    let (far, all) = (bytes_from(4), bytes_from(0));
     println!(
         "figure: zones | share of the bytes that are read in other zones | {:.2} | at most 0.05 | \
-         {far} of {all} bytes; {old_far} of {old_all} if zones are ignored",
+         {far} of {all} bytes",
         far as f64 / all as f64
     );
-    assert!(20 * far < all && 3 * old_far > old_all);
+    assert!(20 * far < all);
 }
 
 #[test]
 fn hard_disk_figure_a_small_put_takes_one_distant_round_trip() {
-    let [new_ms, old_ms] = FAULTS.map(|fault| {
-        let mut cluster = three_zones(fault);
-        let times = (0..60).map(|number: usize| {
-            let begun_ms = cluster.passed_ms();
-            let answer = cluster.ask_as(number as u128 + 100, number % 12, put(BUCKET, key(&number.to_string())));
-            assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
-            cluster.passed_ms() - begun_ms
-        });
-        times.max().expect("some puts")
+    let mut cluster = three_zones();
+    let times = (0..60).map(|number: usize| {
+        let begun_ms = cluster.passed_ms();
+        let answer = cluster.ask_as(number as u128 + 100, number % 12, put(BUCKET, key(&number.to_string())));
+        assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
+        cluster.passed_ms() - begun_ms
     });
+    let slowest_ms = times.max().expect("some puts");
     println!(
         "figure: zones | distant round trips of the slowest small put | {} | at most 1 | \
-         {new_ms} ms; {old_ms} ms if zones are ignored",
-        new_ms.div_ceil(ROUND_TRIP_MS)
+         {slowest_ms} ms",
+        slowest_ms.div_ceil(ROUND_TRIP_MS)
     );
-    assert_eq!([new_ms, old_ms], [ROUND_TRIP_MS, 3 * ROUND_TRIP_MS]);
+    assert_eq!(slowest_ms, ROUND_TRIP_MS);
 }

@@ -18,11 +18,9 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::upload_key_of;
 use crate::replica::serve::write::serve_write_multipart;
 use crate::replica::step::{About, Step};
-use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
 use crate::types::ids::{ChunkId, Partition};
 use crate::types::place::{Place, after_key};
-use crate::types::planted::Planted;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
@@ -170,7 +168,6 @@ impl CompareOp {
         let differ = differ.map(|(key, _)| key);
         if let ComparisonSubject::Rows(space) = what
             && space != Space::Rows
-            && !step.is_planted(Planted::UploadRowsNotFetched)
         {
             self.to_fetch.extend(differ.clone().map(|key| MultipartRange {
                 space,
@@ -313,9 +310,7 @@ impl CompareOp {
                 continue;
             };
             let placement = Placement::of_header(step.buckets(), &chunk.header);
-            if placement.is_some_and(|placement| placement.code().is_some())
-                && !(chunk.holds(Piece::Copy) && step.is_planted(Planted::StrayCopiesRepaired))
-            {
+            if placement.is_some_and(|placement| placement.code().is_some()) {
                 coded.push(chunk);
             } else {
                 self.tasks.push_back(Task::PushChunk(partition, id));

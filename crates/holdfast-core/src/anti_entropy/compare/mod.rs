@@ -33,7 +33,6 @@ use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
@@ -418,7 +417,7 @@ impl CompareOp {
         let has_read_all = self.record_read_errors(step);
         let is_complete = self.what().is_none() && !self.is_partial;
         if self.partition > 0 && is_complete {
-            if has_read_all || step.is_planted(Planted::UnreadableChunksForgotten) {
+            if has_read_all {
                 step.anti_entropy.failed_comparisons.remove(&self.peer);
                 step.anti_entropy.unserved.remove(&self.peer);
             }

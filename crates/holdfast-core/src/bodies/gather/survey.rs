@@ -11,7 +11,6 @@ use crate::bodies::placement::possible_holders;
 use crate::replica::parts::ReplicaStep;
 use crate::replica::step::{About, Step};
 use crate::types::ids::{ChunkId, NodeId, Partition, RequestId};
-use crate::types::planted::Planted;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::RESEND_MS;
 use crate::wire::piece_message::PieceRequest;
@@ -129,7 +128,7 @@ impl Survey {
 
     /// Answers of two layouts prove nothing together, and a member drops a question with an older stamp.
     pub(super) fn layout_changed(&mut self, step: &mut ReplicaStep<'_>, op: OpId, chunk: (Partition, ChunkId)) {
-        if self.has_begun() && !step.is_planted(Planted::SurveyAcrossLayouts) {
+        if self.has_begun() {
             (self.calm_passes, self.complete_passes) = (0, 0);
             self.begin(step, op, chunk);
         }
@@ -165,6 +164,6 @@ impl Survey {
             return (self.calm_passes >= 2).then(|| GatherFault::Away(self.away.clone()));
         }
         self.complete_passes += 1;
-        (self.complete_passes >= 2 || step.is_planted(Planted::OneSurvey)).then_some(GatherFault::Short)
+        (self.complete_passes >= 2).then_some(GatherFault::Short)
     }
 }

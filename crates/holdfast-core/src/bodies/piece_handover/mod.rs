@@ -28,7 +28,6 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{ChunkId, NodeId, ObjectKey, PartId, Partition};
 use crate::types::invariant::DeletionCheck;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::storage::StoredChunk;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{OperationEvent, RESEND_MS};
@@ -297,9 +296,6 @@ impl PieceHandover {
         };
         let mut open = self.offers.iter_mut().filter(|offer| offer.shortage.is_none());
         let mut making = 0;
-        if step.is_planted(Planted::SlowRebuild) {
-            pace.window = WINDOW_MIN;
-        }
         while making < pace.window
             && let Some(offer) = open.next()
         {

@@ -139,9 +139,8 @@ impl Offer {
     pub(super) fn holds_up_handover(&self, step: &ReplicaStep<'_>) -> bool {
         let is_leaving = !step.layout().is_serving(step.me());
         match self.shortage {
-            Some(Shortage::Unnamed) => step.is_planted(Planted::ShortStripeAwaited),
+            Some(Shortage::Unnamed) => false,
             Some(Shortage::Named | Shortage::Unexplained) => is_leaving,
-            None if step.is_planted(Planted::ReportWithoutOtherHomes) && self.strays().next().is_none() => false,
             None => {
                 self.awaited_home(true).is_some()
                     || is_leaving && (self.has_conflict(step) || self.homes.len() < self.k)

@@ -18,7 +18,6 @@ use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::may_stand_in;
 use crate::types::ids::{NodeId, Tick};
-use crate::types::planted::Planted;
 use crate::wire::fault::{unchanged, unknown};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -226,8 +225,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             return self.try_next(step);
         }
         // This home has changed nothing, but an earlier one may have.
-        let may_have_begun =
-            self.attempt.asked() > self.refusals && !step.is_planted(Planted::RefusalHidesEarlierAttempt);
+        let may_have_begun = self.attempt.asked() > self.refusals;
         if self.may_stand_in && fault.may_be_cured() {
             return self.stand_in(step, may_have_begun);
         }

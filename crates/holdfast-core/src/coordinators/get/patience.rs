@@ -6,7 +6,6 @@ use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::wire::operation::Progress;
 use crate::wire::request::{Answer, ReadFault};
@@ -51,7 +50,7 @@ impl GetOp {
     /// How many members that may have a newer write will not answer.
     fn unavailable_count(&self, step: &CoordinatorStep<'_>) -> usize {
         let stand_ins = absent_stand_ins(step, &self.settings, self.place.partition) + self.holders.refused_count(step);
-        let own = usize::from(self.lacks_own_hint && !step.is_planted(Planted::AbsentStandInIgnored));
+        let own = usize::from(self.lacks_own_hint);
         self.tally.count(Vote::Down) + self.tally.count(Vote::No) + stand_ins + own
     }
 }

@@ -115,7 +115,7 @@ impl GetOp {
         if self.has_lost_shown_write() {
             return Some(self.unreachable_fault());
         }
-        if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(step, survey) {
+        if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(survey) {
             return None;
         }
         // Where homes must stand in for each other, no member was there to take hints, and the proof relies on hints.
@@ -136,15 +136,14 @@ impl GetOp {
 
     /// Whether a former home has stored a later change of the key. Such a member answers a read from its hints, so no
     /// copy shows that change.
-    fn is_older_than_former_home(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
+    fn is_older_than_former_home(&self, survey: &HintSurvey) -> bool {
         // For the null version, a former home reports the highest tick of all versions. A get of `versionId=null` must
         // ignore that tick, because other versions do not change the null version.
         if self.versions.is_none() && self.place.version.is_null() && self.settings.versioning.has_versions() {
             return false;
         }
         let mut records = self.copies.iter().filter_map(|(_, record)| record.as_ref());
-        !step.is_planted(Planted::FormerRowTakenForHint)
-            && records.all(|record| record.tick_max() < survey.former_tick())
+        records.all(|record| record.tick_max() < survey.former_tick())
     }
 
     /// Whether the record was written while the silent homes were away, so that it stays readable on this side of a
@@ -153,7 +152,6 @@ impl GetOp {
         let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
         let homes = Vec::from_iter(layout.old_homes(partition, n));
         let owed_by = |node: NodeId, record: &Record| match survey.testimony_of(node) {
-            _ if step.is_planted(Planted::FormerRowTakenForHint) => Some(&homes),
             // A former home answers a search for the current version from its hints alone.
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))

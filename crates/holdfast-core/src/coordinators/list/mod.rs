@@ -315,7 +315,7 @@ impl ListOp {
         let walk = self.walk();
         for fetch in core::mem::take(&mut self.fetch) {
             let shard = fetch.shard;
-            let Some(merged) = self.merge(step, &walk, fetch) else {
+            let Some(merged) = self.merge(&walk, fetch) else {
                 continue;
             };
             for (key, version) in &merged.differing {

@@ -10,7 +10,6 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::list::{ListOp, ShardFetch};
 use crate::coordinators::page::MergedWalk;
 use crate::replica::step::Step;
-use crate::types::planted::Planted;
 use crate::wire::DAMAGE_LEVEL;
 use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
 
@@ -31,16 +30,11 @@ impl ListOp {
     }
 
     /// Merges the walks of a shard. `None`: it must be fetched again, without skips.
-    pub(super) fn merge(
-        &mut self,
-        step: &CoordinatorStep<'_>,
-        walk: &ShardWalk,
-        fetch: ShardFetch,
-    ) -> Option<MergedWalk> {
+    pub(super) fn merge(&mut self, walk: &ShardWalk, fetch: ShardFetch) -> Option<MergedWalk> {
         let feed = &mut self.feeds[fetch.shard];
         let last_of_first = fetch.walks.first().and_then(|first| first.rows.last());
         feed.is_among_tombstones = walk.skips_runs && last_of_first.is_none_or(|(_, record)| record.is_tombstone());
-        if !walk.skips_runs || last_of_first.is_some() || step.is_planted(Planted::SkippedTombstonesMaskNothing) {
+        if !walk.skips_runs || last_of_first.is_some() {
             return Some(fetch.merged(walk, feed));
         }
         let mut rows = fetch.walks.iter().flat_map(|copy| &copy.rows);

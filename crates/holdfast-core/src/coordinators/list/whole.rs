@@ -14,7 +14,6 @@ use crate::coordinators::roll_call::{possible_holders, require_home};
 use crate::coordinators::survey::{HintSurvey, HintSurveyOp};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::wire::request::{Answer, ListOutcome, ReadFault, ReadGap};
 
 /// What a listing does if silent members may hide a write.
@@ -91,7 +90,7 @@ impl ListOp {
         require_home(step, settings, partition, &copies)?;
         copies.sort_by_key(|node| (step.is_unresponsive(*node), step.distance_to(*node)));
         holders.retain(|node| (self.whole.iter()).any(|whole| whole.survey.holds_hints(*node, partition)));
-        if !holders.is_empty() && !step.is_planted(Planted::HomesAskedBeforeStandIns) {
+        if !holders.is_empty() {
             holders.push(copies[0]);
         }
         copies.extend(holders);
@@ -105,8 +104,11 @@ impl ListOp {
         for (node, mut fetches) in core::mem::take(&mut self.asked) {
             fetches.dedup();
             for at in fetches {
-                let is_second = self.is_home(step, at, node) != step.is_planted(Planted::HomesAskedBeforeStandIns);
-                let stage = if is_second { &mut second } else { &mut first };
+                let stage = if self.is_home(step, at, node) {
+                    &mut second
+                } else {
+                    &mut first
+                };
                 stage.entry(node).or_default().push(at);
             }
         }

@@ -7,7 +7,6 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::context::Context;
 use crate::types::invariant::invariant;
-use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::wire::fault::unknown;
 use crate::wire::operation::Progress;
@@ -43,7 +42,7 @@ impl PutOp {
         let outcome = PutOutcome {
             dot: self.sibling.dot,
             version: self.place.version,
-            context: self.context_to_tell(step),
+            context: self.context_to_tell(),
             etag: self.sibling.content.etag.clone(),
             siblings: self.copy.record.sibling_count() as u32,
             coordinator: step.me(),
@@ -62,9 +61,8 @@ impl PutOp {
     /// The context that the client gets. This write's dot covers all earlier dots of its life. If a
     /// sibling is alive, or if another client has replaced this write, the client has not seen
     /// those, so it gets its own context back.
-    pub(super) fn context_to_tell(&self, step: &CoordinatorStep<'_>) -> Context {
-        let is_replaced = self.is_settling() && !step.is_planted(Planted::SettledWithOwnDot);
-        let has_seen_all = self.request.is_blind || !is_replaced && self.copy.record.sibling_count() <= 1;
+    pub(super) fn context_to_tell(&self) -> Context {
+        let has_seen_all = self.request.is_blind || !self.is_settling() && self.copy.record.sibling_count() <= 1;
         if has_seen_all {
             self.own_context.clone()
         } else {

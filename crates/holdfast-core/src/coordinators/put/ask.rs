@@ -14,7 +14,6 @@ use crate::replica::step::{About, Step};
 use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::NodeId;
-use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::response_times::DiskWork;
 use crate::types::storage::Batch;
@@ -136,10 +135,10 @@ impl PutOp {
 
     fn send_to_stand_ins(&mut self, step: &mut CoordinatorStep<'_>, stand_ins: Vec<NodeId>) {
         for node in stand_ins {
-            if node != step.me() {
-                self.send_to(step, node);
-            } else if !step.is_planted(Planted::HintNamesFirstHomeOnly) {
+            if node == step.me() {
                 self.owe_more(step);
+            } else {
+                self.send_to(step, node);
             }
         }
     }

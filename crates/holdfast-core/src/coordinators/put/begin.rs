@@ -210,11 +210,7 @@ impl PutOp {
         if matches!(put.value, PutValue::Imported(_)) {
             // Its dot is fixed, so a retry can simply be merged again (rule M2). It has a context only in a demoted bucket,
             // where it replaces what clients have written (rule M14).
-            let replaced = put
-                .context
-                .clone()
-                .filter(|_| !step.is_planted(Planted::ClientValueKept));
-            op.write_own(step, before, replaced.unwrap_or_default())?;
+            op.write_own(step, before, put.context.clone().unwrap_or_default())?;
         } else if op.place.version.is_null() {
             op.write_first(step, before, put.context.as_ref())?;
         } else {
@@ -257,9 +253,8 @@ impl PutOp {
                 if !earlier.was(&self.place, &self.sibling.content) {
                     return self.refuse_reused(step);
                 }
-                let must_replace_all = self.request.is_blind && !step.is_planted(Planted::SettledBesideSibling);
                 let is_told = |copy: &LocalCopy| {
-                    self.request.granted_up_to == Tick(0) && !(must_replace_all && copy.record.sibling_count() > 1)
+                    self.request.granted_up_to == Tick(0) && !(self.request.is_blind && copy.record.sibling_count() > 1)
                 };
                 let Some(before) = before.filter(is_told) else {
                     // The replacement cannot be confirmed here: its record is gone, or another home

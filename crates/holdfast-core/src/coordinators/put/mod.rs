@@ -224,9 +224,7 @@ impl PutOp {
                 tick,
             });
         }
-        if !step.is_planted(Planted::AttemptsNotCovered) {
-            own.cover_attempts(self.sibling.request, self.request.granted_up_to);
-        }
+        own.cover_attempts(self.sibling.request, self.request.granted_up_to);
         let highest = self.own_highest(step).map_err(|_| NotBegun::Damaged)?;
         let seen = copy
             .record
@@ -377,7 +375,6 @@ impl PutOp {
     fn say_still_at_it(&self, step: &mut CoordinatorStep<'_>) {
         if let Origin::Forwarded { up_to, .. } = self.request.origin
             && !self.is_answered()
-            && !step.is_planted(Planted::LeaseNotRenewed)
         {
             self.request.origin.request_lease(step, self.id, up_to);
         }
@@ -389,7 +386,7 @@ impl PutOp {
             if self.pass.tally.verdict() == QuorumState::Unreachable {
                 self.ask_abstaining(step);
             }
-            if self.pass.tally.verdict() == QuorumState::Unreachable && !step.is_planted(Planted::RepairNotAwaited) {
+            if self.pass.tally.verdict() == QuorumState::Unreachable {
                 self.wait_for_repair();
             }
             match self.pass.tally.verdict() {

@@ -81,15 +81,10 @@ impl PutOp {
             .map(|(_, body)| body.clone())
             .unwrap_or_default();
         let replaced = (copy.record.siblings().len() == 1).then(|| copy.record.context());
-        let replaced = replaced.filter(|_| !step.is_planted(Planted::RetryOmitsWhatItReplaced));
         self.own_context = context.or(replaced).cloned().unwrap_or_default();
         self.own_context.add(self.sibling.dot);
         let attempts = copy.record.context().attempts_known(earlier.request);
         self.own_context.cover_attempts(earlier.request, attempts);
-        if step.is_planted(Planted::RetryClaimsOnlyItsDot) {
-            self.own_context = Context::new();
-            self.own_context.add(earlier.dot);
-        }
         if must_be_shown(&copy.record, &self.own_context) {
             self.pass.beyond = Some(copy.record.context().clone());
         }
@@ -146,9 +141,6 @@ impl PutOp {
             .read_held_bodies(&self.place, &self.role, &copy.record, WantedBodies::All)
             .map_err(|_| NotBegun::Damaged)?;
         self.phase = Phase::Settling;
-        let context = context.or(step
-            .is_planted(Planted::SettledWithWholeContext)
-            .then(|| copy.record.context()));
         self.own_context = context.cloned().unwrap_or_default();
         self.own_context.add(self.sibling.dot);
         self.send_as_it_is(step, copy.record, bodies)
@@ -166,9 +158,6 @@ impl PutOp {
         step.rows_mut()
             .merge_multipart_rows(&self.request.multipart, &mut batch)
             .map_err(|_| NotBegun::Damaged)?;
-        if step.is_planted(Planted::RetryLeavesUploadOpen) {
-            batch = Batch::default();
-        }
         let seq = step.disk_mut().write_changes(batch);
         self.clocks = alloc::vec![(step.me(), record.context().clone())];
         self.copy = RecordCopy { record, bodies };

@@ -106,7 +106,7 @@ impl PutOp {
         } = &mut self.phase
         {
             *passes_above += 1;
-            *is_last_pass = by_homes || step.is_planted(Planted::PassMetByStandInsIsLast);
+            *is_last_pass = by_homes;
         }
         self.pass.beyond = None;
         self.count_anew(step);

@@ -32,10 +32,6 @@ pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue, request: R
         }),
         PutValue::Imported(imported) => Some(imported.dot(request)),
         PutValue::Removal { version, .. } if !version.is_null() => Some(Dot::default()),
-        PutValue::ExpiryMarker { above, .. } if step.is_planted(Planted::MarkerAtNextTick) => Some(Dot {
-            tick: above.dot.tick.next(),
-            ..above.dot
-        }),
         PutValue::ExpiryMarker { above, .. } => Some(above.dot_right_above()),
         _ => None,
     }

@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::round::versions::{DraftVersions, require_lock_fences, unavailable};
 use crate::coordinators::round::write::{Intent, RoundWrite};
-use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::condition::Unmet;
 use crate::types::context::Context;
@@ -95,7 +94,7 @@ impl Draft {
             Some(proposal.copy.record.tick_max()) >= chosen_tick,
             "rule C2: a proposal continues the last record that was chosen"
         );
-        versions.inherit(step, &mut proposal);
+        versions.inherit(&mut proposal);
         Self {
             proposal,
             stored,
@@ -245,7 +244,7 @@ impl Draft {
     }
 
     /// Applies a write to the proposal if its condition holds. Returns the dot of the write.
-    fn apply(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, mut dot: Dot) -> Result<Dot, Unmet> {
+    fn apply(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, dot: Dot) -> Result<Dot, Unmet> {
         let copy = &mut self.proposal.copy;
         if write.intent == Intent::AbortUpload {
             return Ok(dot);
@@ -260,17 +259,13 @@ impl Draft {
                 bypasses_governance,
                 ..
             } if !version.is_null() => return self.versions.remove(step, write, *bypasses_governance, dot),
-            _ => self.versions.check(step, write, &copy.record)?,
+            _ => self.versions.check(write, &copy.record)?,
         }
         if !write.version.is_null() {
             return Ok(self.versions.put(step, write, dot));
         }
         self.versions.refuse_if_null_locked(write, &copy.record)?;
         let seen = copy.record.context().clone();
-        if step.is_planted(Planted::RoundUsesOwnActor) {
-            dot.actor = step.disk().identity().actor;
-            dot.life = seen.last_life_of(dot.actor).unwrap_or_default();
-        }
         copy.record.put(
             &seen,
             Sibling {

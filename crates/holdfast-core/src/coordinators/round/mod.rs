@@ -131,14 +131,9 @@ impl CoordinatorStep<'_> {
     pub(crate) fn ballot_above(&mut self, promised: Ballot) -> Ballot {
         let rounds = &mut self.coordinators.rounds;
         rounds.ballot_number = rounds.ballot_number.max(promised.number).saturating_add(1);
-        let run = if self.is_planted(Planted::BallotReused) {
-            self.me().0
-        } else {
-            self.config().fresh_actor.0
-        };
         Ballot {
             number: self.coordinators.rounds.ballot_number,
-            run,
+            run: self.config().fresh_actor.0,
         }
     }
 

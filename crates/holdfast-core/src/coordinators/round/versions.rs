@@ -123,13 +123,10 @@ impl DraftVersions {
 
     /// Inherits the versions of the proposal that this one continues, and those that its receipts name. A commit may
     /// have reached only one home, and a retry must not report success for a version that the other homes lack.
-    pub(super) fn inherit(&mut self, step: &CoordinatorStep<'_>, proposal: &mut Proposal) {
+    pub(super) fn inherit(&mut self, proposal: &mut Proposal) {
         core::mem::take(&mut proposal.versions)
             .into_iter()
             .for_each(|copy| self.propose(copy));
-        if step.is_planted(Planted::LastCommitNotPassedOn) {
-            return;
-        }
         for version in proposal.receipts.iter().filter_map(|receipt| receipt.version) {
             if !version.is_null() && self.proposed.insert(version) && !self.asked.asks(version) {
                 self.next.ask(version);
@@ -214,7 +211,7 @@ impl DraftVersions {
     }
 
     /// Tests the condition of a put, a deletion or an expiry.
-    pub(super) fn check(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
+    pub(super) fn check(&mut self, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
         if !write.depends_on_current() {
             return write.check(null);
         }
@@ -236,7 +233,6 @@ impl DraftVersions {
         if let Some(request) = found.record.shown().filter(may_rise).map(|sibling| sibling.request)
             && let Some(content) = found.record.content_mut(request)
             && !version.is_null()
-            && !step.is_planted(Planted::FoundVersionRises)
         {
             content.revision.is_found = true;
             self.propose(found);
@@ -275,8 +271,7 @@ impl DraftVersions {
         let replaces_copy = write.put.settings.has_source()
             && record.is_tombstone()
             && record.tick_max() < LINE
-            && !write.put.is_by_import()
-            && !step.is_planted(Planted::RemovalLeftToCopy);
+            && !write.put.is_by_import();
         // The put of this version may still be on its way to a replica, and no stand-in takes it there (rule M12).
         let precedes_copy = write.put.settings.import == ImportState::Replica
             && write.put.is_by_import()

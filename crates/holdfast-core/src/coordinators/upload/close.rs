@@ -14,7 +14,6 @@ use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::RequestId;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::operation::Progress;
@@ -106,7 +105,7 @@ impl UploadOp {
     /// then get another sibling, so R homes are told first. A collector that does without this node reaches one of them (rule X1).
     pub(super) fn must_announce(&self, step: &CoordinatorStep<'_>, info: &UploadInfo) -> bool {
         let is_young = info.created_ms.abs_diff(step.now().wall_ms) < step.config().commit_span_ms() / 3;
-        self.announced_ms.is_none() && !is_young && !step.is_planted(Planted::RepeatedCompletionTrusted)
+        self.announced_ms.is_none() && !is_young
     }
 
     /// The upload was completed before. If its object is still there, that write is continued.

@@ -284,9 +284,8 @@ impl HandoverOp {
             // A home that is down gets the chunks of other homes by comparisons when it returns. But the end of the
             // handover restores the budget, so the homes that are up must hold enough copies (rule T1).
             let copies = offer.homes.iter().filter(|(_, holds)| *holds == Some(true)).count();
-            let lacks_copies = step.layout().is_moving_chunks()
-                && copies < step.layout().copies_for_budget(offer.homes.len())
-                && !step.is_planted(Planted::HandoverSkipsAbsentHomes);
+            let lacks_copies =
+                step.layout().is_moving_chunks() && copies < step.layout().copies_for_budget(offer.homes.len());
             let is_awaited = |(home, holds): &(NodeId, Option<bool>)| {
                 *holds != Some(true) && (!is_own || is_joint || lacks_copies || step.is_up(*home))
             };

@@ -277,9 +277,7 @@ impl Acceptor<'_> {
                     .bucket_by_id(bucket)
                     .is_none_or(|bucket| bucket.settings.strict || bucket.settings.is_importing())
         };
-        let is_ignored = self.is_planted(Planted::ReadIgnoresProposals)
-            || self.is_planted(Planted::HalfIgnoresProposals) && self.half().is_some();
-        !self.state.unfinished.is_empty() && may_be_strict() && !is_ignored
+        !self.state.unfinished.is_empty() && may_be_strict()
     }
 
     pub(crate) fn unfinished_round(&self, place: &Place) -> Option<AwaitedRound> {

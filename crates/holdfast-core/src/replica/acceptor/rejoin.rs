@@ -26,7 +26,6 @@ use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, SYSTEM_BUCKET, Tick};
 use crate::types::paxos::round_tick;
 use crate::types::place::{Place, after_prefix};
-use crate::types::planted::Planted;
 use crate::types::scrub::RegisterDamage;
 use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::load::{KeyRows, Load};
@@ -112,11 +111,6 @@ impl RejoinOp {
         let stays = |home: &NodeId| step.layout().role(*home) != Some(MemberRole::Gone);
         let silent = Vec::from_iter(sources.iter().copied().filter(stays));
         let has_removed_source = silent.len() < sources.len();
-        let lives = if step.is_planted(Planted::RejoinWithoutWait) {
-            0
-        } else {
-            VOTE_LIVES_TO_WAIT
-        };
         let mut merged = AcceptorCopy::default();
         merged.state.n = n;
         let op = Self {
@@ -127,7 +121,7 @@ impl RejoinOp {
                 ..AcceptorCursor::default()
             },
             resends: 0,
-            wake_us: step.now().after_ms(lives * step.config().vote_life_ms()),
+            wake_us: step.now().after_ms(VOTE_LIVES_TO_WAIT * step.config().vote_life_ms()),
             damaged: Some(DamagedState {
                 place: place.clone(),
                 permit: id,

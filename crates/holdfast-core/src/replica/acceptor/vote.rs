@@ -105,7 +105,7 @@ impl Acceptor<'_> {
         let voted = match ask {
             _ if self.disk_mut().refuses_more() => Err(Refusal::Overloaded),
             RoundRequest::Commit(round, proposal) => self.commit(round, proposal, settings_version),
-            _ if self.disk().abstains() && !self.is_planted(Planted::VoteWithoutRegisters) => Err(Refusal::Abstains),
+            _ if self.disk().abstains() => Err(Refusal::Abstains),
             RoundRequest::Prepare { adds_data: true, .. } if self.io().storage.is_full() => Err(Refusal::DiskFull),
             RoundRequest::Prepare {
                 round,
@@ -208,11 +208,6 @@ impl Acceptor<'_> {
         let mut batch = Batch::default();
         self.put_state(place, &held.state, &mut batch);
         let seq = self.disk_mut().write_vote(batch);
-        let seq = if self.is_planted(Planted::PromiseNotSynced) {
-            WriteSeq(0)
-        } else {
-            seq
-        };
         Ok((
             RoundReply::Promised(Box::new(PrepareReply {
                 acceptor: held,
@@ -294,7 +289,7 @@ impl Acceptor<'_> {
 
         state?;
         self.buckets().refuse_if_bucket_closed(place.bucket, settings_version)?;
-        if self.disk().abstains() && !self.is_planted(Planted::VoteWithoutRegisters) {
+        if self.disk().abstains() {
             return Err(Refusal::Abstains);
         }
         Ok((RoundReply::Stored, seq))

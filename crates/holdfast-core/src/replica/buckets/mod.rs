@@ -202,18 +202,12 @@ impl Buckets<'_> {
             );
         }
         let tally = self.layout().tally(partition, settings.copies(), needed);
-        if self.is_planted(Planted::HostsUncapped) {
-            return tally;
-        }
         tally.on_hosts_at_most(self.layout().hosts_max(settings.copies()))
     }
 
     /// The count of a write's answers, which may have to come from two zones (rule Z2).
     pub(crate) fn write_tally(&self, partition: Partition, settings: &BucketSettings) -> Tally {
         let tally = self.tally(partition, settings, settings.w);
-        if self.is_planted(Planted::AcknowledgedInOneZone) {
-            return tally;
-        }
         tally.with_zone_rule(self.layout().settings().zones.rule)
     }
 

@@ -13,7 +13,6 @@ use crate::replica::buckets::{Buckets, RegistryCache};
 use crate::replica::step::Step;
 use crate::types::ids::{BucketId, Dot, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix, shard_prefix};
-use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::wire::effect::Effect;
@@ -31,9 +30,7 @@ impl Buckets<'_> {
         {
             // What the damage had hidden may be damaged itself.
             self.state.is_registry_cut = read.is_registry_cut;
-            if !self.is_planted(Planted::HiddenEntryNotRequested) {
-                self.state.entries_damaged = read.entries_damaged;
-            }
+            self.state.entries_damaged = read.entries_damaged;
             (self.state.registry, self.state.history) = (read.registry, read.history);
             self.emit(Effect::RegistryChanged(self.state.registry.clone()));
         }
@@ -41,11 +38,8 @@ impl Buckets<'_> {
         let body = self.io().storage.get(Space::Bodies, &place.body_key(newest.dot));
         let mut registry = (*self.state.registry).clone();
         match body.ok().flatten().and_then(|body| decode_entry_row(body).ok()) {
-            Some(mut row) => {
+            Some(row) => {
                 self.state.history.record(&row.entry.row_key(), newest.dot);
-                if self.is_planted(Planted::PastCopiesForgotten) {
-                    row.extensions.clear();
-                }
                 row.apply_to(&mut registry);
             }
             None => {
@@ -71,10 +65,7 @@ impl Buckets<'_> {
     /// homes the bucket's keys have, so it cannot tell whether it is one.
     pub(crate) fn may_have_forgotten(&self, bucket: BucketId) -> bool {
         let is_known = bucket == SYSTEM_BUCKET || self.state.registry.bucket_by_id(bucket).is_some();
-        !is_known
-            && self.is_registry_damaged()
-            && !self.state.registry.is_past(bucket)
-            && !self.is_planted(Planted::ForgottenBucketHasDefaultN)
+        !is_known && self.is_registry_damaged() && !self.state.registry.is_past(bucket)
     }
 
     pub(crate) fn damaged_entries(&self) -> &[Place] {

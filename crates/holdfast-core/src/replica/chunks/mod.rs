@@ -25,7 +25,6 @@ use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, ScrubRequest, Storage, StoredChunk, WriteSeq};
 use crate::wire::message::OpId;
 
@@ -180,7 +179,7 @@ impl Chunks<'_> {
         let ChunkWaiter::Member(node, op, _) = waiter else {
             return Some(self.begin_read(waiter, read.range()));
         };
-        if !self.is_planted(Planted::FixedTimeouts) && self.state.shared_reads.join(read, (node, op)) {
+        if self.state.shared_reads.join(read, (node, op)) {
             self.state.pieces.stats.joined_reads += 1;
             return None;
         }
@@ -271,9 +270,7 @@ impl Chunks<'_> {
             if entries.is_none() {
                 self.state.sums.forget(partition, chunk);
             }
-            if !self.is_planted(Planted::ReadJoinedAcrossWrite) {
-                self.state.shared_reads.note_change(chunk);
-            }
+            self.state.shared_reads.note_change(chunk);
             if has_succeeded {
                 self.state.pieces.forget(chunk, piece);
             }

@@ -18,7 +18,6 @@ use crate::types::bucket::Copies;
 use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint};
 use crate::types::ids::{BucketId, ChunkId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::{ChunkToken, IndexEntry, ReadError, StoredChunk};
 
 /// The most index entries that one step of a comparison reads, because it holds the core's lock.
@@ -252,19 +251,13 @@ impl Chunks<'_> {
 
     /// Counts an entry that the operation with this token has added or removed.
     pub(super) fn update_sums(&mut self, token: ChunkToken, entry: &IndexEntry, is_added: bool) {
-        if self.is_planted(Planted::ChunkSumsDropped) {
-            self.state.sums.segments.remove(&entry.id.partition);
-        }
-        if !is_added && self.is_planted(Planted::RemovedChunkCounted) {
-            return;
-        }
         self.remember_class(entry.bucket);
-        let ((class, hash), counts_twice) = (self.hash(entry), self.is_planted(Planted::ChunkCountedTwice));
+        let (class, hash) = self.hash(entry);
         let segment = self.state.sums.segment_of(entry.id.partition, entry.id.chunk);
         let Some(segment) = segment.filter(|segment| segment.is_counted()) else {
             return;
         };
-        if token <= segment.read_at && !counts_twice {
+        if token <= segment.read_at {
             segment.state = SumState::Unread;
         } else if is_added {
             segment.sums.update(class, |sum| sum.add(hash));

@@ -18,7 +18,6 @@ use crate::types::ids::{NodeId, Partition, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
 use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::effect::Effect;
 
@@ -124,7 +123,7 @@ impl Disk<'_> {
     }
 
     fn note_fellows(&mut self) {
-        if !self.state.refill.status.is_rolled_back || self.is_planted(Planted::FellowCountsAsSound) {
+        if !self.state.refill.status.is_rolled_back {
             return;
         }
         let unnoted = self
@@ -155,8 +154,7 @@ impl Disk<'_> {
         self.state.refill.giving_up == GivingUp::TakingOldRecords(self.layout().stamp())
             && place.bucket != SYSTEM_BUCKET
             && bucket.is_some_and(|bucket| bucket.state != BucketState::Deleted)
-            && (self.lacks_sound_home(place.partition, self.buckets().copies_of(place.bucket))
-                || self.is_planted(Planted::OldRecordsBesideSoundHome))
+            && self.lacks_sound_home(place.partition, self.buckets().copies_of(place.bucket))
     }
 
     /// A page of old records is on disk. `next` is `None` after the last one.

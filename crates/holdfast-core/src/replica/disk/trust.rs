@@ -25,7 +25,6 @@ use crate::types::bucket::Copies;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{ActorId, BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::member::facts::Trust;
-use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 use crate::types::storage::{Batch, WriteSeq};
 use crate::wire::effect::Effect;
@@ -170,8 +169,7 @@ impl DiskTrust {
 impl Disk<'_> {
     /// Whether this node must not answer for what its disk holds (rules S1, S2).
     pub(crate) fn abstains(&self) -> bool {
-        let may_lack = !self.state.trust.is_confirmed() || self.state.trust.is_filling();
-        may_lack && !self.is_planted(Planted::LostDiskAnswers)
+        !self.state.trust.is_confirmed() || self.state.trust.is_filling()
     }
 
     /// Whether this disk answers clients' reads as part of a half, confirmed or not (rule T5).
@@ -229,11 +227,6 @@ impl Disk<'_> {
     /// Answers a member's announcement, once what is new in it is synced.
     pub(in crate::replica) fn serve_announce(&mut self, from: NodeId, op: OpId, said: &Announcement) {
         let (known, is_news) = self.state.peer_history.announced(from, said);
-        let known = if self.is_planted(Planted::OldCopyUnnoticed) {
-            PriorKnowledge::Nothing
-        } else {
-            known
-        };
         let mut seq = self.io().storage.last_write();
         if is_news {
             seq = self.write_peer_history();
@@ -353,9 +346,7 @@ impl Disk<'_> {
 
     /// Resets the progress of filling, which was valid only for the previous layout.
     pub(in crate::replica) fn forget_layout(&mut self) {
-        if !self.is_planted(Planted::FillKeptAcrossLayouts) {
-            self.state.filled_from.clear();
-        }
+        self.state.filled_from.clear();
         let layout = self.layout();
         self.state.trust.begin_layout(layout);
     }
@@ -461,7 +452,6 @@ impl Disk<'_> {
             let changing = layout
                 .changing_copies()
                 .map(|(bucket, [old, _])| Copies::of(bucket, old));
-            let changing = changing.filter(|_| !self.is_planted(Planted::NewCopiesNotFilled));
             for n in self
                 .buckets()
                 .copies_in_use()

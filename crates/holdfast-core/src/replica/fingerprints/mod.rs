@@ -21,7 +21,7 @@ use crate::types::fingerprint::{Digest, Fingerprint, FingerprintKey, KeyRange, S
 use crate::types::place::{after_key, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
-use crate::wire::format::record::{bytes_digest, decode_row, row_digest};
+use crate::wire::format::record::{bytes_digest, row_digest};
 use crate::wire::load::Load;
 
 /// The keyspaces whose rows homes have in common.
@@ -112,6 +112,15 @@ impl<'a> Fingerprints<'a> {
     }
 }
 
+/// The digest of a row that two homes compare. A row that cannot be decoded differs from all
+/// others.
+pub(super) fn compared_digest(space: Space, value: &[u8]) -> Digest {
+    if space != Space::Rows {
+        return bytes_digest(value);
+    }
+    row_digest(value).unwrap_or_else(|_| bytes_digest(value))
+}
+
 impl Fingerprints<'_> {
     /// Whether the whole disk has been read.
     pub(crate) fn are_known(&self) -> bool {
@@ -120,21 +129,6 @@ impl Fingerprints<'_> {
 
     pub(crate) fn damaged_ranges_count(&self) -> u64 {
         self.state.damaged_ranges_count()
-    }
-
-    /// The digest of a row that two homes compare. A row that cannot be decoded differs from all
-    /// others.
-    pub(super) fn compared_digest(&self, space: Space, value: &[u8]) -> Digest {
-        if space != Space::Rows {
-            return bytes_digest(value);
-        }
-        if self.is_planted(Planted::DigestOmitsSiblings)
-            && let Ok((_, record)) = decode_row(Bytes::copy_from_slice(value))
-            && let Some(newest) = record.newest()
-        {
-            return bytes_digest(&newest.dot.tick.0.to_be_bytes());
-        }
-        row_digest(value).unwrap_or_else(|_| bytes_digest(value))
     }
 
     /// Updates the fingerprints for a batch that is about to be written.
@@ -153,7 +147,7 @@ impl Fingerprints<'_> {
         let hash = self.state.key;
         for ((space, key), value) in last {
             let before = self.io().storage.get(space, key);
-            let of = |value: &[u8]| hash.row(key, self.compared_digest(space, value));
+            let of = |value: &[u8]| hash.row(key, compared_digest(space, value));
             let after = value.map(|value| of(value));
             let before = before.map(|before| before.as_deref().map(of));
             let Some(segments) = self.state.of(space) else {
@@ -257,7 +251,7 @@ impl Fingerprints<'_> {
                     return Visit::Stop;
                 }
                 last = key.to_vec();
-                rows.fingerprint.add(hash.row(key, self.compared_digest(space, value)));
+                rows.fingerprint.add(hash.row(key, compared_digest(space, value)));
                 Visit::Next
             });
         if read.is_err() {
@@ -347,7 +341,7 @@ impl Fingerprints<'_> {
         self.io()
             .storage
             .scan(space, &range.from, end_of_scan(range), &mut |key, value| {
-                let row = hash.row(key, self.compared_digest(space, value));
+                let row = hash.row(key, compared_digest(space, value));
                 match pieces.last_mut().filter(|(_, piece)| piece.count < rows as u64) {
                     Some((_, piece)) => piece.add(row),
                     None => pieces.push((key.to_vec(), row)),

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::replica::fingerprints::{Fingerprints, end_of_scan, load_whole};
+use crate::replica::fingerprints::{Fingerprints, compared_digest, end_of_scan, load_whole};
 use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{BucketId, NodeId, Partition};
@@ -166,7 +166,7 @@ impl Fingerprints<'_> {
                     .filter(|next| !next.is_empty())
                     .map_or(Visit::Next, Visit::SeekTo);
             }
-            rows.push((key.to_vec(), self.compared_digest(space, value)));
+            rows.push((key.to_vec(), compared_digest(space, value)));
             Visit::Next
         })?;
         Ok(RangeRows { rows, to: end })

@@ -16,7 +16,6 @@ use crate::replica::old_records::may_return_to;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::place::Place;
-use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::format::rows::{decode, encode};
@@ -100,11 +99,10 @@ pub(crate) fn recollect(step: &ReplicaStep<'_>, place: &Place, record: Record) -
     let cell = LogCell::of(place);
     let row = step.disk().read_meta(&cell.row_key).ok();
     let erased_ms = row.and_then(|row| cell.time_in(row.as_ref())).unwrap_or(u64::MAX);
-    let is_hidden = step.is_planted(Planted::ErasureNotRecalled);
     Recollection {
         record,
         born_ms: step.disk().identity().born_ms,
-        erased_ms: if is_hidden { 0 } else { erased_ms },
+        erased_ms,
         unlogged_until_ms: read_kept(step.io().storage()).map_or(u64::MAX, |(_, until_ms)| until_ms),
     }
 }

@@ -20,7 +20,6 @@ use crate::types::content::{BodyForm, Manifest, ManifestPart};
 use crate::types::garbage::{GarbageBody, OWED_PREFIX, PART_OF_OBJECT};
 use crate::types::ids::{ActorId, Dot, PartId, Tick, UploadId};
 use crate::types::place::{Place, after_prefix};
-use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::format::garbage::{decode_garbage, encode_garbage, garbage_row, garbage_since};
@@ -297,7 +296,7 @@ impl Garbage<'_> {
                 parts += body.manifest.parts.len();
                 if body.since_ms <= until_ms {
                     notes.push((key.to_vec(), place, body));
-                } else if !self.is_planted(Planted::GarbageFromFutureKept) {
+                } else {
                     ahead.push((key.to_vec(), body));
                 }
             }

@@ -57,9 +57,6 @@ impl Garbage<'_> {
 
     fn file_tombstone(&mut self, place: &Place, kind: u8, what: &[u8], batch: &mut Batch) {
         let registry = self.buckets().registry();
-        if self.is_planted(Planted::PastTombstonesKept) && registry.is_past(place.bucket) {
-            return;
-        }
         if let Some(settings) = registry.settings_of(place.bucket) {
             let body = GarbageBody {
                 since_ms: self.now().wall_ms,

@@ -142,11 +142,7 @@ impl Rows<'_> {
                 .newest()
                 .is_some_and(|sibling| sibling.content.revision.number > 0)
         };
-        // In a merge by contexts, a retry of the put supersedes a removal that came in between, and the reverse.
-        let is_removal =
-            || !own.version().is_null() && theirs.is_tombstone() && !theirs.context().includes(own.context());
         self.is_planted(Planted::AmendmentLostInMerge) && is_covered() && is_amended()
-            || self.is_planted(Planted::VersionsMergedByContext) && is_removal()
     }
 
     /// Replaces this node's copy. `bodies` must hold the body rows of new siblings; those of
@@ -199,8 +195,7 @@ impl Rows<'_> {
         self.layouts_mut().note_if_stray(place, &mut batch);
         // A former home may have begun a later life in a hint. Garbage collection then treats this life as
         // finished (rule G3).
-        let is_over = after.record.context().last_life_of(self.disk().identity().actor) > Some(after.local.life)
-            && !self.is_planted(Planted::EndedLifeKept);
+        let is_over = after.record.context().last_life_of(self.disk().identity().actor) > Some(after.local.life);
         let local = if is_over { RowLocal::default() } else { after.local };
         batch.put(Space::Rows, place.row_key(), encode_row(local, &after.record));
         self.count_change(place, before, &after.record, &mut batch)?;
@@ -322,7 +317,6 @@ impl Rows<'_> {
         }
         self.merge_copy(place, copy, batch)?;
         if place.bucket == SYSTEM_BUCKET
-            && !self.is_planted(Planted::RepairedEntryNotRead)
             && let Ok(Some(healed)) = self.read_copy(place)
         {
             self.buckets_mut().apply_to_registry(place, &healed.record);

@@ -16,7 +16,6 @@ use crate::types::bucket::BucketState;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix, bucket_of_row};
-use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
 use crate::wire::format::record::decode_row;
@@ -131,10 +130,8 @@ impl Rows<'_> {
     /// last such row is repaired, so those rows are looked for at once. A wrong guess would
     /// otherwise stand until the next scrub.
     fn guess_others(&mut self, place: &Place, size: Option<u64>) -> Result<ObjectCount, ReadError> {
-        if !self.is_planted(Planted::OtherDamageNotSought) {
-            self.fingerprints_mut()
-                .find_damage(Space::Rows, &rows_counted(place.partition, place.bucket));
-        }
+        self.fingerprints_mut()
+            .find_damage(Space::Rows, &rows_counted(place.partition, place.bucket));
         let mut count = self.count(place.partition, place.bucket)?;
         count.remove(size);
         Ok(count)
@@ -193,9 +190,7 @@ impl Rows<'_> {
         let mut sum = ObjectCount::default();
         for partition in partitions {
             self.disk().refuse_if_abstaining(*partition, bucket)?;
-            if self.state.guessed_counts.contains(&(*partition, bucket))
-                && !self.is_planted(Planted::GuessedCountReported)
-            {
+            if self.state.guessed_counts.contains(&(*partition, bucket)) {
                 return Err(Refusal::Damaged);
             }
             sum += self.count(*partition, bucket)?;

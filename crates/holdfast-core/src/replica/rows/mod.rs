@@ -69,10 +69,6 @@ impl<'a> Rows<'a> {
         &mut self.garbage.layouts.disk
     }
 
-    const fn fingerprints(&self) -> &Fingerprints<'a> {
-        &self.garbage.layouts.disk.fingerprints
-    }
-
     const fn fingerprints_mut(&mut self) -> &mut Fingerprints<'a> {
         &mut self.garbage.layouts.disk.fingerprints
     }

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::replica::fingerprints::compared_digest;
 use crate::replica::rows::Rows;
 use crate::replica::rows::counts::count_key;
 use crate::replica::rows::held::Held;
@@ -89,9 +90,7 @@ impl Rows<'_> {
                         (_, Some((partition, id))) if !is_wanted(partition, id) => {
                             to = after_prefix(count_key(partition, id))
                         }
-                        (ScannedRow::Sound(row), _) => {
-                            rows.push((key.to_vec(), self.fingerprints().compared_digest(space, row)))
-                        }
+                        (ScannedRow::Sound(row), _) => rows.push((key.to_vec(), compared_digest(space, row))),
                         (ScannedRow::Damaged, _) => rows.push((key.to_vec(), UNREADABLE)),
                     }
                     to.is_empty()
@@ -107,7 +106,7 @@ impl Rows<'_> {
     /// The digest by which homes compare a row. `None`: the row is absent or cannot be read.
     pub(crate) fn digest_of_row(&self, space: Space, key: &[u8]) -> Option<Digest> {
         let row = self.io().storage.get(space, key).ok()??;
-        Some(self.fingerprints().compared_digest(space, &row))
+        Some(compared_digest(space, &row))
     }
 
     /// Reads the first of these rows. A damaged one is repaired first, unless the operator has given up.

@@ -17,7 +17,6 @@ use crate::types::fingerprint::KeyRange;
 use crate::types::ids::UploadId;
 use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
-use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::rows::{UploadRow, decode_part, decode_upload, encode_upload};
 use crate::wire::load::Load;
@@ -103,9 +102,7 @@ impl Rows<'_> {
         let mut stored = Vec::new();
         for row in rows {
             match self.io().storage.get(row.space, &row.key) {
-                Err(ReadError::Corrupt)
-                    if !completes_upload(row) && !self.is_planted(Planted::DamagedUploadReopened) =>
-                {
+                Err(ReadError::Corrupt) if !completes_upload(row) => {
                     let content_ms = self.io().content_ms;
                     self.io_mut().follow_ups.upload_repairs.push((row.clone(), content_ms));
                 }

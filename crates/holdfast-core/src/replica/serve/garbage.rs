@@ -96,7 +96,6 @@ pub(crate) fn forget_garbage(
         // The object was alive when the collector checked it, and has been deleted again since.
         if let Some((place, _)) = Place::parse(key)
             && read_tombstone(step, key, &place, homes).is_some()
-            && !step.is_planted(Planted::NewTombstoneCrossedOff)
         {
             continue;
         }
@@ -206,9 +205,6 @@ fn named_parts(step: &ReplicaStep<'_>, parts: PartsByKey) -> Vec<PartId> {
 
 /// Which of these parts are named by this node's siblings and versions, as far as their rows can be read.
 fn committed_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
-    if step.is_planted(Planted::UploadedPartSweptOnce) {
-        return named_parts(step, by_key(parts));
-    }
     let mut committed = Vec::new();
     for (place, asked) in by_key(parts) {
         let mut names = BTreeSet::from_iter(parts_of_siblings(step, &place).unwrap_or_default());
@@ -292,8 +288,7 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
 
 fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
     // A row on a former home could bring back what was deleted, as a hint could (rule G3).
-    let may_hold_strays = may_hold_former_rows(step) && !step.is_planted(Planted::CollectedBesideFormerHomes)
-        || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().strays.count > 0;
+    let may_hold_strays = may_hold_former_rows(step) && !step.is_planted(Planted::CollectedBesideFormerHomes);
     let held = partitions.iter().map(|partition| {
         (
             *partition,

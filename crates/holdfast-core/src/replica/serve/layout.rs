@@ -14,7 +14,6 @@ use crate::types::bucket::Copies;
 use crate::types::erasure::PieceId;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
-use crate::types::planted::Planted;
 use crate::types::storage::{Space, WriteSeq};
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::wire::load::{KeyRows, Load};
@@ -32,7 +31,7 @@ pub(crate) fn ask_about_layout(step: &mut ReplicaStep<'_>, member: NodeId, op: O
 
 pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, ask: &LayoutRequest) {
     let is_vote = matches!(ask, LayoutRequest::Prepare(_) | LayoutRequest::Accept(..));
-    let may_vote = step.layouts().has_vote_back() || step.is_planted(Planted::LostDiskChoosesLayout);
+    let may_vote = step.layouts().has_vote_back();
     let result = match ask {
         LayoutRequest::Adopt(layout) => return step.layouts_mut().store(layout),
         LayoutRequest::Half(lost) => {

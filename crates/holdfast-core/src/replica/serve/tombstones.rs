@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use crate::replica::fingerprints::compared_digest;
 use crate::replica::garbage::erasure_log::log_erasure;
 use crate::replica::garbage::garbage_key;
 use crate::replica::garbage::tombstones::{CLOSED_UPLOAD, MANY_LIVES, TOMBSTONE};
@@ -120,17 +121,12 @@ fn hides_source(step: &ReplicaStep<'_>, place: &Place, record: &Record) -> bool 
 fn find_tombstone(step: &ReplicaStep<'_>, place: &Place, over: &TombstoneKind) -> Result<Found, ReadError> {
     let found = if let TombstoneKind::Upload(upload) = over {
         let row = step.io().storage.get(Space::Uploads, &place.upload_key(*upload))?;
-        row.map(|row| {
-            (
-                is_closed(&row),
-                step.fingerprints().compared_digest(Space::Uploads, &row),
-            )
-        })
+        row.map(|row| (is_closed(&row), compared_digest(Space::Uploads, &row)))
     } else {
         let own = step.rows().read_copy_and_digest(place)?;
         own.map(|(copy, digest)| {
             let present = (step.disk().identity().actor, copy.local.life);
-            let may_go_on = step.disk().may_go_on(&copy.local) || step.is_planted(Planted::EndedLifeKept);
+            let may_go_on = step.disk().may_go_on(&copy.local);
             let goes_on = |lives: &[(ActorId, Life)]| may_go_on && lives.contains(&present);
             let is_over = match over {
                 TombstoneKind::Lives(_) if step.is_planted(Planted::PresentLifeForgotten) => true,
@@ -179,11 +175,7 @@ pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombsto
             // This home has confirmed the tombstone, and a closed upload stays closed, so the
             // row has only been damaged since. The other homes may have removed theirs, and
             // could not repair it.
-            Err(ReadError::Corrupt)
-                if matches!(over, TombstoneKind::Upload(_)) && !step.is_planted(Planted::DamagedUploadNotErased) =>
-            {
-                Found::Over(*digest)
-            }
+            Err(ReadError::Corrupt) if matches!(over, TombstoneKind::Upload(_)) => Found::Over(*digest),
             found => found?,
         };
         if found != Found::Over(*digest) {

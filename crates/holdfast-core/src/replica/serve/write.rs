@@ -132,15 +132,7 @@ fn merge_write(
     let before = merged
         .before
         .filter(|_| place.version.is_null())
-        .filter(|before| *purpose == WritePurpose::Commit && must_be_shown(before, own_context))
-        .filter(|before| !step.is_planted(Planted::MergedAttemptNotShown) || before.holds_beyond(own_context))
-        .filter(|before| {
-            !step.is_planted(Planted::AttemptNotShown)
-                || before
-                    .siblings()
-                    .iter()
-                    .any(|sibling| !sibling.is_covered_by(own_context))
-        });
+        .filter(|before| *purpose == WritePurpose::Commit && must_be_shown(before, own_context));
     let own = copy
         .record
         .siblings()
@@ -274,9 +266,7 @@ pub(crate) fn serve_write_multipart(
     }
     for row in rows {
         let (place, _) = Place::parse(&row.key).ok_or(Refusal::Malformed)?;
-        if !step.is_planted(Planted::UploadRowsKeptByAnybody) {
-            role_of(step, &place, &[])?;
-        }
+        role_of(step, &place, &[])?;
         if !closes_upload(row) {
             step.buckets().refuse_if_bucket_closed(place.bucket, settings_version)?;
         }

@@ -1,13 +1,11 @@
 //! A full store frees the space of deleted objects within ten minutes, without a command.
 
 use holdfast_core::config::DEAD_WAIT_MS;
-use holdfast_core::types::planted::Planted;
 
 use super::objects::{OBJECT_BYTES, delete, holds, put_object, running};
 use crate::members::MINUTE_MS;
 use crate::one_key::register_bucket;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, settings};
+use crate::small_cluster::{SmallCluster, must_hold, settings};
 
 /// Deletes objects one after the other, as a command does. Returns whether all are gone after six minutes.
 fn frees_soon(cluster: &mut SmallCluster, fill: impl FnOnce(&mut SmallCluster)) -> bool {
@@ -31,7 +29,7 @@ fn frees_soon(cluster: &mut SmallCluster, fill: impl FnOnce(&mut SmallCluster)) 
 
 #[test]
 fn a_full_disk_does_not_wait_for_readers() {
-    holds_only_without(Planted::FullDiskWaits, running::<1>, |cluster, ()| {
+    must_hold(running::<1>(None), |cluster, ()| {
         frees_soon(cluster, |cluster| cluster.nodes[0].1.set_full(true))
     });
 }

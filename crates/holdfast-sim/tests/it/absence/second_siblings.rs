@@ -15,7 +15,7 @@ use super::objects::{
 use crate::members::MINUTE_MS;
 use crate::one_key::{four_nodes_with_bucket, must_put, register_bucket, stored, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, node_at, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 use crate::writes::uploads::create;
 
 const UPLOAD: UploadId = UploadId(77);
@@ -74,7 +74,7 @@ fn keeps_named_bodies(cluster: &mut SmallCluster) -> bool {
 
 #[test]
 fn bodies_from_before_and_after_a_departure_are_freed_and_those_around_it_wait() {
-    holds_only_without(Planted::OwedRemovalsForgotten, running::<3>, |cluster, ()| {
+    must_hold(running::<3>(None), |cluster, ()| {
         put_object(cluster, 0, "before", 1);
         cluster.pass_ms(SPAN_MS);
         put_object(cluster, 0, "around", 2);
@@ -141,7 +141,7 @@ fn an_upload_that_is_completed_long_after_a_failed_completion_keeps_its_parts() 
 /// The repeated completion finds a concurrent sibling, so its second pass gives the old body a new dot.
 #[test]
 fn a_completion_that_is_repeated_after_the_comparison_keeps_its_parts() {
-    holds_only_without(Planted::RepeatedCompletionTrusted, running::<3>, |cluster, ()| {
+    must_hold(running::<3>(None), |cluster, ()| {
         create(cluster, 0, settings(2));
         put_part(cluster, 0, 1);
         must_write(cluster, 5, 0, completion(&[1]));

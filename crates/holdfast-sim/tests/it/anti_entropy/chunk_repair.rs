@@ -5,14 +5,12 @@ use bytes::Bytes;
 use holdfast_core::bodies::placement::chunk_position;
 use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::place::partition_of;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkToken, Storage};
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request, WriteChunk};
 use holdfast_store::memory::StoreEvent;
 
 use crate::one_key::{self, damage_chunk, four_nodes, has_chunk, write_chunk};
-use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, must_hold, settings};
 
 const BODY: &[u8] = b"what was written, and must be read";
 
@@ -138,28 +136,25 @@ fn a_chunk_is_lost_only_if_every_member_says_so() {
 /// chunk alone for five minutes, as if it had asked every home.
 #[test]
 fn a_repair_is_retried_soon_if_a_member_was_away() {
-    holds_only_without(
-        Planted::ChunkRetryIgnoresAbsence,
-        four_nodes,
-        |cluster, [a, b, c, _]| {
-            let read = Request::ReadChunk(ReadChunk {
-                settings: settings(2),
-                id: one_key::chunk(),
-                from: 0,
-                length: 1,
-                chunk_length: None,
-            });
-            write_chunk(cluster, a);
-            damage_chunk(cluster, a);
-            damage_chunk(cluster, b);
-            cluster.isolate(c);
-            assert_eq!(cluster.ask(a, read.clone()), Answer::ReadFailed(ReadFault::Damaged));
-            cluster.join(a, c);
-            cluster.pass_ms(35_000);
-            cluster.ask(a, read);
-            has_chunk(cluster, a)
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
+        let read = Request::ReadChunk(ReadChunk {
+            settings: settings(2),
+            id: one_key::chunk(),
+            from: 0,
+            length: 1,
+            chunk_length: None,
+        });
+        write_chunk(cluster, a);
+        damage_chunk(cluster, a);
+        damage_chunk(cluster, b);
+        cluster.isolate(c);
+        assert_eq!(cluster.ask(a, read.clone()), Answer::ReadFailed(ReadFault::Damaged));
+        assert!(!has_chunk(cluster, a));
+        cluster.join(a, c);
+        cluster.pass_ms(35_000);
+        cluster.ask(a, read);
+        has_chunk(cluster, a)
+    });
 }
 
 /// Each range of a body once tried the local disk first, and waited 400 ms before it asked another node. With a

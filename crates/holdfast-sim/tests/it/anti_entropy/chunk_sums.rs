@@ -4,7 +4,6 @@ use bytes::Bytes;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::garbage::{ChunkRange, GcRequest};
 use holdfast_core::types::ids::{ChunkId, PartId, Partition};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkToken, ReadError, Storage};
 use holdfast_core::wire::message::{Message, OpId};
 use holdfast_core::wire::request::{Answer, Request, WriteChunk};
@@ -13,16 +12,15 @@ use holdfast_store::memory::StoreEvent;
 
 use super::compare::store_chunks;
 use crate::one_key::register_bucket;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, member, settings};
+use crate::small_cluster::{SmallCluster, key, member, must_hold, settings};
 
 /// Each node compares its chunks with the other within this time.
 const COMPARED_MS: u64 = 15_000;
 
 /// Two nodes with one partition, each with the parts below `count` that it `holds`. They have not compared yet.
-fn holding(fault: Option<Planted>, count: u128, holds: fn(usize, u128) -> bool) -> SmallCluster {
+fn holding(count: u128, holds: fn(usize, u128) -> bool) -> SmallCluster {
     let layout = Layout::new(vec![member(1), member(2)], 0);
-    let mut cluster = SmallCluster::founded(layout, fault, |config| config.compare_every_ms = 1_000);
+    let mut cluster = SmallCluster::founded(layout, None, |config| config.compare_every_ms = 1_000);
     register_bucket(&mut cluster, "bucket", settings(2));
     for at in 0..2 {
         store_chunks(&mut cluster, at, (0..count).filter(|part| holds(at, *part)));
@@ -32,8 +30,8 @@ fn holding(fault: Option<Planted>, count: u128, holds: fn(usize, u128) -> bool) 
     cluster
 }
 
-fn compared(fault: Option<Planted>) -> (SmallCluster, ()) {
-    let mut cluster = holding(fault, 10, |_, _| true);
+fn compared() -> (SmallCluster, ()) {
+    let mut cluster = holding(10, |_, _| true);
     cluster.pass_ms(COMPARED_MS);
     (cluster, ())
 }
@@ -86,14 +84,10 @@ fn both_hold(cluster: &mut SmallCluster, count: usize) -> bool {
 #[test]
 #[ignore = "a measurement"]
 fn hard_disk_figure_of_a_partition_with_100_000_chunks() {
-    let after_one_write = |fault| {
-        let mut cluster = holding(fault, 100_000, |_, _| true);
-        let start = cluster.work_in_ms(COMPARED_MS);
-        write(&mut cluster, 2, id(777, 1));
-        (start, cluster.work_in_ms(COMPARED_MS).entries, cluster)
-    };
-    let ((_, dropped, _), (start, equal, mut cluster)) =
-        (after_one_write(Some(Planted::ChunkSumsDropped)), after_one_write(None));
+    let mut cluster = holding(100_000, |_, _| true);
+    let start = cluster.work_in_ms(COMPARED_MS);
+    write(&mut cluster, 2, id(777, 1));
+    let equal = cluster.work_in_ms(COMPARED_MS).entries;
     remove(&mut cluster, 54_321);
     let repair = cluster.work_in_ms(COMPARED_MS);
     let step = start.entries_of_step_max.max(repair.entries_of_step_max);
@@ -102,14 +96,14 @@ fn hard_disk_figure_of_a_partition_with_100_000_chunks() {
         start.entries, repair.entries
     );
     println!(
-        "figure: comparisons | index entries that equal members read after a write | {equal} | at most 0 | {dropped} if the write drops the sums"
+        "figure: comparisons | index entries that equal members read after a write | {equal} | at most 0 | among 100,000 chunks"
     );
-    assert!(step <= 4_096 && equal == 0 && dropped >= 200_000 && both_hold(&mut cluster, 100_001));
+    assert!(step <= 4_096 && equal == 0 && both_hold(&mut cluster, 100_001));
 }
 
 #[test]
 fn equal_members_read_nothing_and_a_grown_segment_is_cut_when_they_differ() {
-    let (mut cluster, ()) = compared(None);
+    let (mut cluster, ()) = compared();
     (10..5_000).for_each(|part| write(&mut cluster, 2, id(part, 0)));
     assert_eq!(cluster.work_in_ms(COMPARED_MS).entries, 0);
     remove(&mut cluster, 4_321);
@@ -125,7 +119,7 @@ fn one_comparison_finds_all_differences_in_short_steps() {
         |at, part| part / 2_000 != at as u128,
     ];
     for holds in patterns {
-        let mut cluster = holding(None, 6_000, holds);
+        let mut cluster = holding(6_000, holds);
         assert!(cluster.work_in_ms(8_000).entries_of_step_max <= 4_096);
         assert!(both_hold(&mut cluster, 6_000));
     }
@@ -133,8 +127,9 @@ fn one_comparison_finds_all_differences_in_short_steps() {
 
 #[test]
 fn a_removed_chunk_leaves_its_sum() {
-    holds_only_without(Planted::RemovedChunkCounted, compared, |cluster, ()| {
+    must_hold(compared(), |cluster, ()| {
         remove(cluster, 3);
+        assert!(!both_hold(cluster, 10));
         cluster.pass_ms(COMPARED_MS);
         both_hold(cluster, 10)
     });
@@ -143,7 +138,7 @@ fn a_removed_chunk_leaves_its_sum() {
 /// The real store changes its index on a thread of its own, and reports that later.
 #[test]
 fn a_sum_that_is_read_before_the_report_of_a_write_counts_it_once() {
-    holds_only_without(Planted::ChunkCountedTwice, compared, |cluster, ()| {
+    must_hold(compared(), |cluster, ()| {
         cluster.stall_chunks(1, |event| matches!(event, StoreEvent::ChunkWritten(..)));
         write(cluster, 1, id(3, 1));
         let report = cluster.nodes[1].1.chunk_ops().remove(0);
@@ -157,7 +152,7 @@ fn a_sum_that_is_read_before_the_report_of_a_write_counts_it_once() {
 
 #[test]
 fn a_scrub_replaces_and_reports_a_sum_that_hides_a_missing_chunk() {
-    let (mut cluster, ()) = compared(None);
+    let (mut cluster, ()) = compared();
     let store = &mut cluster.nodes[1].1;
     store.remove_chunks(ChunkToken(0), vec![(Partition(0), id(3, 0))]);
     store.chunk_ops();
@@ -171,7 +166,7 @@ fn a_scrub_replaces_and_reports_a_sum_that_hides_a_missing_chunk() {
 #[test]
 fn an_entry_that_fails_after_its_sum_was_read_hides_only_its_segment() {
     for error in [ReadError::Corrupt, ReadError::Io] {
-        let mut cluster = holding(None, 2_000, |_, _| true);
+        let mut cluster = holding(2_000, |_, _| true);
         cluster.pass_ms(COMPARED_MS);
         cluster.nodes[0].1.unreadable_entry = Some((id(700, 0), error));
         let all = (0..2_000).map(|part| (Partition(0), id(part, 0))).collect();

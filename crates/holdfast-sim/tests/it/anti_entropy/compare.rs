@@ -9,16 +9,14 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId};
 use holdfast_core::types::place::Place;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request};
 
 use crate::members::edits;
 use crate::one_key::{etags, four_nodes_with_bucket, must_put, stored, value};
-use crate::planted::holds_only_without;
 use crate::small_cluster::{
-    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, node_at, put, settings,
+    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, must_hold, node_at, put, settings,
 };
 
 /// The number of keys among which differences are found. The published figure is for 100,000.
@@ -394,32 +392,29 @@ fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
 /// All homes have the same newest sibling, and one lacks a concurrent one.
 #[test]
 fn a_comparison_finds_a_missing_older_sibling() {
-    holds_only_without(
-        Planted::DigestOmitsSiblings,
-        four_nodes_with_bucket,
-        |cluster, [a, _, c, _]| {
-            cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
-            must_put(cluster, 1, a, value("older"));
-            cluster.pass_ms(2_000);
-            let context = Some(Context::default());
-            must_put(
-                cluster,
-                2,
-                c,
-                Put {
-                    context,
-                    ..value("newer")
-                },
-            );
-            cluster.pass_ms(30_000);
-            cluster.delayed.clear();
-            cluster.end_delays();
-            cluster.loses_comparisons = false;
-            cluster.repair(c);
-            cluster.pass_ms(30_000);
-            stored(cluster, c, "k").is_some_and(|record| etags(&record) == ["older", "newer"])
-        },
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, _, c, _]| {
+        cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
+        must_put(cluster, 1, a, value("older"));
+        cluster.pass_ms(2_000);
+        let context = Some(Context::default());
+        must_put(
+            cluster,
+            2,
+            c,
+            Put {
+                context,
+                ..value("newer")
+            },
+        );
+        cluster.pass_ms(30_000);
+        cluster.delayed.clear();
+        cluster.end_delays();
+        assert_eq!(etags(&stored(cluster, c, "k").expect("written")), ["newer"]);
+        cluster.loses_comparisons = false;
+        cluster.repair(c);
+        cluster.pass_ms(30_000);
+        stored(cluster, c, "k").is_some_and(|record| etags(&record) == ["older", "newer"])
+    });
 }
 
 /// Node 0 compares with node 2, which has missed some keys, and `interrupt` runs while node 0 waits for its disk.

@@ -11,7 +11,7 @@ use crate::one_key::{
     damage, etags, four_nodes, must_put, place, put_without, read, roles, sloppy_value, stored, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{key, settings};
+use crate::small_cluster::{key, must_hold, settings};
 
 fn one_byte(name: &str) -> Put {
     Put {
@@ -24,7 +24,7 @@ fn one_byte(name: &str) -> Put {
 /// failed if no other node could stand in. It now asks the home again.
 #[test]
 fn a_write_waits_for_the_repair_of_a_home_that_it_needs() {
-    holds_only_without(Planted::RepairNotAwaited, four_nodes, |cluster, [a, b, _, other]| {
+    must_hold(four_nodes(None), |cluster, [a, b, _, other]| {
         cluster.isolate(other);
         must_put(cluster, 1, a, value("old"));
         damage(cluster, b, Space::Rows, &place("k"));
@@ -39,7 +39,7 @@ fn a_write_waits_for_the_repair_of_a_home_that_it_needs() {
 /// counted as having nothing. The repaired copy lacked an acknowledged write, and still counted.
 #[test]
 fn a_repair_waits_for_a_home_that_has_just_started() {
-    holds_only_without(Planted::AbstentionIsAbsence, four_nodes, |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         must_put(cluster, 1, a, value("old"));
         put_without(cluster, c, 2, a, value("acknowledged"));
         damage(cluster, a, Space::Rows, &place("k"));
@@ -82,7 +82,7 @@ fn the_repair_of_a_body_keeps_what_was_written_meanwhile() {
 /// failed between the two, and the object was counted twice.
 #[test]
 fn a_power_cut_during_a_repair_leaves_the_count_right() {
-    holds_only_without(Planted::CountCorrectedLater, four_nodes, |cluster, [a, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
         must_put(cluster, 1, a, value("only"));
         damage(cluster, a, Space::Rows, &place("k"));
         cluster.stall_disk(a);
@@ -104,7 +104,7 @@ fn a_power_cut_during_a_repair_leaves_the_count_right() {
 /// stayed wrong until the next scrub. The node now looks for such rows, and comparisons repair them.
 #[test]
 fn damage_that_makes_a_count_a_guess_is_found_at_once() {
-    holds_only_without(Planted::OtherDamageNotSought, four_nodes, |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         // A start cuts these rows into segments, so that the two damaged ones lie in different ones.
         let between = (0..600).map(|number| format!("m{number}"));
         for (id, name) in (1..).zip(between.chain(["k".to_owned(), "z".to_owned()])) {
@@ -116,6 +116,7 @@ fn damage_that_makes_a_count_a_guess_is_found_at_once() {
         damage(cluster, a, Space::Rows, &place("k"));
         damage(cluster, a, Space::Rows, &place("z"));
         read(cluster, a, 2);
+        assert!(stored(cluster, a, "z").is_none());
         cluster.part(a, b);
         cluster.join(a, b);
         cluster.pass_ms(10_000);
@@ -127,7 +128,7 @@ fn damage_that_makes_a_count_a_guess_is_found_at_once() {
 /// the right count.
 #[test]
 fn another_home_counts_in_place_of_a_guess() {
-    holds_only_without(Planted::GuessedCountReported, four_nodes, |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         must_put(cluster, 1, a, one_byte("k"));
         must_put(cluster, 2, a, one_byte("z"));
         put_without(cluster, a, 3, b, value("12345"));

@@ -7,28 +7,25 @@ use holdfast_core::wire::message::Message;
 
 use crate::one_key::{damage_chunk, four_nodes, has_chunk, must_put, place, row_of, sloppy_value, write_chunk};
 use crate::planted::holds_only_without;
+use crate::small_cluster::must_hold;
 
 /// A stand-in coordinated a write for one home, and then also counted for a second home that did not
 /// answer. Its hint named only the first. After the handoff to that home it removed the hint, and an
 /// acknowledged write was left on one disk.
 #[test]
 fn a_hint_names_every_home_that_it_counts_for() {
-    holds_only_without(
-        Planted::HintNamesFirstHomeOnly,
-        four_nodes,
-        |cluster, [_, b, c, other]| {
-            cluster.loses = |_, _, message| matches!(message, Message::Forward { .. });
-            cluster.hold(other, b);
-            cluster.hold(other, c);
-            must_put(cluster, 1, other, sloppy_value("acknowledged", 2));
-            cluster.pass_ms(5_000);
-            let has = |at, space| row_of(cluster, at, space, &place("k")).is_some();
-            (0..4)
-                .filter(|at| has(*at, Space::Rows) || has(*at, Space::Hints))
-                .count()
-                >= 2
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [_, b, c, other]| {
+        cluster.loses = |_, _, message| matches!(message, Message::Forward { .. });
+        cluster.hold(other, b);
+        cluster.hold(other, c);
+        must_put(cluster, 1, other, sloppy_value("acknowledged", 2));
+        cluster.pass_ms(5_000);
+        let has = |at, space| row_of(cluster, at, space, &place("k")).is_some();
+        (0..4)
+            .filter(|at| has(*at, Space::Rows) || has(*at, Space::Hints))
+            .count()
+            >= 2
+    });
 }
 
 /// Riak once gave up handoffs that had timed out.
@@ -89,19 +86,16 @@ fn a_chunk_that_is_being_written_stays_owed() {
 /// all garbage of the partition from being collected (rule G1).
 #[test]
 fn a_damaged_chunk_is_owed_no_longer() {
-    holds_only_without(
-        Planted::DamagedChunkStaysOwed,
-        four_nodes,
-        |cluster, [a, b, c, other]| {
-            cluster.isolate(c);
-            write_chunk(cluster, a);
-            // With an intact copy anywhere, the stand-in would repair its own and deliver it.
-            for at in [a, b, other] {
-                damage_chunk(cluster, at);
-            }
-            cluster.join(c, other);
-            cluster.pass_ms(10_000);
-            cluster.nodes[other].0.hints().is_empty()
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
+        cluster.isolate(c);
+        write_chunk(cluster, a);
+        // With an intact copy anywhere, the stand-in would repair its own and deliver it.
+        for at in [a, b, other] {
+            damage_chunk(cluster, at);
+        }
+        assert!(!cluster.nodes[other].0.hints().is_empty());
+        cluster.join(c, other);
+        cluster.pass_ms(10_000);
+        cluster.nodes[other].0.hints().is_empty()
+    });
 }

@@ -16,7 +16,7 @@ use super::one_chunk::{
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::register_bucket;
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, must_hold, node_at, settings};
 
 /// Disk i lies on host i modulo `hosts`. The default is k+2 with N=5, or three copies if k is 0.
 fn layout_of(k: u8, disks: usize, hosts: usize) -> Layout {
@@ -141,17 +141,13 @@ fn a_removed_disk_counts_until_its_pieces_are_rebuilt() {
 /// The chunk has the three fragments that W=2 waits for.
 #[test]
 fn a_raised_quorum_counts_only_after_the_handover() {
-    holds_only_without(
-        Planted::RaisedQuorumCountsEarly,
-        on_hosts::<2, 2, 5, 1>,
-        |cluster, [a, b, ..]| {
-            write(cluster, a);
-            erase(cluster, b);
-            cluster.delay(|_, _, message| is_make(message));
-            edit(cluster, a, LayoutEdit::default_copies(5));
-            holds_until_two_disks_are_promised(cluster, a)
-        },
-    );
+    must_hold(on_hosts::<2, 2, 5, 1>(None), |cluster, [a, b, ..]| {
+        write(cluster, a);
+        erase(cluster, b);
+        cluster.delay(|_, _, message| is_make(message));
+        edit(cluster, a, LayoutEdit::default_copies(5));
+        holds_until_two_disks_are_promised(cluster, a)
+    });
 }
 
 /// W was raised and lowered again before the chunks had moved. The joint layout promised a disk, and once it had settled,
@@ -184,30 +180,26 @@ fn holds_until_two_disks_are_promised(cluster: &mut SmallCluster, at: usize) -> 
 /// then whole again, before any comparison had made a second copy.
 #[test]
 fn the_handover_does_not_end_with_a_single_copy() {
-    holds_only_without(
-        Planted::HandoverSkipsAbsentHomes,
-        copied::<4>,
-        |cluster, [a, b, c, d]| {
-            write(cluster, a);
-            erase(cluster, c);
-            cluster.loses_comparisons = true;
-            destroy(cluster, b);
-            edit(cluster, a, Remove(node_at(b)));
-            wait_for_layout(cluster, a, |layout| !layout.is_joint());
-            cluster.isolate(a);
-            cluster.pass_ms(4_000);
-            cluster.join(a, c);
-            cluster.join(a, d);
-            wait_for_layout(cluster, a, is_at_rest);
-            is_promise_true(cluster, a)
-        },
-    );
+    must_hold(copied::<4>(None), |cluster, [a, b, c, d]| {
+        write(cluster, a);
+        erase(cluster, c);
+        cluster.loses_comparisons = true;
+        destroy(cluster, b);
+        edit(cluster, a, Remove(node_at(b)));
+        wait_for_layout(cluster, a, |layout| !layout.is_joint());
+        cluster.isolate(a);
+        cluster.pass_ms(4_000);
+        cluster.join(a, c);
+        cluster.join(a, d);
+        wait_for_layout(cluster, a, is_at_rest);
+        is_promise_true(cluster, a)
+    });
 }
 
 /// Without codes, a wiped disk counted again as soon as it had its rows, although its chunks may take days.
 #[test]
 fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
-    holds_only_without(Planted::RefillEndsWithRows, copied::<3>, |cluster, [a, b, c]| {
+    must_hold(copied::<3>(None), |cluster, [a, b, c]| {
         write(cluster, a);
         erase(cluster, c);
         cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
@@ -230,7 +222,7 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
 /// waited for that disk, and an operator could remove it only by giving up.
 #[test]
 fn a_power_cut_does_not_take_back_the_budget_after_a_refill() {
-    holds_only_without(Planted::RefillEndsUnsynced, copied::<3>, |cluster, [a, b, c]| {
+    must_hold(copied::<3>(None), |cluster, [a, b, c]| {
         write(cluster, a);
         cluster.delay(|_, _, message| matches!(message, Message::Piece { .. }));
         cluster.wipe(b, true);
@@ -259,27 +251,23 @@ fn a_power_cut_does_not_take_back_the_budget_after_a_refill() {
 #[test]
 fn a_disk_that_cannot_read_what_a_refill_lacks_counts_as_damaged() {
     for index_error in [None, Some(ReadError::Io), Some(ReadError::Corrupt)] {
-        holds_only_without(
-            Planted::UnreadableChunksForgotten,
-            comparing_with::<0, 0, 3>,
-            |cluster, [a, b, c]| {
-                let is_damaged = |cluster: &SmallCluster| cluster.nodes[a].0.disk_health().has_unreadable_chunks;
-                write(cluster, a);
-                erase(cluster, c);
-                cluster.nodes[a].1.unreadable_entry = index_error.map(|error| (chunk(), error));
-                cluster.failing_chunks.extend(index_error.is_none().then_some(a));
-                cluster.wipe(b, true);
-                cluster.pass_ms(MINUTE_MS);
-                let has_refilled = |cluster: &SmallCluster| cluster.nodes[a].0.code_facts().refilling.is_empty();
-                assert!(happens(cluster, 10 * MINUTE_MS, has_refilled), "{index_error:?}");
-                let has_counted = is_damaged(cluster) && cluster.nodes[a].0.budget().disks == 0;
-                cluster.nodes[a].1.unreadable_entry = None;
-                cluster.failing_chunks.clear();
-                assert!(!survives(cluster, 1));
-                assert!(happens(cluster, 10 * MINUTE_MS, |cluster| !is_damaged(cluster)));
-                has_counted && survives(cluster, 1)
-            },
-        );
+        must_hold(comparing_with::<0, 0, 3>(), |cluster, [a, b, c]| {
+            let is_damaged = |cluster: &SmallCluster| cluster.nodes[a].0.disk_health().has_unreadable_chunks;
+            write(cluster, a);
+            erase(cluster, c);
+            cluster.nodes[a].1.unreadable_entry = index_error.map(|error| (chunk(), error));
+            cluster.failing_chunks.extend(index_error.is_none().then_some(a));
+            cluster.wipe(b, true);
+            cluster.pass_ms(MINUTE_MS);
+            let has_refilled = |cluster: &SmallCluster| cluster.nodes[a].0.code_facts().refilling.is_empty();
+            assert!(happens(cluster, 10 * MINUTE_MS, has_refilled), "{index_error:?}");
+            let has_counted = is_damaged(cluster) && cluster.nodes[a].0.budget().disks == 0;
+            cluster.nodes[a].1.unreadable_entry = None;
+            cluster.failing_chunks.clear();
+            assert!(!survives(cluster, 1));
+            assert!(happens(cluster, 10 * MINUTE_MS, |cluster| !is_damaged(cluster)));
+            has_counted && survives(cluster, 1)
+        });
     }
 }
 
@@ -302,13 +290,13 @@ fn keeps_last_holder(cluster: &mut SmallCluster, [a, b, c, _]: [usize; 4]) -> bo
 /// With a code, a refill ended without the members that were down, and the budget then allowed their removal.
 #[test]
 fn a_refill_waits_for_a_member_that_is_down() {
-    holds_only_without(Planted::RefillSkipsAbsentMembers, coded::<2, 1, 4>, keeps_last_holder);
+    must_hold(coded::<2, 1, 4>(None), keeps_last_holder);
 }
 
 /// Without a code, a removal beyond the budget counted a refilling member as a holder of copies.
 #[test]
 fn a_removal_counts_a_refilling_member_as_lost() {
-    holds_only_without(Planted::RemovalTrustsRefillingMembers, copied::<4>, keeps_last_holder);
+    must_hold(copied::<4>(None), keeps_last_holder);
 }
 
 fn stop_deliveries(cluster: &mut SmallCluster) {
@@ -331,20 +319,16 @@ fn counts_until_delivery(cluster: &mut SmallCluster, wiped: usize) -> bool {
 
 #[test]
 fn a_refill_waits_for_a_hint_that_is_owed_to_another_home() {
-    holds_only_without(
-        Planted::RefillSkipsUndelivered,
-        comparing_with::<0, 0, 4>,
-        |cluster, [a, b, c, stand_in]| {
-            cluster.isolate(b);
-            cluster.isolate(c);
-            write(cluster, a);
-            stop_deliveries(cluster);
-            for (one, other) in [(a, b), (a, c), (b, c), (stand_in, b), (stand_in, c)] {
-                cluster.join(one, other);
-            }
-            counts_until_delivery(cluster, a)
-        },
-    );
+    must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {
+        cluster.isolate(b);
+        cluster.isolate(c);
+        write(cluster, a);
+        stop_deliveries(cluster);
+        for (one, other) in [(a, b), (a, c), (b, c), (stand_in, b), (stand_in, c)] {
+            cluster.join(one, other);
+        }
+        counts_until_delivery(cluster, a)
+    });
 }
 
 /// The homes reported their comparisons before the hint reached them, so the refill ended without the chunk.
@@ -368,49 +352,37 @@ fn a_refill_includes_what_a_hint_brings_to_another_home() {
 
 #[test]
 fn a_refill_waits_for_a_stray() {
-    holds_only_without(
-        Planted::RefillSkipsUndelivered,
-        comparing_with::<2, 1, 4>,
-        |cluster, [a, _, c, _]| {
-            write_copies(cluster, a);
-            stop_deliveries(cluster);
-            erase(cluster, c);
-            counts_until_delivery(cluster, a)
-        },
-    );
+    must_hold(comparing_with::<2, 1, 4>(), |cluster, [a, _, c, _]| {
+        write_copies(cluster, a);
+        stop_deliveries(cluster);
+        erase(cluster, c);
+        counts_until_delivery(cluster, a)
+    });
 }
 
 /// Seed 9901056: comparisons skipped the fragments of the old code, so the refill ended with only k of them left.
 #[test]
 fn a_refill_waits_for_a_stripe_that_is_not_converted_yet() {
-    holds_only_without(
-        Planted::RefillSkipsUndelivered,
-        comparing_with::<2, 1, 4>,
-        |cluster, [a, ..]| {
-            write(cluster, a);
-            // Reads are lost as well, or the other holders would make their new fragments, and compare those.
-            cluster.loses =
-                |_, _, message| piece_request(message).is_some_and(|ask| !matches!(ask, PieceRequest::Compared));
-            convert(cluster, a, 3, 1);
-            counts_until_delivery(cluster, a)
-        },
-    );
+    must_hold(comparing_with::<2, 1, 4>(), |cluster, [a, ..]| {
+        write(cluster, a);
+        // Reads are lost as well, or the other holders would make their new fragments, and compare those.
+        cluster.loses =
+            |_, _, message| piece_request(message).is_some_and(|ask| !matches!(ask, PieceRequest::Compared));
+        convert(cluster, a, 3, 1);
+        counts_until_delivery(cluster, a)
+    });
 }
 
 #[test]
 fn a_refill_waits_for_a_draining_member() {
-    holds_only_without(
-        Planted::RefillSkipsUndelivered,
-        comparing_with::<0, 0, 4>,
-        |cluster, [a, b, c, _]| {
-            write(cluster, a);
-            stop_deliveries(cluster);
-            erase(cluster, c);
-            edit(cluster, a, LayoutEdit::Drain(node_at(b)));
-            wait_for_layout(cluster, a, |layout| !layout.is_joint());
-            counts_until_delivery(cluster, a)
-        },
-    );
+    must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, _]| {
+        write(cluster, a);
+        stop_deliveries(cluster);
+        erase(cluster, c);
+        edit(cluster, a, LayoutEdit::Drain(node_at(b)));
+        wait_for_layout(cluster, a, |layout| !layout.is_joint());
+        counts_until_delivery(cluster, a)
+    });
 }
 
 /// The layout of [`layout_of`], with a spare on the first host.

@@ -2,7 +2,6 @@
 
 use holdfast_core::layout::LayoutEdit::{Cancel, CancelConversion, Drain};
 use holdfast_core::types::erasure::Piece;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ReadChunk, Request};
@@ -11,8 +10,7 @@ use super::one_chunk::{
     blind_read, body, coded, convert, copied, edit, first_chunk_of, happens, holdings, is_at_rest, is_in_place,
     is_make, is_write, keeps_surviving, survives, wait_for_layout, write, write_as,
 };
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 const CHUNKS: u128 = 40;
 
@@ -88,7 +86,7 @@ fn ends_in_place(cluster: &mut SmallCluster, at: usize, go_on: fn(&mut SmallClus
 
 #[test]
 fn a_step_waits_for_a_slow_home() {
-    holds_only_without(Planted::CursorAdvancesEarly, copied::<4>, |cluster, [a, .., d]| {
+    must_hold(copied::<4>(None), |cluster, [a, .., d]| {
         write(cluster, a);
         cluster.delay(move |_, to, message| to == d && is_make(message));
         convert(cluster, a, 2, 2);
@@ -99,7 +97,7 @@ fn a_step_waits_for_a_slow_home() {
 /// A walk cannot see the fragment yet, and no worklist names it, because it was no stray when it was sent.
 #[test]
 fn a_step_waits_for_a_fragment_that_is_on_its_way_to_a_disk() {
-    holds_only_without(Planted::ReportWhileArriving, coded::<2, 2, 4>, |cluster, [a, .., d]| {
+    must_hold(coded::<2, 2, 4>(None), |cluster, [a, .., d]| {
         cluster.stall_chunks(d, is_write);
         write(cluster, a);
         convert(cluster, a, 0, 0);

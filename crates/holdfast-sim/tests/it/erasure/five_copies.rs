@@ -16,7 +16,7 @@ use super::one_chunk::{
 use crate::members::{edits, replace};
 use crate::one_key::{read, register_bucket, sloppy_value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, node_at, put, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, must_hold, node_at, put, settings};
 
 /// Too short for any code.
 fn short_body() -> Bytes {
@@ -37,7 +37,7 @@ fn raise(cluster: &mut SmallCluster) {
 /// Tagging failed with two dead disks, because only the clients' buckets had five copies.
 #[test]
 fn a_hidden_bucket_takes_writes_without_two_of_its_homes() {
-    holds_only_without(Planted::HiddenBucketKeepsThree, on_hosts::<4, 2, 6, 1>, |cluster, _| {
+    must_hold(on_hosts::<4, 2, 6, 1>(None), |cluster, _| {
         let hidden = BucketSettings {
             id: BucketId(6),
             sloppy: false,
@@ -95,7 +95,7 @@ fn two_dead_disks_are_replaced_without_giving_up() {
 
 #[test]
 fn two_of_five_hosts_write() {
-    holds_only_without(Planted::HostsUncapped, raised::<6, 10, 5>, |cluster, _| {
+    must_hold(raised::<6, 10, 5>(None), |cluster, _| {
         (0..10).filter(|at| at % 5 >= 2).for_each(|at| cluster.isolate(at));
         matches!(
             cluster.ask(0, Request::Put(sloppy_value("minority", 2))),

@@ -17,7 +17,7 @@ use super::one_chunk::{
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{damage, must_put, place, sloppy_value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at, settings};
+use crate::small_cluster::{SmallCluster, must_hold, node_at, settings};
 
 fn store_and_lose(cluster: &mut SmallCluster, dead: &[usize]) {
     write(cluster, 0);
@@ -130,19 +130,15 @@ fn one_spare_replaces_one_of_two_disks_and_no_slot_is_left_empty() {
 /// With three copies, the second disk is within the budget only as long as the chunks of the first do not move.
 #[test]
 fn two_swapped_disks_of_one_host_take_over_together() {
-    holds_only_without(
-        Planted::HostReplacedPiecemeal,
-        rack::<0, 6, 3, 2>,
-        |cluster, [a, b, ..]| {
-            cluster.change(0, wait_minutes(60)).expect("chosen");
-            let neighbour = (a + 3) % 6;
-            store_and_lose(cluster, &[a, neighbour]);
-            swap(cluster, a, 6);
-            cluster.pass_ms(MINUTE_MS);
-            swap(cluster, neighbour, 7);
-            heals(cluster, b, 1)
-        },
-    );
+    must_hold(rack::<0, 6, 3, 2>(None), |cluster, [a, b, ..]| {
+        cluster.change(0, wait_minutes(60)).expect("chosen");
+        let neighbour = (a + 3) % 6;
+        store_and_lose(cluster, &[a, neighbour]);
+        swap(cluster, a, 6);
+        cluster.pass_ms(MINUTE_MS);
+        swap(cluster, neighbour, 7);
+        heals(cluster, b, 1)
+    });
 }
 
 #[test]
@@ -195,39 +191,31 @@ fn a_wiped_disk_and_a_dead_one_do_not_wait_for_each_other() {
 /// The replacement needs only its newcomer. It settled beside the dead host, whose removal was then refused.
 #[test]
 fn a_host_that_dies_during_another_change_is_removed() {
-    holds_only_without(
-        Planted::HostReplacedPiecemeal,
-        rack::<0, 6, 3, 1>,
-        |cluster, [a, b, c, ..]| {
-            let host = [b, (b + 3) % 6];
-            store_and_lose(cluster, &host);
-            edit(cluster, c, replace(a, 6));
-            cluster.pass_ms(MINUTE_MS / 2);
-            cluster.change(c, edits(&host.map(node_at).map(Remove))).is_ok() && heals(cluster, c, 1)
-        },
-    );
+    must_hold(rack::<0, 6, 3, 1>(None), |cluster, [a, b, c, ..]| {
+        let host = [b, (b + 3) % 6];
+        store_and_lose(cluster, &host);
+        edit(cluster, c, replace(a, 6));
+        cluster.pass_ms(MINUTE_MS / 2);
+        cluster.change(c, edits(&host.map(node_at).map(Remove))).is_ok() && heals(cluster, c, 1)
+    });
 }
 
 /// The removal waited for the refill, the refill for a hint, and the hint for the end of the removal.
 #[test]
 fn a_removal_settles_while_another_disk_of_its_host_refills() {
-    holds_only_without(
-        Planted::SettlingWaitsForRefill,
-        rack::<0, 6, 3, 0>,
-        |cluster, [a, b, ..]| {
-            let neighbour = (a + 3) % 6;
-            destroy(cluster, a);
-            destroy(cluster, neighbour);
-            write(cluster, b);
-            commit(cluster, b);
-            cluster.wipe(neighbour, true);
-            cluster.isolate(a);
-            cluster.pass_ms(10_000);
-            edit(cluster, b, Remove(node_at(a)));
-            cluster.pass_ms(2 * MINUTE_MS);
-            heals(cluster, b, 1)
-        },
-    );
+    must_hold(rack::<0, 6, 3, 0>(None), |cluster, [a, b, ..]| {
+        let neighbour = (a + 3) % 6;
+        destroy(cluster, a);
+        destroy(cluster, neighbour);
+        write(cluster, b);
+        commit(cluster, b);
+        cluster.wipe(neighbour, true);
+        cluster.isolate(a);
+        cluster.pass_ms(10_000);
+        edit(cluster, b, Remove(node_at(a)));
+        cluster.pass_ms(2 * MINUTE_MS);
+        heals(cluster, b, 1)
+    });
 }
 
 fn create() -> Put {

@@ -29,7 +29,7 @@ use crate::one_key::{
     damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, must_hold, node_at, settings};
 
 fn rot(cluster: &mut SmallCluster, at: usize) {
     let id = PieceId {
@@ -78,7 +78,7 @@ fn exceed_budget(cluster: &mut SmallCluster, [a, b, c, d, ..]: [usize; 6]) {
 /// Within 15 s the new disks replaced the two that had the last fragments, and nobody was asked.
 #[test]
 fn swapped_disks_wait_beside_damage_until_an_old_disk_has_repaired_it() {
-    holds_only_without(Planted::DamageUncounted, rack::<4, 6, 1, 2>, |cluster, roles| {
+    must_hold(rack::<4, 6, 1, 2>(None), |cluster, roles| {
         let [a, b, c, d, ..] = roles;
         cluster.change(0, wait_minutes(60)).expect("chosen");
         exceed_budget(cluster, roles);
@@ -118,7 +118,7 @@ fn the_autopilot_and_a_removal_wait_beside_damage_and_giving_up_ends_the_wait() 
 /// The disk restarts just before the autopilot acts, and its scrub does not get to the fragment.
 #[test]
 fn a_restart_does_not_forget_damage() {
-    holds_only_without(Planted::RestartForgetsDamage, rack::<4, 6, 1, 2>, |cluster, roles| {
+    must_hold(rack::<4, 6, 1, 2>(None), |cluster, roles| {
         let [a, b, c, d, ..] = roles;
         exceed_budget(cluster, roles);
         cluster.stall_chunks(a, |_| true);

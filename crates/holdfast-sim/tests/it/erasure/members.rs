@@ -2,15 +2,13 @@
 
 use holdfast_core::layout::LayoutEdit::{Drain, Remove};
 use holdfast_core::layout::LayoutRefusal;
-use holdfast_core::types::planted::Planted;
 
 use super::one_chunk::{
     body, coded, destroy, edit, first_chunk_of, is_at_rest, is_in_place, is_make, is_read, keeps_surviving, on_hosts,
     survives, wait_for_layout, write, write_as,
 };
 use crate::members::edits;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 /// Removes dead members. Returns whether that is refused, or the chunk is still there.
 fn is_removal_harmless(cluster: &mut SmallCluster, at: usize, dead: &[usize]) -> bool {
@@ -36,7 +34,7 @@ fn a_drained_member_leaves_a_whole_stripe_behind() {
 
 #[test]
 fn a_drain_moves_only_the_fragments_of_the_leaving_member() {
-    holds_only_without(Planted::SlotsByRank, coded::<2, 2, 5>, |cluster, [a, b, ..]| {
+    must_hold(coded::<2, 2, 5>(None), |cluster, [a, b, ..]| {
         (0..32).for_each(|part| write_as(cluster, a, first_chunk_of(part), body()));
         let leaving = cluster.nodes[a].1.pieces().count() as u64;
         edit(cluster, b, Drain(node_at(a)));
@@ -61,8 +59,7 @@ fn the_fragment_of_a_removed_member_is_rebuilt() {
 /// The new home of the first dead member's fragment is slow, and the other homes have nothing to drop.
 #[test]
 fn a_second_dead_member_stays_while_a_fragment_of_the_first_is_missing() {
-    let fault = Planted::ReportWithoutOtherHomes;
-    holds_only_without(fault, coded::<2, 1, 4>, |cluster, [a, b, c, _]| {
+    must_hold(coded::<2, 1, 4>(None), |cluster, [a, b, c, _]| {
         write(cluster, a);
         cluster.delay(|_, _, message| is_make(message));
         destroy(cluster, c);
@@ -75,8 +72,7 @@ fn a_second_dead_member_stays_while_a_fragment_of_the_first_is_missing() {
 /// The two members of a host never both hold a copy, but they hold two of the four fragments of 3+1.
 #[test]
 fn a_removal_counts_the_homes_of_all_fragments() {
-    let fault = Planted::RemovalCountsNHomes;
-    holds_only_without(fault, on_hosts::<3, 1, 5, 3>, |cluster, [a, b, c, d, _]| {
+    must_hold(on_hosts::<3, 1, 5, 3>(None), |cluster, [a, b, c, d, _]| {
         write(cluster, a);
         let neighbour = [a, b, c].into_iter().find(|home| home % 3 == d % 3);
         // The node at index 2 has a host to itself.

@@ -54,13 +54,11 @@ pub(super) fn on_hosts<const K: u8, const M: u8, const NODES: usize, const HOSTS
 
 /// Like [`coded`], and every node begins a comparison every 20 seconds.
 pub(super) fn comparing<const K: u8, const M: u8, const NODES: usize>() -> (SmallCluster, [usize; NODES]) {
-    comparing_with::<K, M, NODES>(None)
+    comparing_with::<K, M, NODES>()
 }
 
-pub(super) fn comparing_with<const K: u8, const M: u8, const NODES: usize>(
-    fault: Option<Planted>,
-) -> (SmallCluster, [usize; NODES]) {
-    founded::<K, M, NODES, NODES>(fault, |config| {
+pub(super) fn comparing_with<const K: u8, const M: u8, const NODES: usize>() -> (SmallCluster, [usize; NODES]) {
+    founded::<K, M, NODES, NODES>(None, |config| {
         configure(config);
         config.compare_every_ms = 20_000;
     })

@@ -8,7 +8,6 @@ use std::rc::Rc;
 use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::layout::LayoutEdit::{Remove, Tune};
 use holdfast_core::layout::LayoutSettings;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
 
@@ -34,8 +33,8 @@ struct Rebuild {
 }
 
 /// A machine with so many chunks of 4 MiB.
-fn filled(fault: Option<Planted>, count: u128, tune: fn(LayoutSettings) -> LayoutSettings) -> SmallCluster {
-    let (mut cluster, _) = rack::<6, 12, 1, 1>(fault);
+fn filled(count: u128, tune: fn(LayoutSettings) -> LayoutSettings) -> SmallCluster {
+    let (mut cluster, _) = rack::<6, 12, 1, 1>(None);
     for id in (0..count).map(first_chunk_of) {
         let first = cluster
             .layout
@@ -126,21 +125,18 @@ fn remove(cluster: &mut SmallCluster) {
 
 #[test]
 fn hard_disk_figure_of_a_swapped_disk() {
-    let [now, slow] = [None, Some(Planted::SlowRebuild)].map(|fault| measure(filled(fault, 400, |same| same), swap));
+    let now = measure(filled(400, |same| same), swap);
     println!(
         "figure: rebuild | MiB/s at which a swapped disk fills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
         now.mib_per_s, now.pieces, now.syncs
     );
-    assert!(
-        (40..=64).contains(&now.mib_per_s) && slow.mib_per_s <= 11,
-        "{now:?} {slow:?}"
-    );
+    assert!((40..=64).contains(&now.mib_per_s), "{now:?}");
     assert!(now.survey_questions == 0 && 2 * now.syncs < now.pieces, "{now:?}");
 }
 
 #[test]
 fn hard_disk_figure_of_a_wiped_disk() {
-    let now = measure(filled(None, 400, |same| same), |cluster| cluster.wipe(DEAD, true));
+    let now = measure(filled(400, |same| same), |cluster| cluster.wipe(DEAD, true));
     println!(
         "figure: rebuild | MiB/s at which a wiped disk refills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
         now.mib_per_s, now.pieces, now.syncs
@@ -150,20 +146,19 @@ fn hard_disk_figure_of_a_wiped_disk() {
 
 #[test]
 fn hard_disk_figure_of_a_removed_disk() {
-    let [now, in_order] =
-        [None, Some(Planted::PartitionsWalkedInOrder)].map(|fault| measure(filled(fault, 2_400, |same| same), remove));
+    let now = measure(filled(2_400, |same| same), remove);
     println!(
         "figure: rebuild | MiB/s at which eleven disks rebuild a twelfth, 6+2 | {} | at least 40 | {} pieces, {:.1} receivers at once",
         now.mib_per_s, now.pieces, now.receivers
     );
-    assert!(now.mib_per_s >= in_order.mib_per_s.max(40), "{now:?} {in_order:?}");
-    assert!(now.receivers >= 1.5 * in_order.receivers, "{now:?} {in_order:?}");
+    // When all members walked the partitions in the same order, 3.8 disks received pieces at once, at 53 MiB/s.
+    assert!(now.mib_per_s >= 53 && now.receivers >= 1.5 * 3.8, "{now:?}");
 }
 
 /// Beside clients, a rebuild gets a fifth of each disk. Its long queues must not make it read anything twice.
 #[test]
 fn a_rebuild_on_slow_disks_repeats_few_reads() {
-    let mut cluster = filled(None, 600, |same| same);
+    let mut cluster = filled(600, |same| same);
     for HardDisk { costs, .. } in cluster.hard_disks.values_mut() {
         (costs.seek_us, costs.sync_us, costs.bytes_per_s) =
             (5 * costs.seek_us, 5 * costs.sync_us, costs.bytes_per_s / 5);
@@ -177,23 +172,17 @@ fn a_rebuild_on_slow_disks_repeats_few_reads() {
 
 #[test]
 fn requests_that_wait_under_a_low_throttle_do_not_outlast_it() {
-    let rebuild = measure(
-        filled(None, 200, |settings| settings.with_throttle(16 << 20)),
-        |cluster| {
-            swap(cluster);
-            assert!(happens(cluster, MINUTE_MS, |cluster| made(cluster)[SPARE] > 1));
-            edit(cluster, 0, Tune(cluster.layout.settings().with_throttle(0)));
-        },
-    );
+    let rebuild = measure(filled(200, |settings| settings.with_throttle(16 << 20)), |cluster| {
+        swap(cluster);
+        assert!(happens(cluster, MINUTE_MS, |cluster| made(cluster)[SPARE] > 1));
+        edit(cluster, 0, Tune(cluster.layout.settings().with_throttle(0)));
+    });
     assert!(rebuild.mib_per_s >= 20, "{rebuild:?}");
 }
 
 /// The twelve disks share the host's throttle, and each reads six bytes for one that it restores.
 #[test]
 fn an_operators_throttle_counts_the_bytes_that_are_read() {
-    let rebuild = measure(
-        filled(None, 100, |settings| settings.with_throttle((12 * 60) << 20)),
-        swap,
-    );
+    let rebuild = measure(filled(100, |settings| settings.with_throttle((12 * 60) << 20)), swap);
     assert!((8..=10).contains(&rebuild.mib_per_s), "{rebuild:?}");
 }

@@ -1,15 +1,13 @@
 //! A refill waits for the hints whose other copy may have been lost, and names their holder (rule E8).
 
 use holdfast_core::types::member::facts::Trust;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_store::MemoryStore;
 
 use super::one_chunk::{comparing_with, happens, piece_request, survives, write};
 use crate::members::MINUTE_MS;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 fn is_report(message: &Message) -> bool {
     piece_request(message) == Some(&PieceRequest::Compared)
@@ -29,56 +27,48 @@ fn ends(cluster: &mut SmallCluster, wiped: usize) -> bool {
 /// A refill takes days. Any hint that got stuck meanwhile kept it from ending.
 #[test]
 fn a_later_hint_holds_up_only_the_refill_after_a_later_loss() {
-    holds_only_without(
-        Planted::RefillAwaitsLaterHints,
-        comparing_with::<0, 0, 4>,
-        |cluster, [a, b, c, stand_in]| {
-            cluster.loses = |_, _, message| is_report(message);
-            cluster.wipe(a, true);
-            assert!(!ends(cluster, a));
-            cluster.part(b, c);
-            cluster.part(stand_in, c);
-            write(cluster, b);
-            cluster.pass_ms(10_000);
-            cluster.loses = |_, _, _| false;
-            let has_ended = ends(cluster, a);
+    must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {
+        cluster.loses = |_, _, message| is_report(message);
+        cluster.wipe(a, true);
+        assert!(!ends(cluster, a));
+        cluster.part(b, c);
+        cluster.part(stand_in, c);
+        write(cluster, b);
+        cluster.pass_ms(10_000);
+        cluster.loses = |_, _, _| false;
+        let has_ended = ends(cluster, a);
 
-            cluster.wipe(a, true);
-            assert!(!ends(cluster, a));
-            assert_eq!(cluster.nodes[b].0.refill_waits().blocker, Some(node_at(stand_in)));
-            cluster.join(stand_in, c);
-            assert!(ends(cluster, a));
-            has_ended
-        },
-    );
+        cluster.wipe(a, true);
+        assert!(!ends(cluster, a));
+        assert_eq!(cluster.nodes[b].0.refill_waits().blocker, Some(node_at(stand_in)));
+        cluster.join(stand_in, c);
+        assert!(ends(cluster, a));
+        has_ended
+    });
 }
 
 /// The stand-in is cut off before it can gossip its hint. The other homes must not conclude that it has none, or
 /// their comparisons would count although the chunk reaches them only afterwards.
 #[test]
 fn a_hint_counts_although_its_holder_was_away_after_the_loss() {
-    holds_only_without(
-        Planted::RefillTrustsOldGossip,
-        comparing_with::<0, 0, 4>,
-        |cluster, [a, b, c, stand_in]| {
-            cluster.isolate(b);
-            cluster.isolate(c);
-            write(cluster, a);
-            cluster.loses = |_, _, message| is_report(message) || is_delivery(message);
-            cluster.isolate(stand_in);
-            cluster.nodes[a].1 = MemoryStore::new();
-            cluster.start_alone(a, true);
-            for (one, other) in [(a, b), (a, c), (b, c)] {
-                cluster.join(one, other);
-            }
-            cluster.pass_ms(3 * MINUTE_MS);
-            assert_eq!(cluster.nodes[a].0.refill_waits().awaited, Some(node_at(stand_in)));
-            [a, b, c].into_iter().for_each(|home| cluster.join(stand_in, home));
-            cluster.pass_ms(2 * MINUTE_MS);
-            assert!(!survives(cluster, 1));
-            [b, c]
-                .iter()
-                .all(|home| cluster.nodes[*home].0.refill_waits().blocker == Some(node_at(stand_in)))
-        },
-    );
+    must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {
+        cluster.isolate(b);
+        cluster.isolate(c);
+        write(cluster, a);
+        cluster.loses = |_, _, message| is_report(message) || is_delivery(message);
+        cluster.isolate(stand_in);
+        cluster.nodes[a].1 = MemoryStore::new();
+        cluster.start_alone(a, true);
+        for (one, other) in [(a, b), (a, c), (b, c)] {
+            cluster.join(one, other);
+        }
+        cluster.pass_ms(3 * MINUTE_MS);
+        assert_eq!(cluster.nodes[a].0.refill_waits().awaited, Some(node_at(stand_in)));
+        [a, b, c].into_iter().for_each(|home| cluster.join(stand_in, home));
+        cluster.pass_ms(2 * MINUTE_MS);
+        assert!(!survives(cluster, 1));
+        [b, c]
+            .iter()
+            .all(|home| cluster.nodes[*home].0.refill_waits().blocker == Some(node_at(stand_in)))
+    });
 }

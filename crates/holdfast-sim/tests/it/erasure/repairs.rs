@@ -14,7 +14,7 @@ use super::one_chunk::{
 use crate::members::MINUTE_MS;
 use crate::one_key::{must_put, sloppy_value, stored};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SCRUB_EVERY_MS, SmallCluster, key, node_at};
+use crate::small_cluster::{SCRUB_EVERY_MS, SmallCluster, key, must_hold, node_at};
 
 /// What one node has heard of another's pieces.
 fn told(cluster: &SmallCluster, at: usize, of: usize) -> PieceFacts {
@@ -123,19 +123,16 @@ fn a_read_has_a_damaged_fragment_repaired() {
 /// One home stays away, so the copies of a fallback stay. They must not spread to the home that returns.
 #[test]
 fn comparisons_do_not_restore_stray_copies() {
-    holds_only_without(
-        Planted::StrayCopiesRepaired,
-        coded::<2, 2, 4>,
-        |cluster, [a, b, c, d]| {
-            [c, d].into_iter().for_each(|home| cluster.isolate(home));
-            write(cluster, a);
-            cluster.pass_ms(5_000);
-            cluster.delay(|_, _, message| is_make(message));
-            [a, b].into_iter().for_each(|holder| cluster.join(c, holder));
-            cluster.repair(a);
-            !happens(cluster, 20_000, |cluster| pieces(cluster, c).contains(&Piece::Copy))
-        },
-    );
+    must_hold(coded::<2, 2, 4>(None), |cluster, [a, b, c, d]| {
+        [c, d].into_iter().for_each(|home| cluster.isolate(home));
+        write(cluster, a);
+        cluster.pass_ms(5_000);
+        cluster.delay(|_, _, message| is_make(message));
+        [a, b].into_iter().for_each(|holder| cluster.join(c, holder));
+        assert!(pieces(cluster, a).contains(&Piece::Copy));
+        cluster.repair(a);
+        !happens(cluster, 20_000, |cluster| pieces(cluster, c).contains(&Piece::Copy))
+    });
 }
 
 /// One home is full, so the write falls back and its copies stay beside the other homes' fragments.
@@ -169,7 +166,7 @@ fn a_deleted_body_is_collected_with_all_its_strays() {
 
 #[test]
 fn strays_keep_no_tombstone_from_being_collected() {
-    holds_only_without(Planted::StraysShutGate, coded::<2, 1, 3>, |cluster, [a, b, c]| {
+    must_hold(coded::<2, 1, 3>(None), |cluster, [a, b, c]| {
         leave_strays(cluster, [a, b, c]);
         must_put(cluster, 2, a, deletion_of("other"));
         assert!(stored(cluster, a, "other").is_some());

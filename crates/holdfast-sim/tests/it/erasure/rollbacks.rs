@@ -16,7 +16,7 @@ use crate::one_key::{
     four_nodes, four_nodes_with_bucket, must_put, place, put_without, read, register_bucket, stored, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, settings};
 
 /// Three message lives, and time to compare.
 const REFILL_MS: u64 = 3 * MESSAGE_LIFE_MS + 60_000;
@@ -115,30 +115,24 @@ fn one_old_copy_refills_by_itself_and_brings_nothing_back() {
 
 #[test]
 fn giving_up_takes_no_old_record_beside_a_sound_home() {
-    holds_only_without(
-        Planted::OldRecordsBesideSoundHome,
-        four_nodes_with_bucket,
-        |cluster, [a, b, ..]| deletion_stays(cluster, &[a, b]),
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, ..]| {
+        deletion_stays(cluster, &[a, b])
+    });
 }
 
 /// The first home to give up had missed the write. The others restart before they give up.
 #[test]
 fn a_home_that_has_given_up_hides_no_old_record_of_the_others() {
-    holds_only_without(
-        Planted::FellowCountsAsSound,
-        four_nodes_with_bucket,
-        |cluster, [a, b, c, _]| {
-            let mut snapshots = take_snapshots(cluster, &[a]);
-            put_without(cluster, a, 1, b, value("acknowledged"));
-            snapshots.extend(take_snapshots(cluster, &[b, c]));
-            roll_back(cluster, snapshots);
-            give_up(cluster, &[a]);
-            [b, c].into_iter().for_each(|at| cluster.restart(at));
-            give_up(cluster, &[b, c]);
-            read(cluster, a, 3) == ["acknowledged"]
-        },
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+        let mut snapshots = take_snapshots(cluster, &[a]);
+        put_without(cluster, a, 1, b, value("acknowledged"));
+        snapshots.extend(take_snapshots(cluster, &[b, c]));
+        roll_back(cluster, snapshots);
+        give_up(cluster, &[a]);
+        [b, c].into_iter().for_each(|at| cluster.restart(at));
+        give_up(cluster, &[b, c]);
+        read(cluster, a, 3) == ["acknowledged"]
+    });
 }
 
 /// A lost disk would be done at once. Here the sweep would then delete what the old records name.

@@ -3,7 +3,6 @@
 use holdfast_core::layout::LayoutEdit::{CancelConversion, Drain};
 use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::event::ClusterEvent;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -14,8 +13,7 @@ use super::one_chunk::{
     is_write, piece_request, pieces, wait_for, write,
 };
 use super::reads::forge;
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, node_at};
+use crate::small_cluster::{SmallCluster, key, must_hold, node_at};
 
 /// Delays the surveys of `reader` to these members. No report arrives either, so the step of a conversion
 /// stays open.
@@ -46,7 +44,7 @@ fn miss_the_pieces_once(cluster: &mut SmallCluster, [a, b, c, .., reader]: [usiz
 
 #[test]
 fn a_reader_finds_a_chunk_that_is_converted_during_its_survey() {
-    holds_only_without(Planted::OneSurvey, copied::<7>, |cluster, roles| {
+    must_hold(copied::<7>(None), |cluster, roles| {
         miss_the_pieces_once(cluster, roles);
         cluster.end_delays();
         cluster.answer() == Answer::ChunkRead(body())
@@ -57,7 +55,7 @@ fn a_reader_finds_a_chunk_that_is_converted_during_its_survey() {
 /// dropped their fragments.
 #[test]
 fn a_reader_finds_a_chunk_that_is_converted_back_during_its_second_survey() {
-    holds_only_without(Planted::SurveyAcrossLayouts, copied::<7>, |cluster, roles| {
+    must_hold(copied::<7>(None), |cluster, roles| {
         let [a, _, _, d, e, f, reader] = roles;
         miss_the_pieces_once(cluster, roles);
         delay_surveys(cluster, reader, [d, e, f], false);
@@ -74,8 +72,7 @@ fn a_reader_finds_a_chunk_that_is_converted_back_during_its_second_survey() {
 
 #[test]
 fn a_reader_waits_for_a_fragment_that_is_being_written() {
-    let fault = Planted::SurveyIgnoresArrivals;
-    holds_only_without(fault, coded::<2, 2, 4>, |cluster, [a, b, c, d]| {
+    must_hold(coded::<2, 2, 4>(None), |cluster, [a, b, c, d]| {
         cluster.stall_chunks(d, is_write);
         write(cluster, a);
         [b, c].into_iter().for_each(|home| erase(cluster, home));
@@ -97,7 +94,7 @@ fn is_drained_with_short_chunk(cluster: &mut SmallCluster, [a, b, c, _]: [usize;
 
 #[test]
 fn the_rest_of_a_failed_upload_holds_up_no_drain() {
-    holds_only_without(Planted::ShortStripeAwaited, coded::<2, 1, 4>, |cluster, roles| {
+    must_hold(coded::<2, 1, 4>(None), |cluster, roles| {
         write(cluster, 0);
         let is_drained = is_drained_with_short_chunk(cluster, roles);
         assert!(!cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));

@@ -12,7 +12,7 @@ use super::one_chunk::{
     piece_request, pieces, survives, survives_loss_of, wait_for, wait_for_layout, write, write_as,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 fn is_body(message: &Message) -> bool {
     matches!(message, Message::WriteChunk { .. }) || matches!(piece_request(message), Some(PieceRequest::Write(..)))
@@ -120,7 +120,7 @@ fn the_counted_fragments_survive_the_loss_of_a_host() {
 /// handed over already and would take the fragment along.
 #[test]
 fn a_coordinator_with_an_older_layout_writes_to_the_new_homes() {
-    holds_only_without(Planted::WriteWithOlderStamp, coded::<2, 1, 4>, |cluster, [a, b, ..]| {
+    must_hold(coded::<2, 1, 4>(None), |cluster, [a, b, ..]| {
         let spare = cluster.nodes.len();
         cluster.add_spare();
         cluster.pass_ms(5_000);

@@ -20,7 +20,7 @@ use crate::hosts::{beside, three_hosts};
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{bucket, damage, etags, must_put, place, put_without, register_bucket, roles, row_of, stored};
 use crate::planted::{holds_only_without, is_saved_by};
-use crate::small_cluster::{SmallCluster, member, node_at};
+use crate::small_cluster::{SmallCluster, member, must_hold, node_at};
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
     refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -392,7 +392,7 @@ fn a_plain_removal_loses_against_a_lock() {
 /// The commit of the lock reaches only `a`, and a round for another version follows. Then `a` is lost.
 #[test]
 fn a_lock_outlasts_the_only_home_that_has_committed_it() {
-    holds_only_without(Planted::LastCommitNotPassedOn, with_lock, |cluster, [a, b, ..]| {
+    must_hold(with_lock(None), |cluster, [a, b, ..]| {
         let [id, other] = [1, 2].map(|id| must_put(cluster, id, a, under(Versioning::Locked, version("v"))).version);
         break_off(cluster, 3, a, retention(id, DAY_MS), LostStep::Commit);
         must_put(cluster, 4, a, removal_by_round(other));

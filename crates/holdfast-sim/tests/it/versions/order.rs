@@ -7,7 +7,7 @@ use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
 use crate::one_key::{bucket, four_nodes_with_bucket, must_put, put_without, register, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::SmallCluster;
+use crate::small_cluster::{SmallCluster, must_hold};
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, MARKER, NOTHING, by_id, compliance, current, get, locked_version, marker, refusal, removal,
     settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -32,16 +32,12 @@ fn a_repeated_request_id_replaces_no_locked_version() {
 /// The context of the removal does not cover the put.
 #[test]
 fn a_home_that_never_had_a_version_can_remove_it() {
-    holds_only_without(
-        Planted::VersionsMergedByContext,
-        with_versions,
-        |cluster, [a, b, c, _]| {
-            let id = put_without(cluster, c, 1, a, version("removed")).version;
-            must_put(cluster, 2, c, removal(id));
-            cluster.isolate(b);
-            by_id(cluster, b, 1, id) == NOTHING
-        },
-    );
+    must_hold(with_versions(None), |cluster, [a, b, c, _]| {
+        let id = put_without(cluster, c, 1, a, version("removed")).version;
+        must_put(cluster, 2, c, removal(id));
+        cluster.isolate(b);
+        by_id(cluster, b, 1, id) == NOTHING
+    });
 }
 
 /// The retry goes through a home that has missed the first attempt and the removal.
@@ -72,20 +68,16 @@ fn a_put_through_a_slow_clock_becomes_the_current_version() {
 /// `a`, and then read from `b` and `c`.
 #[test]
 fn a_put_rises_above_a_version_that_one_home_has_removed() {
-    holds_only_without(
-        Planted::RemovedTicksForgotten,
-        with_versions,
-        |cluster, [a, b, c, _]| {
-            cluster.set_clock(a, AHEAD_MS);
-            let earlier = put_without(cluster, c, 1, a, version("earlier")).version;
-            cluster.isolate(a);
-            must_put(cluster, 2, a, with_one_copy(removal(earlier)));
-            cluster.join(a, c);
-            put_without(cluster, b, 3, c, version("later"));
-            cluster.isolate(a);
-            current(cluster, b) == "later"
-        },
-    );
+    must_hold(with_versions(None), |cluster, [a, b, c, _]| {
+        cluster.set_clock(a, AHEAD_MS);
+        let earlier = put_without(cluster, c, 1, a, version("earlier")).version;
+        cluster.isolate(a);
+        must_put(cluster, 2, a, with_one_copy(removal(earlier)));
+        cluster.join(a, c);
+        put_without(cluster, b, 3, c, version("later"));
+        cluster.isolate(a);
+        current(cluster, b) == "later"
+    });
 }
 
 #[test]
@@ -167,7 +159,7 @@ fn a_write_with_old_settings_does_not_destroy_the_null_version() {
 /// decide, so the homes play both parts.
 #[test]
 fn the_marker_of_an_expiry_hides_only_the_version_that_was_read() {
-    holds_only_without(Planted::MarkerAtNextTick, with_versions, |cluster, [a, b, ..]| {
+    must_hold(with_versions(None), |cluster, [a, b, ..]| {
         [(10, a, b), (20, b, a)].into_iter().all(|(id, a, b)| {
             must_put(cluster, id, a, version("expired"));
             let above = get(cluster, a, 2, None).record.rank().expect("a version");

@@ -9,6 +9,7 @@ use holdfast_core::wire::request::{Request, WriteFault};
 
 use crate::one_key::{acknowledged, four_nodes_with_bucket, must_put, put_without, value};
 use crate::planted::holds_only_without;
+use crate::small_cluster::must_hold;
 use crate::versions::requests::{
     LostStep, amendment, break_off, by_id, current, get, header, marker, refusal, removal, under, version,
     version_after, with_versions,
@@ -56,7 +57,7 @@ fn an_amendment_brings_the_body_to_a_home_that_has_missed_the_put() {
 /// gives them its receipt. Then `a` is lost.
 #[test]
 fn a_put_whose_retry_is_told_success_is_on_a_majority() {
-    holds_only_without(Planted::LastCommitNotPassedOn, with_versions, |cluster, [a, b, ..]| {
+    must_hold(with_versions(None), |cluster, [a, b, ..]| {
         let first = must_put(cluster, 1, a, version("first")).version;
         break_off(cluster, 2, a, version_after("first", "second"), LostStep::Commit);
         must_put(cluster, 3, a, amendment(first, 1, Change::Tags("new".into())));
@@ -81,7 +82,7 @@ fn a_later_round_continues_a_proposal_of_another_version() {
 /// `b` tells the slow put of the round's higher tick, so the put writes once more.
 #[test]
 fn a_slow_put_stays_below_the_version_that_a_round_has_put_after_it() {
-    holds_only_without(Planted::FoundVersionRises, with_versions, |cluster, [a, b, c, _]| {
+    must_hold(with_versions(None), |cluster, [a, b, c, _]| {
         cluster.hold(a, c);
         cluster.hold(c, b);
         cluster.begin(1, c, Request::Put(version("slow")));

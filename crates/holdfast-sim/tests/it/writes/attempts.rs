@@ -11,7 +11,7 @@ use crate::one_key::{
     acknowledged, etags, four_nodes, must_put, put_without, read, roles, sloppy_value, stored, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 /// The request id of the forwarded write.
 const FORWARDED: u128 = 2;
@@ -65,18 +65,14 @@ fn loses_answers_of_the_first_home(from: usize, _: usize, message: &Message) -> 
 /// *nothing changed*, although the first home had stored the write.
 #[test]
 fn a_refusal_after_an_attempt_leaves_the_outcome_unknown() {
-    holds_only_without(
-        Planted::RefusalHidesEarlierAttempt,
-        four_nodes,
-        |cluster, [a, b, c, other]| {
-            cluster.nodes[b].1.set_full(true);
-            cluster.nodes[c].1.set_full(true);
-            cluster.loses = loses_answers_of_the_first_home;
-            let answer = cluster.ask(other, Request::Put(value("forwarded")));
-            assert!(stored(cluster, a, "k").is_some());
-            matches!(answer, Answer::WriteFailed(error) if error.state == StateChange::Unknown)
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
+        cluster.nodes[b].1.set_full(true);
+        cluster.nodes[c].1.set_full(true);
+        cluster.loses = loses_answers_of_the_first_home;
+        let answer = cluster.ask(other, Request::Put(value("forwarded")));
+        assert!(stored(cluster, a, "k").is_some());
+        matches!(answer, Answer::WriteFailed(error) if error.state == StateChange::Unknown)
+    });
 }
 
 /// The forwarding node then stood in itself, and said *nothing changed* because its own hint was full of siblings.
@@ -109,7 +105,7 @@ fn too_many_siblings_after_an_attempt_leave_the_outcome_unknown() {
 /// home as well, and became two siblings. The first home now renews its lease.
 #[test]
 fn a_home_that_renews_its_lease_stays_the_coordinator() {
-    holds_only_without(Planted::LeaseNotRenewed, four_nodes, |cluster, [a, b, c, other]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
         cluster.hold(a, b);
         cluster.hold(a, c);
         cluster.begin(FORWARDED, other, Request::Put(value("forwarded")));
@@ -123,7 +119,7 @@ fn a_home_that_renews_its_lease_stays_the_coordinator() {
 /// replaced that one. The attempt stayed as a sibling for ever.
 #[test]
 fn the_next_home_covers_the_attempt() {
-    holds_only_without(Planted::AttemptsNotCovered, four_nodes, |cluster, [_, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [_, b, ..]| {
         leave_an_attempt(cluster);
         cluster.loses = |_, to, message| to == roles()[0] && matches!(message, Message::Write(_));
         acknowledged(cluster.answer());
@@ -152,7 +148,7 @@ fn covering_an_attempt_spares_the_rest_of_its_life() {
 /// acknowledged write never covered what the attempt had replaced.
 #[test]
 fn a_home_shows_what_its_attempt_has_replaced() {
-    holds_only_without(Planted::AttemptNotShown, four_nodes, |cluster, _| {
+    must_hold(four_nodes(None), |cluster, _| {
         let replaced = replace_by_an_attempt(cluster);
         acknowledged(cluster.answer()).context.covers(replaced)
     });
@@ -162,7 +158,7 @@ fn a_home_shows_what_its_attempt_has_replaced() {
 /// The retry claimed only its dot, so the home saw no reason to show its context.
 #[test]
 fn a_retry_learns_what_an_attempt_has_replaced() {
-    holds_only_without(Planted::RetryClaimsOnlyItsDot, four_nodes, |cluster, [_, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [_, b, ..]| {
         let replaced = replace_by_an_attempt(cluster);
         merge_the_attempt_away(cluster);
         must_put(cluster, FORWARDED, b, value("forwarded"))
@@ -175,7 +171,7 @@ fn a_retry_learns_what_an_attempt_has_replaced() {
 /// home showed nothing.
 #[test]
 fn the_next_write_learns_what_an_attempt_has_replaced() {
-    holds_only_without(Planted::MergedAttemptNotShown, four_nodes, |cluster, [_, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [_, b, ..]| {
         let replaced = replace_by_an_attempt(cluster);
         merge_the_attempt_away(cluster);
         must_put(cluster, 3, b, value("next")).context.covers(replaced)
@@ -186,16 +182,12 @@ fn the_next_write_learns_what_an_attempt_has_replaced() {
 /// for unknown siblings, and wrote a second time.
 #[test]
 fn what_a_write_has_replaced_is_no_reason_to_write_it_again() {
-    holds_only_without(
-        Planted::RetryOmitsWhatItReplaced,
-        four_nodes,
-        |cluster, [_, b, c, _]| {
-            must_put(cluster, 1, c, value("replaced"));
-            leave_an_attempt(cluster);
-            let first = acknowledged(cluster.answer());
-            must_put(cluster, FORWARDED, b, value("forwarded")).dot == first.dot
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [_, b, c, _]| {
+        must_put(cluster, 1, c, value("replaced"));
+        leave_an_attempt(cluster);
+        let first = acknowledged(cluster.answer());
+        must_put(cluster, FORWARDED, b, value("forwarded")).dot == first.dot
+    });
 }
 
 /// The third home, whose clock is behind, misses a forwarded write that needs two homes, and the write that replaces it.
@@ -279,7 +271,7 @@ fn a_retry_with_a_newer_context_is_not_dropped_as_an_attempt() {
 /// The forwarding node has no message from which to take the nonce of its own attempt.
 #[test]
 fn a_forwarding_node_that_stands_in_covers_the_attempt_of_a_home() {
-    holds_only_without(Planted::AttemptsNotCovered, four_nodes, |cluster, [a, b, .., other]| {
+    must_hold(four_nodes(None), |cluster, [a, b, .., other]| {
         cluster.loses = loses_answers_of_the_first_home;
         cluster.begin(FORWARDED, other, Request::Put(sloppy_value("forwarded", 1)));
         cluster.isolate(other);

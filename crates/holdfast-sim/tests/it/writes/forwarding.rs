@@ -132,24 +132,27 @@ fn without_asking_back_it_would_be() {
 /// The late home's question reaches a gateway that no longer waits for the write.
 #[test]
 fn a_gateway_grants_no_lease_for_a_write_that_it_has_given_up() {
-    for fault in [None, Some(Planted::GatewayGrantsLate)] {
-        let Five {
-            mut cluster,
-            homes,
-            other,
-        } = five(None);
-        cluster.hold(homes[0], other);
-        cluster.begin(1, other, put(b"old"));
-        let (now, mut effects) = (cluster.now_at(other), Vec::new());
-        let mut gateway = Gateway::new(now, CLUSTER, 1, &[], fault);
-        for (home, envelope) in cluster.copy_held(homes[0], other) {
-            gateway.handle(now, GatewayInput::Peer(home, envelope), &mut effects);
-        }
-        let is_granted = effects.iter().any(|effect| {
-            matches!(effect, GatewayEffect::Send(_, sent) if matches!(sent.message, Message::LeaseGrant { .. }))
-        });
-        assert_eq!(is_granted, fault.is_some());
+    let Five {
+        mut cluster,
+        homes,
+        other,
+    } = five(None);
+    cluster.hold(homes[0], other);
+    cluster.begin(1, other, put(b"old"));
+    let (now, mut effects) = (cluster.now_at(other), Vec::new());
+    let mut gateway = Gateway::new(now, CLUSTER, 1, &[]);
+    let held = cluster.copy_held(homes[0], other);
+    assert!(
+        held.iter()
+            .any(|(_, sent)| matches!(sent.message, Message::LeaseRequest { .. }))
+    );
+    for (home, envelope) in held {
+        gateway.handle(now, GatewayInput::Peer(home, envelope), &mut effects);
     }
+    let is_granted = effects.iter().any(
+        |effect| matches!(effect, GatewayEffect::Send(_, sent) if matches!(sent.message, Message::LeaseGrant { .. })),
+    );
+    assert!(!is_granted);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use holdfast_core::wire::request::{Answer, Put, PutValue, Request, StateChange, 
 
 use crate::one_key::{four_nodes, must_put, put_without, read, stored, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, settings};
 
 fn put(name: &str, etag: &str) -> Request {
     Request::Put(Put {
@@ -60,7 +60,7 @@ fn a_retry_does_not_undo_a_later_write() {
 /// context would have replaced a write that its client had never seen.
 #[test]
 fn a_retry_returns_no_context_that_covers_a_later_write() {
-    holds_only_without(Planted::SettledWithWholeContext, four_nodes, |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         must_put(cluster, 1, a, value("old"));
         let unseen = must_put(cluster, 2, b, value("new"));
         !must_put(cluster, 1, a, value("old")).context.covers(unseen.dot)
@@ -71,7 +71,7 @@ fn a_retry_returns_no_context_that_covers_a_later_write() {
 /// dot, and so all earlier dots of that life: siblings that its client had never seen.
 #[test]
 fn a_retry_returns_no_context_that_covers_an_earlier_sibling() {
-    holds_only_without(Planted::SettledWithOwnDot, four_nodes, |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         let concurrent = || Put {
             context: Some(Context::new()),
             ..value("concurrent")
@@ -87,7 +87,7 @@ fn a_retry_returns_no_context_that_covers_an_earlier_sibling() {
 /// still a sibling, which the blind write should have replaced (rule D4).
 #[test]
 fn a_retry_does_not_succeed_beside_what_it_should_have_replaced() {
-    holds_only_without(Planted::SettledBesideSibling, four_nodes, |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         put_without(cluster, a, 1, b, value("earlier"));
         cluster.hold(a, b);
         cluster.hold(a, c);

@@ -19,7 +19,9 @@ use holdfast_core::wire::request::{
 };
 
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, node_at, settings};
+use crate::small_cluster::{
+    PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, must_hold, node_at, settings,
+};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -144,7 +146,7 @@ fn propose(cluster: &mut SmallCluster, [a, b, c]: [usize; 3], id: u128, request:
 /// `b` promises a higher round, loses power, and then meets the accept of a lower one.
 #[test]
 fn a_promise_survives_a_power_cut() {
-    holds_only_without(Planted::PromiseNotSynced, cluster, |cluster, [a, b, c]| {
+    must_hold(cluster(None), |cluster, [a, b, c]| {
         propose(cluster, [a, b, c], 1, create("first"));
         // `c` hears the prepare, so its own ballot will be the higher one.
         let prepare = take(cluster, a, c).into_iter().take(1).collect();
@@ -173,7 +175,7 @@ fn a_promise_survives_a_power_cut() {
 /// Under the same ballot, `b` would take the next proposal for the one that it has.
 #[test]
 fn a_restart_issues_new_ballots() {
-    holds_only_without(Planted::BallotReused, cluster, |cluster, [a, b, c]| {
+    must_hold(cluster(None), |cluster, [a, b, c]| {
         cluster.stall_disk(a);
         cluster.hold(a, b);
         cluster.hold(a, c);
@@ -181,6 +183,7 @@ fn a_restart_issues_new_ballots() {
         pass_on(cluster, a, b);
         pass_on(cluster, a, c);
         let late = take(cluster, a, b);
+        assert!(!late.is_empty());
         cluster.drop_held(a, b);
         cluster.drop_held(a, c);
         cluster.cut_power(a);
@@ -199,7 +202,7 @@ fn a_restart_issues_new_ballots() {
 /// A plain put of `a` comes between the accept and the commit of its own round.
 #[test]
 fn a_plain_put_does_not_cover_an_unfinished_sibling() {
-    holds_only_without(Planted::RoundUsesOwnActor, cluster, |cluster, [a, b, c]| {
+    must_hold(cluster(None), |cluster, [a, b, c]| {
         cluster.ask_as(1, a, put("old"));
         propose(cluster, [a, b, c], 2, swap("old", "round"));
         cluster.pass_ms(1_500);
@@ -232,7 +235,7 @@ fn a_slow_put_stays_below_the_round_that_replaced_it() {
 /// help `c` to choose another value while `a` still counts the forgotten vote.
 #[test]
 fn a_lost_register_is_replaced_only_when_its_votes_have_expired() {
-    holds_only_without(Planted::RejoinWithoutWait, cluster, |cluster, [a, b, c]| {
+    must_hold(cluster(None), |cluster, [a, b, c]| {
         // `a` cannot vote itself, so nothing of its proposal is on its disk.
         cluster.nodes[a].1.exhaust();
         cluster.hold(a, b);
@@ -263,7 +266,7 @@ fn a_lost_register_is_replaced_only_when_its_votes_have_expired() {
 /// `b` has helped to choose the first value, and forgets that with its disk.
 #[test]
 fn a_home_on_a_new_disk_does_not_vote() {
-    holds_only_without(Planted::VoteWithoutRegisters, cluster, |cluster, [a, b, c]| {
+    must_hold(cluster(None), |cluster, [a, b, c]| {
         cluster.loses_comparisons = true;
         cluster.isolate(c);
         assert!(wins(&cluster.ask_as(1, a, create("first"))));

@@ -7,6 +7,7 @@ use holdfast_core::wire::request::Request;
 
 use crate::one_key::{acknowledged, four_nodes, must_put, put_without, read, roles, sloppy_value, value};
 use crate::planted::holds_only_without;
+use crate::small_cluster::must_hold;
 
 /// The first pass of a blind write ended late, after another write had replaced it. Its second pass
 /// then covered the newer write, and the old value returned.
@@ -32,23 +33,19 @@ fn a_slow_write_that_was_replaced_makes_no_second_pass() {
 /// replacing it.
 #[test]
 fn a_pass_that_a_stand_in_helped_to_meet_is_not_the_last_but_one() {
-    holds_only_without(
-        Planted::PassMetByStandInsIsLast,
-        four_nodes,
-        |cluster, [a, b, c, other]| {
-            let earlier = put_without(cluster, a, 1, b, value("on two homes"));
-            // The stand-in's own hint is the reason for the second pass.
-            cluster.isolate(other);
-            must_put(cluster, 2, other, sloppy_value("hinted", 1));
-            cluster.join(a, other);
-            cluster.part(a, b);
-            cluster.hold(a, c);
-            cluster.hold(other, a);
-            cluster.begin(3, a, Request::Put(sloppy_value("blind", 2)));
-            let first_reply = cluster.copy_held(other, a);
-            cluster.deliver(a, first_reply);
-            cluster.release(a, c);
-            acknowledged(cluster.answer()).context.covers(earlier.dot)
-        },
-    );
+    must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
+        let earlier = put_without(cluster, a, 1, b, value("on two homes"));
+        // The stand-in's own hint is the reason for the second pass.
+        cluster.isolate(other);
+        must_put(cluster, 2, other, sloppy_value("hinted", 1));
+        cluster.join(a, other);
+        cluster.part(a, b);
+        cluster.hold(a, c);
+        cluster.hold(other, a);
+        cluster.begin(3, a, Request::Put(sloppy_value("blind", 2)));
+        let first_reply = cluster.copy_held(other, a);
+        cluster.deliver(a, first_reply);
+        cluster.release(a, c);
+        acknowledged(cluster.answer()).context.covers(earlier.dot)
+    });
 }

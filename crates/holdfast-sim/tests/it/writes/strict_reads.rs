@@ -2,7 +2,6 @@
 
 use holdfast_core::layout::LayoutEdit::{Cancel, Drain};
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
@@ -11,8 +10,7 @@ use holdfast_core::wire::round_message::RoundRequest;
 
 use crate::members::edits;
 use crate::one_key::{four_nodes, register_bucket, value};
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, node_at, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 
 const STRICT: BucketSettings = BucketSettings {
     strict: true,
@@ -39,7 +37,7 @@ fn is_found(cluster: &mut SmallCluster, at: usize) -> bool {
 
 #[test]
 fn a_value_that_one_reader_has_seen_is_seen_by_the_next() {
-    holds_only_without(Planted::ReadIgnoresProposals, four_nodes, |cluster, [a, b, _, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, _, _]| {
         register_bucket(cluster, "bucket", STRICT);
         cluster.delay(move |from, _, message| match message {
             Message::Round { ask, .. } => from == a && matches!(**ask, RoundRequest::Commit(..)),

@@ -9,7 +9,6 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::types::ids::{PartId, UploadId};
-use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::message::Message;
@@ -22,8 +21,7 @@ use crate::one_key::{
     acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, read, roles, row_of,
     value,
 };
-use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, chunked_value, key, settings};
+use crate::small_cluster::{SmallCluster, chunked_value, key, must_hold, settings};
 
 const UPLOAD: UploadId = UploadId(77);
 
@@ -69,7 +67,7 @@ fn has_row(cluster: &SmallCluster, at: usize) -> bool {
 /// reported success, and the upload stayed open on that disk.
 #[test]
 fn a_repeated_completion_closes_the_upload_on_its_coordinator() {
-    holds_only_without(Planted::RetryLeavesUploadOpen, four_nodes, |cluster, [a, _, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, _, c, _]| {
         create(cluster, a, settings(2));
         cluster.part(a, c);
         complete(cluster, a);
@@ -85,47 +83,40 @@ fn a_repeated_completion_closes_the_upload_on_its_coordinator() {
 /// three homes then had the upload as open.
 #[test]
 fn an_outdated_home_does_not_reopen_a_damaged_upload() {
-    holds_only_without(
-        Planted::DamagedUploadReopened,
-        four_nodes_with_bucket,
-        |cluster, [a, b, c, _]| {
-            let state_after_meeting = |cluster: &mut SmallCluster, other| {
-                cluster.join(a, other);
-                cluster.repair(a);
-                cluster.pass_ms(2 * MINUTE_MS);
-                let row = cluster.nodes[a].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
-                Some(decode_upload(row.ok()??).expect("an upload").info.state)
-            };
-            create(cluster, a, settings(2));
-            cluster.isolate(c);
-            complete(cluster, a);
-            cluster.isolate(b);
-            damage(cluster, a, Space::Uploads, &place("k"));
-            cluster.loses_comparisons = false;
-            state_after_meeting(cluster, c).is_none() && state_after_meeting(cluster, b) == Some(UploadState::Completed)
-        },
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+        let state_after_meeting = |cluster: &mut SmallCluster, other| {
+            cluster.join(a, other);
+            cluster.repair(a);
+            cluster.pass_ms(2 * MINUTE_MS);
+            let row = cluster.nodes[a].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
+            Some(decode_upload(row.ok()??).expect("an upload").info.state)
+        };
+        create(cluster, a, settings(2));
+        cluster.isolate(c);
+        complete(cluster, a);
+        cluster.isolate(b);
+        damage(cluster, a, Space::Uploads, &place("k"));
+        cluster.loses_comparisons = false;
+        state_after_meeting(cluster, c).is_none() && state_after_meeting(cluster, b) == Some(UploadState::Completed)
+    });
 }
 
 /// A home with a damaged registry assumed too many homes for a bucket, and sent the row of an upload
 /// to a node that is none. The row stayed there for ever, and kept the homes from removing theirs.
 #[test]
 fn only_homes_store_rows_of_uploads() {
-    holds_only_without(
-        Planted::UploadRowsKeptByAnybody,
-        four_nodes_with_bucket,
-        |cluster, [a, .., other]| {
-            create(cluster, a, BucketSettings { n: 4, ..settings(2) });
-            !has_row(cluster, other)
-        },
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, .., other]| {
+        create(cluster, a, BucketSettings { n: 4, ..settings(2) });
+        assert!(has_row(cluster, a));
+        !has_row(cluster, other)
+    });
 }
 
 /// Nodes send rows of uploads when they begin a comparison. A node that refilled its disk waited for
 /// ever if no other node began one. It now fetches the rows (rule S2).
 #[test]
 fn a_node_that_refills_its_disk_fetches_rows_of_uploads() {
-    holds_only_without(Planted::UploadRowsNotFetched, four_nodes, |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         create(cluster, a, settings(2));
         cluster.loses_comparisons = false;
         cluster.loses = |_, to, message| to == roles()[1] && matches!(message, Message::Compare { .. });
@@ -139,35 +130,31 @@ fn a_node_that_refills_its_disk_fetches_rows_of_uploads() {
 /// could not remove it while the others did. No copy was left to repair the row from.
 #[test]
 fn a_row_that_is_damaged_during_its_removal_goes_as_well() {
-    holds_only_without(
-        Planted::DamagedUploadNotErased,
-        four_nodes_with_bucket,
-        |cluster, [a, b, c, _]| {
-            create(cluster, a, settings(2));
-            let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
-            assert_eq!(cluster.ask(a, abort), Answer::UploadAborted);
-            // The first home collects. It erases its own row when both others have erased theirs.
-            cluster.loses = |_, to, message| {
-                let [_, b, c, _] = roles();
-                to == b.max(c)
-                    && matches!(
-                        message,
-                        Message::GcRequest {
-                            ask: GcRequest::Erase(_),
-                            ..
-                        }
-                    )
-            };
-            while has_row(cluster, b.min(c)) {
-                assert!(cluster.passed_ms() < 15 * MINUTE_MS, "never collected");
-                cluster.pass_ms(5_000);
-            }
-            damage(cluster, a, Space::Uploads, &place("k"));
-            cluster.loses = |_, _, _| false;
-            cluster.pass_ms(MINUTE_MS);
-            [a, b, c].iter().all(|home| !has_row(cluster, *home))
-        },
-    );
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+        create(cluster, a, settings(2));
+        let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
+        assert_eq!(cluster.ask(a, abort), Answer::UploadAborted);
+        // The first home collects. It erases its own row when both others have erased theirs.
+        cluster.loses = |_, to, message| {
+            let [_, b, c, _] = roles();
+            to == b.max(c)
+                && matches!(
+                    message,
+                    Message::GcRequest {
+                        ask: GcRequest::Erase(_),
+                        ..
+                    }
+                )
+        };
+        while has_row(cluster, b.min(c)) {
+            assert!(cluster.passed_ms() < 15 * MINUTE_MS, "never collected");
+            cluster.pass_ms(5_000);
+        }
+        damage(cluster, a, Space::Uploads, &place("k"));
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(MINUTE_MS);
+        [a, b, c].iter().all(|home| !has_row(cluster, *home))
+    });
 }
 
 fn put_part(number: u16, part: PartId) -> Request {
@@ -252,30 +239,26 @@ fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
 /// chunks, but a repeated completion could be told that the upload does not exist.
 #[test]
 fn a_late_abort_does_not_replace_a_damaged_completion() {
-    holds_only_without(
-        Planted::DamagedUploadReopened,
-        four_nodes_with_bucket,
-        |cluster, [a, b, c, _]| {
-            upload_chunk(cluster, a);
-            cluster.delay(|_, _, message| matches!(message, Message::WriteMultipart { .. }));
-            cluster.begin(9, c, upload(settings(2), UploadStep::Abort { id: UPLOAD }));
-            cluster.part(b, c);
-            complete(cluster, b);
-            damage(cluster, a, Space::Uploads, &place("k"));
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+        upload_chunk(cluster, a);
+        cluster.delay(|_, _, message| matches!(message, Message::WriteMultipart { .. }));
+        cluster.begin(9, c, upload(settings(2), UploadStep::Abort { id: UPLOAD }));
+        cluster.part(b, c);
+        complete(cluster, b);
+        damage(cluster, a, Space::Uploads, &place("k"));
 
-            // The abort arrives twice, but only one repair asks the two other homes.
-            cluster.delayed.extend_from_within(..);
-            cluster.delay(|_, _, message| matches!(message, Message::ReadMultipart { .. }));
-            cluster.deliver_delayed();
-            assert!(cluster.delayed.len() <= 2);
-            cluster.end_delays();
-            let row = cluster.nodes[a].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
-            let row = decode_upload(row.expect("repaired").expect("created")).expect("an upload");
+        // The abort arrives twice, but only one repair asks the two other homes.
+        cluster.delayed.extend_from_within(..);
+        cluster.delay(|_, _, message| matches!(message, Message::ReadMultipart { .. }));
+        cluster.deliver_delayed();
+        assert!(cluster.delayed.len() <= 2);
+        cluster.end_delays();
+        let row = cluster.nodes[a].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
+        let row = decode_upload(row.expect("repaired").expect("created")).expect("an upload");
 
-            cluster.join(b, c);
-            cluster.pass_ms(100 * MINUTE_MS);
-            assert!(has_chunk(cluster, a));
-            row.info.state == UploadState::Completed
-        },
-    );
+        cluster.join(b, c);
+        cluster.pass_ms(100 * MINUTE_MS);
+        assert!(has_chunk(cluster, a));
+        row.info.state == UploadState::Completed
+    });
 }

@@ -216,15 +216,7 @@ impl Rows<'_> {
     /// The null version's own dots are left to its context (rule D4).
     pub(crate) fn highest_dot(&self, held: Held, place: &Place) -> Result<Dot, ReadError> {
         let source = &mut self.io().storage();
-        let row = read_newest(source, held, place)?;
-        let mut highest = row.highest;
-        if self.is_planted(Planted::RemovedTicksForgotten) {
-            highest = row
-                .newest
-                .and_then(|record| record.rank())
-                .map(|rank| rank.dot)
-                .unwrap_or_default();
-        }
+        let mut highest = read_newest(source, held, place)?.highest;
         if !place.version.is_null()
             && let Some(null) = held.read(source, &place.of_key())?
         {
