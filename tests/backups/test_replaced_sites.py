@@ -199,11 +199,11 @@ def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, mi
 def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites, old_binary):  # noqa: F811
     """The move was queued like a client's change, so a failback reverted what clients had retagged at the replica."""
     a, b = sites.a, sites.b
-    a.create_bucket(**PHOTOS)
-    put(a, "photos", "k")
-    sites.replicate()
-    # Only an earlier release still writes side records.
+    # Only an earlier release still writes side records, and only in a bucket that it has created.
     with Site(old_binary, sites.first.cluster, sites.first.work).gateway() as gateway:
+        sites.first.s3(gateway).create_bucket(**PHOTOS)
+        put(a, "photos", "k")
+        sites.replicate()
         sites.first.s3(gateway).put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
         sites.promote()
     b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))

@@ -125,7 +125,6 @@ def test_settings_that_contradict_versions_are_refused(operator):
     operator.rest("PUT", "buckets/carts", json={"conflict": "siblings"}).raise_for_status()
     assert "keeps siblings" in refusal(s3.put_bucket_versioning, Bucket="carts", **ENABLED)
     assert "exists without object lock" in refusal(s3.create_bucket, Bucket="carts", ObjectLockEnabledForBucket=True)
-    assert [operator.store_format(node) for node in range(3)] == ["1"] * 3
 
     operator.rest("PUT", "buckets/thin", json={"n": 2}).raise_for_status()
     s3.put_bucket_versioning(Bucket="thin", **ENABLED)
@@ -148,14 +147,12 @@ def test_settings_that_contradict_versions_are_refused(operator):
     until(lambda: len(operator.rest("GET", "cluster").json()["members"]) == 4)
 
 
-def test_a_member_that_is_down_counts_with_its_last_release_and_last_resorts_name_lock_buckets(operator):
+def test_a_lock_bucket_is_made_while_a_member_is_down_and_last_resorts_name_it(operator):
     operator.s3.create_bucket(Bucket="plain")
     operator.kill(2)
     operator.create_lock_bucket("vault")
-    assert [operator.store_format(node) for node in range(3)] == ["2", "2", "1"]
     assert "Locked versions may be lost in vault." in operator.run("cluster", "remove", "node-2", "--give-up", "--dry-run")
     operator.start(2)
-    until(lambda: operator.store_format(2) == "2")
     operator.kill(1, 2)
     assert "Locked versions may be lost in vault." in operator.run("cluster", "remove", "node-1", "node-2", "--force", "--dry-run")
 

@@ -1,7 +1,7 @@
-"""Upgrades three nodes and a gateway one after the other, under load, as docs/operate/upgrade.md says.
+"""Upgrades three nodes and a gateway, as docs/operate/upgrade.md says.
 
-`cargo xtask upgrade` runs it. The old program is a release: commit 4244b1a, 76c31b5, 636796c or a876baf.
-What it has must work at every stage, and what it lacks must be refused until the last node is upgraded.
+`cargo xtask upgrade` runs it. The old program is a release. Commits 4244b1a and 76c31b5 are upgraded node by node under
+load, and must work at every stage. Commits 636796c and a876baf are refused by the new program, and must lose nothing.
 """
 
 import itertools
@@ -25,7 +25,7 @@ import nodes
 from botocore.config import Config
 from gateway import FREE_PORTS, SEEDS, Gateway
 from harness import KIB, check, random_bytes
-from members import log, until
+from members import all_see, cluster, directory, health_with, log, until
 from rest import Rest
 from s3_wire import Client, Signer, etag
 
@@ -37,7 +37,6 @@ BUCKET = "upgraded"
 OLD_BODIES = {"small": b"old", "large": random_bytes(100 * KIB)}
 OF_USER = b'{"user": "alice"}'
 READER = b'{"name": "reader", "rights": ["read"]}'
-PUBLIC = b'{"public_prefix": "", "confirm_public": true}'
 CODED_BODIES = {f"old/{size}": random_bytes(size, size) for size in (128 * KIB, 300 * KIB + 1, 5 * 1024 * KIB)}
 HELD_BODIES: dict[str, bytes] = {}
 MIXED_BODIES: dict[str, bytes] = {}
@@ -96,19 +95,6 @@ def change_keys(maker: int) -> None:
         assert harness.error_of(user.head_bucket, Bucket=BUCKET)[1] == 403
 
 
-def conditions_are_refused(upgraded: int) -> None:
-    for index, url in enumerate(URLS):
-        client = Client(url, BUCKET)
-        # Several keys, so that old and new nodes are first homes.
-        for key in (f"refused/{number}" for number in range(8)):
-            response = client.ask("PUT", "", {"if-none-match": "*"}, b"refused", key)
-            assert response.status in (501, 503) and (index >= upgraded or b"upgrade" in response.body.lower()), response
-            assert client.read(key) is None
-    for api in APIS[:upgraded]:
-        status, _, body = api.ask("POST", "/v1/buckets", b'{"name": "too-early", "mode": "strict"}')
-        assert status in (501, 503) and b"upgrade" in body.lower(), (status, body)
-
-
 def conditions_work(index: int) -> None:
     client = Client(URLS[index], BUCKET)
     for name, old in OLD_BODIES.items():
@@ -122,31 +108,22 @@ def conditions_work(index: int) -> None:
     Client(URLS[index], f"strict-{index}").put(b"strict")
 
 
-def policies_are_refused(upgraded: int) -> None:
-    for api in APIS[:upgraded]:
-        for request in (("POST", "/v1/keys", READER), ("POST", "/v1/keys", OF_USER), ("PUT", f"/v1/buckets/{BUCKET}/policy", PUBLIC), ("POST", "/v1/secrets/root-key/replace")):
-            status, _, body = api.ask(*request)
-            assert status == 503 and b"needs_upgrade" in body, (status, body)
-
-
-def policies_hold(upgraded: int) -> None:
-    """An old gateway cannot read a key with a policy or a user, and must not take it for one without."""
+def policies_hold() -> None:
     key = APIS[0].json("POST", "/v1/keys", READER)
     signer = Signer(key["secret_access_key"], key_id=key["access_key_id"])
-    for index, url in enumerate(URLS):
+    for url in URLS:
         get, put = (Client(url, BUCKET).send_signed(method, f"/{BUCKET}/old/0/small", signer=signer).status for method in ("GET", "PUT"))
-        assert (get, put) == (200, 403) if index < upgraded else put >= 400, (url, get, put)
+        assert (get, put) == (200, 403), (url, get, put)
     key = APIS[0].json("POST", "/v1/keys", OF_USER)
     signer = Signer(key["secret_access_key"], key_id=key["access_key_id"])
     assert all(Client(url, BUCKET).send_signed("GET", f"/{BUCKET}/old/0/small", signer=signer).status >= 400 for url in URLS)
 
 
-def commands_and_links_work(upgraded: int) -> None:
+def commands_and_links_work() -> None:
     for url in [*harness.REST_ENDPOINTS, GATEWAY.rest]:
         harness.run(nodes.BINARY, "key", "list", "--rest-endpoint", url)
     link = urlsplit(APIS[0].json("POST", f"/v1/buckets/{BUCKET}/share/old/0/small")["url"])
-    # An old gateway cannot verify the links of an upgraded cluster.
-    for url in URLS[:NODES] if upgraded == NODES else URLS:
+    for url in URLS:
         Client(url, BUCKET).send("GET", f"{link.path}?{link.query}", {"host": link.netloc}).expect("200")
 
 
@@ -177,27 +154,8 @@ def store_formats() -> list[str]:
     return [Path(f"{nodes.DATA}/node-{node}/data/store/FORMAT").read_text().split()[1] for node in range(NODES)]
 
 
-def versioning_is_refused(upgraded: int) -> None:
-    for url in (*URLS[:upgraded], EARLY_GATEWAY.s3):
-        enabling = Client(url, BUCKET).ask("PUT", "versioning", body=ENABLED, key="")
-        creating = Client(url, "too-early").ask("PUT", "", {"x-amz-bucket-object-lock-enabled": "true"}, key="")
-        for response in (enabling, creating):
-            assert response.status == 503 and b"Upgrade all nodes" in response.body, response
-            named = [node for node in range(NODES) if f"node-{node} runs an older release".encode() in response.body]
-            assert url == EARLY_GATEWAY.s3 or named == list(range(upgraded, NODES)), response
-    assert store_formats() == ["1"] * NODES
-
-
-def code_is_refused(upgraded: int) -> None:
-    for url in harness.REST_ENDPOINTS[:upgraded]:
-        words = [nodes.BINARY, "bucket", "set", "coded", "--erasure", "2+1", "--yes", "--rest-endpoint", url]
-        refused = subprocess.run(words, capture_output=True, text=True, timeout=60)
-        assert refused.returncode != 0 and "upgrade" in refused.stderr.lower(), refused
-    assert store_formats() == ["1"] * NODES
-
-
 def old_objects_are_converted() -> None:
-    """The old gateway does not name the length of a chunk, and gets each node in turn to rebuild for it."""
+    """Each node in turn is down, so the others must rebuild its fragments for the gateways."""
     rest, old = harness.REST_ENDPOINTS[0], Client(LATE_GATEWAY.s3, "coded")
     harness.run(nodes.BINARY, "bucket", "set", "coded", "--erasure", "2+1", "--yes", "--rest-endpoint", rest, timeout=300)
     assert store_formats() == ["3"] * NODES
@@ -210,56 +168,8 @@ def old_objects_are_converted() -> None:
         start_and_await(node)
 
 
-def audit_is_refused(upgraded: int) -> None:
-    target = f"<TargetBucket>{BUCKET}</TargetBucket><TargetPrefix/>"
-    logging = f"<BucketLoggingStatus><LoggingEnabled>{target}</LoggingEnabled></BucketLoggingStatus>"
-    for url, api in zip(URLS[:upgraded], APIS[:upgraded], strict=True):
-        Client(url, BUCKET).ask("PUT", "logging", body=logging.encode(), key="").expect("503")
-        status, _, body = api.ask("PUT", "/v1/audit")
-        assert status == 503 and b"needs_upgrade" in body, (status, body)
-
-
-def load_leaves_out_old_nodes(upgraded: int) -> None:
-    """An old node would list the bucket of the history, so none may be stored."""
-    for api in APIS[:upgraded]:
-        until(lambda api=api: len(api.json("GET", "/v1/top")["silent"]) == NODES - upgraded)
-        assert api.json("GET", "/v1/overview")["stored"]["objects"] > 0
-    assert b"_usage" not in APIS[NODES - 1].ask("GET", "/v1/buckets")[2]
-
-
-def restart_with(binary: str, node: int) -> None:
-    new, nodes.BINARY = nodes.BINARY, binary
-    try:
-        upgrade(node)
-    finally:
-        nodes.BINARY = new
-
-
-def node_can_go_back() -> None:
-    assert store_formats() == ["1"] * NODES
-    restart_with(OLD_BINARY, NODES - 1)
-    assert Client(URLS[NODES - 1], BUCKET).read("old/0/large") == OLD_BODIES["large"]
-    versioning_is_refused(NODES - 1)
-    upgrade(NODES - 1)
-
-
-def old_gateway_fails_safely() -> None:
-    """It has cached the bucket without versioning, so it would show a deleted object, and destroy the null version."""
-    old, new = Client(GATEWAY.s3, "cached"), Client(URLS[0], "cached")
-    old.ask("PUT", key="").expect("200")
-    old.put(b"null version")
-    new.ask("PUT", "versioning", body=ENABLED, key="").expect("200")
-    new.ask("DELETE").expect("204")
-    for method, key in (("GET", None), ("GET", ""), ("PUT", None), ("DELETE", None), ("DELETE", "")):
-        began = time.monotonic()
-        response = old.ask(method, key=key)
-        assert response.status >= 500 and time.monotonic() - began < 10, (method, key, response)
-    assert new.ask("GET", "versionId=null").expect("200").body == b"null version"
-    assert store_formats() == ["2"] * NODES
-
-
-def versions_work() -> None:
-    """The load goes on in this bucket."""
+def versions_work(is_loaded: bool = True) -> None:
+    """`is_loaded`: the writers of the load go on in this bucket, and must get versions, too."""
     Client(GATEWAY.s3, BUCKET).ask("PUT", "versioning", body=ENABLED, key="").expect("200")
     for index, url in enumerate(URLS):
         client = Client(url, BUCKET)
@@ -267,7 +177,7 @@ def versions_work() -> None:
         client.put(b"a version")
         assert client.ask("GET", "versionId=null").expect("200").body == b"before versioning"
     listing = f"versions&prefix=load/{NODES}/"
-    until(lambda: set(client.ask("GET", listing, key="").expect("200").texts("VersionId")) - {"null"})
+    until(lambda: not is_loaded or set(client.ask("GET", listing, key="").expect("200").texts("VersionId")) - {"null"})
 
 
 def old_nodes_are_refused() -> None:
@@ -339,7 +249,7 @@ def check_stage(upgraded: int) -> None:
         with check(f"{stage}: {what} are made and deleted through every endpoint"), ThreadPoolExecutor() as makers:
             list(makers.map(change, range(len(URLS))))
     with check(f"{stage}: the new command line and share links work"):
-        commands_and_links_work(upgraded)
+        commands_and_links_work()
     with check(f"{stage}: a gateway that was upgraded first makes buckets and changes keys"):
         early_gateway_works(upgraded)
     with check(f"{stage}: each node hears the datagrams of both others, which tell their clocks"):
@@ -347,43 +257,117 @@ def check_stage(upgraded: int) -> None:
             members = api.json("GET", "/v1/cluster")["members"]
             assert all(member["state"] == "up" for member in members), members
             assert sum(member.get("clock_ahead_ms") is not None for member in members) == NODES - 1, members
-    if HAD_VERSIONS:
-        with check(f"{stage}: versions, locks and fragments are written and read through every endpoint"):
-            locked_and_coded_objects_work(upgraded)
-        with check(f"{stage}: policies, conditions and strict buckets work, and at last versioning is enabled under load"):
-            policies_hold(len(URLS))
-            if upgraded < len(URLS):
-                conditions_work(upgraded)
-            else:
-                versions_work()
-        return
-    if upgraded < NODES:
-        with check(f"{stage}: versioning and object lock are refused with the reason"):
-            versioning_is_refused(upgraded)
-        with check(f"{stage}: an erasure code is refused with the reason"):
-            code_is_refused(upgraded)
-        with check(f"{stage}: the audit log is refused, and top names the nodes that it lacks"):
-            audit_is_refused(upgraded)
-            load_leaves_out_old_nodes(upgraded)
-        if not HAD_ROUNDS:
-            with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
-                conditions_are_refused(upgraded)
-                policies_are_refused(upgraded)
-        return
-    if upgraded == NODES and HAD_ROUNDS:
-        with check(f"{stage}: a node goes back to the old program, because no bucket has had versions"):
-            node_can_go_back()
-    with check(f"{stage}: a key that may only read writes through no endpoint"):
-        policies_hold(upgraded)
-    with check(f"{stage}: conditions work on old objects, and strict buckets can be made"):
-        for index in range(NODES) if upgraded == NODES else [NODES]:
-            conditions_work(index)
-    if upgraded == NODES:
-        with check(f"{stage}: the old gateway neither reads nor changes a bucket with versions"):
-            old_gateway_fails_safely()
-    else:
-        with check(f"{stage}: versioning is enabled under load, and keeps what the old program stored"):
+    with check(f"{stage}: versions, locks and fragments are written and read through every endpoint"):
+        locked_and_coded_objects_work(upgraded)
+    with check(f"{stage}: tags that any endpoint changes in a bucket of the new program are read through all"):
+        tags_work(upgraded)
+    with check(f"{stage}: policies, conditions and strict buckets work, and at last versioning is enabled under load"):
+        policies_hold()
+        if upgraded < len(URLS):
+            conditions_work(upgraded)
+        else:
             versions_work()
+
+
+def tags_work(upgraded: int) -> None:
+    """The new program creates a bucket without side records, and the old one must follow that."""
+    client = Client(EARLY_GATEWAY.s3, f"tagged-{upgraded}")
+    client.ask("PUT", key="").expect("200")
+    client.put(b"tagged")
+    endpoints, where = [harness.s3_client(url) for url in URLS], {"Bucket": client.bucket, "Key": client.key}
+    for index, writer in enumerate(endpoints):
+        tags = [{"Key": "by", "Value": str(index)}]
+        writer.put_object_tagging(**where, Tagging={"TagSet": tags})
+        assert all(reader.get_object_tagging(**where)["TagSet"] == tags for reader in endpoints)
+
+
+def upgrade_under_load() -> None:
+    done = threading.Event()
+    with ThreadPoolExecutor(len(URLS)) as pool:
+        writers = [pool.submit(write, endpoint, done) for endpoint in range(len(URLS))]
+        try:
+            check_stage(0)
+            for endpoint in range(len(URLS)):
+                upgrade(endpoint)
+                check_stage(endpoint + 1)
+        finally:
+            done.set()
+    with check("every write of the load was taken, and every endpoint returns the last of each key"):
+        expected = {key: body for writer in writers for key, body in writer.result().items()}
+        assert len(expected) > 40, len(expected)
+        assert_readable(expected)
+
+
+def assert_readable(expected: dict[str, bytes]) -> None:
+    for reader in (Client(url, BUCKET) for url in URLS):
+        assert [key for key, body in expected.items() if reader.read(key) != body] == []
+
+
+def start_without_majority(node: int) -> None:
+    """`dev start-node` would wait until the node is ready, so it is ended once the node answers."""
+    with subprocess.Popen([nodes.BINARY, "dev", "start-node", str(node), "--data", nodes.DATA]) as starting:
+        try:
+            until(lambda: nodes.status(node))
+        finally:
+            starting.kill()
+    nodes.PIDS[node] = json.loads((directory(node) / "process.json").read_text())["pid"]
+
+
+def status_names_as_too_old(names: str) -> None:
+    status = health_with(f"{names} a release that is too old to connect")
+    assert "install this release" in json.dumps(status), status
+    assert "no common format level" in log(0)
+
+
+def features_work_without_the_last_node() -> None:
+    s3 = harness.s3_client()
+    s3.create_bucket(Bucket="early", ObjectLockEnabledForBucket=True)
+    s3.put_object(Bucket="early", Key="k", Body=b"held", ObjectLockLegalHoldStatus="ON")
+    s3.put_object_tagging(Bucket=BUCKET, Key="kept/0", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    s3.put_object(Bucket=BUCKET, Key="if-absent", IfNoneMatch="*")
+    APIS[0].json("POST", "/v1/keys", READER)
+    APIS[0].json("PUT", "/v1/audit")
+    harness.run(nodes.BINARY, "user", "create", "ann")
+    cluster(f"remove node-{NODES - 1} --dry-run")
+
+
+def upgrade_stopped() -> None:
+    """The operator first tries a rolling upgrade, and then forgets a node. Both sides take writes meanwhile."""
+    written = {"by-old-majority": random_bytes(100 * KIB, 1), "by-new-majority": random_bytes(100 * KIB, 2)}
+    nodes.stop(0)
+    start_without_majority(0)
+    with check("a node that was upgraded alone refuses the others, and its status says what to do"):
+        status_names_as_too_old("node-1 and node-2 run")
+        Client(URLS[1], BUCKET).put(written["by-old-majority"], key="by-old-majority")
+        Client(URLS[0], BUCKET).ask("PUT", body=b"refused", key="refused").expect("503")
+    nodes.stop(1)
+    nodes.start(1)
+    with check("the upgraded majority works, and the old node and the old gateway take no write"):
+        status_names_as_too_old("node-2 runs")
+        Client(URLS[0], BUCKET).put(written["by-new-majority"], key="by-new-majority")
+        for url in URLS[NODES - 1 :]:
+            Client(url, BUCKET).ask("PUT", body=b"refused", key="refused").expect("503")
+    for node in range(NODES):
+        nodes.stop(node)
+    start_without_majority(0)
+    nodes.start(1)
+    with check("the new features work while one member has not started yet"):
+        until(lambda: sum(member["up"] for member in nodes.view(0)["members"]) == NODES - 1)
+        features_work_without_the_last_node()
+    GATEWAY.kill()
+    nodes.start(NODES - 1)
+    GATEWAY.start()
+    with check("every endpoint returns what both sides wrote"):
+        all_see(range(NODES), [f"node-{node}" for node in range(NODES)])
+        assert_readable(written)
+    with check("policies, conditions and strict buckets work on what the old program stored"):
+        policies_hold()
+        for index in range(len(URLS)):
+            conditions_work(index)
+    with check("versioning keeps what the old program stored"):
+        versions_work(is_loaded=False)
+    with check("the old program neither starts on the store, nor joins the cluster"):
+        old_nodes_are_refused()
 
 
 first = Client(URLS[0], BUCKET)
@@ -394,8 +378,7 @@ for endpoint, (size, content) in itertools.product(range(len(URLS)), OLD_BODIES.
 Client(URLS[0], "coded").ask("PUT", key="").expect("200")
 for name, content in CODED_BODIES.items():
     Client(URLS[0], "coded").put(content, key=name)
-HAD_ROUNDS = first.ask("PUT", "", {"if-none-match": "*"}, key="conditional").status == 200
-# The audit log came with the same release as versions and erasure codes.
+# Release 0.3.0 brought the audit log, together with versions and erasure codes.
 HAD_VERSIONS = APIS[0].ask("GET", "/v1/audit")[0] == 200
 if HAD_VERSIONS:
     harness.s3_client().create_bucket(Bucket="held", ObjectLockEnabledForBucket=True)
@@ -404,47 +387,25 @@ if HAD_VERSIONS:
 OLD_BINARY = nodes.BINARY
 # Whatever is started from here on runs the new program.
 nodes.BINARY = sys.argv[1]
-EARLY_GATEWAY = Gateway(1)
-done = threading.Event()
-with ThreadPoolExecutor(len(URLS)) as pool:
-    writers = [pool.submit(write, endpoint, done) for endpoint in range(len(URLS))]
-    try:
-        check_stage(0)
-        for endpoint in range(len(URLS)):
-            upgrade(endpoint)
-            check_stage(endpoint + 1)
-    finally:
-        done.set()
-
-with check("every write of the load was taken, and every endpoint returns the last of each key"):
-    expected = {key: body for writer in writers for key, body in writer.result().items()}
-    assert len(expected) > 40, len(expected)
-    for reader in (Client(url, BUCKET) for url in URLS):
-        assert [key for key, body in expected.items() if reader.read(key) != body] == []
-
-if not HAD_VERSIONS:
-    with check("the old program neither starts on a store with versions, nor joins the cluster"):
-        old_nodes_are_refused()
-
-nodes.BINARY = OLD_BINARY
-LATE_GATEWAY = Gateway(2)
-with check("new nodes admit an old gateway, which refuses a put into a deleted bucket at once"):
-    deleted_bucket_is_refused_at_once()
-
-if HAD_ROUNDS:
+if HAD_VERSIONS:
+    EARLY_GATEWAY = Gateway(1)
+    upgrade_under_load()
+    nodes.BINARY = OLD_BINARY
+    LATE_GATEWAY = Gateway(2)
+    nodes.BINARY = sys.argv[1]
+    with check("new nodes admit an old gateway, which refuses a put into a deleted bucket at once"):
+        deleted_bucket_is_refused_at_once()
     with check("an old gateway cannot delete the key of a locked version"):
         old_gateway_cannot_delete_pinned_key()
+else:
+    upgrade_stopped()
+    EARLY_GATEWAY = LATE_GATEWAY = GATEWAY
 
 with check("what the old program stored is converted to 2+1, and old and new gateways read it while any node is down"):
-    nodes.BINARY = sys.argv[1]
     old_objects_are_converted()
-    nodes.BINARY = OLD_BINARY
 
-with check("the first replacement of the gateway token ends gateways of release 0.1.0, and new ones go on"):
-    Client(URLS[0], "without-versions").ask("PUT", key="").expect("200")
+with check("the gateways go on after the first replacement of their token"):
     APIS[0].json("POST", "/v1/secrets/gateway-token/replace")
-    if not HAD_ROUNDS:
-        Client(LATE_GATEWAY.s3, "without-versions").ask("PUT").expect("503")
     for gateway in (GATEWAY, EARLY_GATEWAY):
         Client(gateway.s3, BUCKET).put(b"new token")
 

@@ -76,7 +76,7 @@ usage: cargo xtask COMMAND
   gauntlet --recipes [--seed S] [--runs N] [--nodes 1|3|5] [--only STORY,...] [--binary FILE]
                                             the manual's recipes in random order, judged by a model of all bytes
   arm64                                     builds for arm64, and tests vector code, formats and name resolution, by qemu if need be
-  upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE, node by node, under load
+  upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE: under load, or stopped if it is before 0.3.0
   image [--minio] [--profile dist|release|dev] [--tag NAME] [--binary FILE]
                                             the static binary, and a container image of it; needs docker
                                             --minio makes the one that takes the place of MinIO's, with a shell and tools

@@ -389,11 +389,6 @@ impl From<OperationError> for Problem {
                 "bucket_not_strict",
                 "choose another name, or delete that bucket first",
             ),
-            E::OlderMembers(_) => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "needs_upgrade",
-                "upgrade and start all nodes, then try again",
-            ),
             E::BucketTaken(_) => (StatusCode::CONFLICT, "bucket_taken", "choose another name"),
             E::BucketRestoring(_) => (
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -11,9 +11,7 @@ use alloc::vec::Vec;
 
 pub use crate::layout::N_DEFAULT;
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
-use crate::types::bucket::{
-    AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Copies, KeyState, Versioning,
-};
+use crate::types::bucket::{AccessKey, Bucket, BucketSettings, BucketState, Copies, KeyState, Versioning};
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
 use crate::types::import::ImportState;
 use crate::types::quorum::majority;
@@ -72,22 +70,6 @@ pub enum RegistryEntry {
 }
 
 impl RegistryEntry {
-    /// Whether a release of format level 1 can read the entry. Rights are no extension, because a
-    /// release that passed over them would allow everything.
-    #[must_use]
-    pub fn is_of_level_1(&self) -> bool {
-        match self {
-            Self::Bucket(bucket) => {
-                !bucket.settings.strict
-                    && bucket.state != BucketState::Deleting
-                    && !bucket.needs_versions_level()
-                    && bucket.access == BucketAccess::default()
-            }
-            Self::Key(key) => key.policy.is_none() && key.user.is_none() && !key.needs_versions_level(),
-            Self::Setting(_) => false,
-        }
-    }
-
     /// Whether only programs of format level 5 can read the entry.
     #[must_use]
     pub fn needs_versions_level(&self) -> bool {

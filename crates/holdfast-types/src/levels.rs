@@ -1,26 +1,20 @@
 //! Format levels, by which members of different releases agree on what they may send and store (rule L8).
+//!
+//! | release | level | what it added |
+//! |---|---|---|
+//! | 0.1.0 | 1 | |
+//! | 0.2.0 | 3 | rounds (level 2), and layouts that change |
+//! | 0.3.0 | 6 | leases and quotas of users (4), versions and disks as members (5), erasure codes |
+//! | 0.4.0 | 7 | users, groups and named policies, lock fences, five copies of records, take-overs |
+//! | 0.5.0 | 8 | known damage in gossip, the testimony of former homes, recalled members, rules X1, X3 and Z1 |
 
-/// The newest format level that this program understands (rule L8).
-pub const FORMAT_LEVEL: u16 = DAMAGE_LEVEL;
+pub const LEVEL_OF_0_3: u16 = 6;
+pub const LEVEL_OF_0_4: u16 = 7;
+pub const LEVEL_OF_0_5: u16 = 8;
 
-/// The level from which a member reads the gossiped flag of known damage (rule R5), the testimony of a former
-/// home (rule Q6), a layout with recalled members (rule L5), and the messages of rules X1, X3 and Z1.
-pub const DAMAGE_LEVEL: u16 = 8;
+/// The newest format level that this program understands.
+pub const FORMAT_LEVEL: u16 = LEVEL_OF_0_5;
 
-/// The format level of release 0.4.0, which has messages and settings that older members would drop or ignore.
-pub const EVIDENCE_LEVEL: u16 = 7;
-
-/// The first format level with users, groups and named policies (rule I7).
-pub const IDENTITY_LEVEL: u16 = EVIDENCE_LEVEL;
-
-/// The first format level with versions, locks and amendments (rule V12).
-pub const VERSIONS_LEVEL: u16 = 5;
-
-/// The format level from which a member reads a layout whose members are disks (rules K5, K6).
-pub const DISKS_LEVEL: u16 = VERSIONS_LEVEL;
-
-/// The format level from which a member reads erasure codes in a layout, and fragments on its disk (rule E10).
-pub const ERASURE_LEVEL: u16 = 6;
-
-/// The format level of release 0.3.0, which enforces settings that older members would ignore or misread.
-pub const SHARING_LEVEL: u16 = 4;
+/// Members and gateways below this level are refused when they connect, so no feature up to it needs a check. The
+/// stored data of lower levels are still read (decision 97).
+pub const PEER_LEVEL_MIN: u16 = LEVEL_OF_0_3;

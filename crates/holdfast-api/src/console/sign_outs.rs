@@ -14,8 +14,8 @@ use holdfast_objects::access::Authenticator;
 use super::session::{RENEWABLE_MS, SESSION_MS, Session, busiest_client, client_of};
 
 const LISTS: u8 = 64;
-/// Most lines in a list of sign-outs. Must stay below 256: release 0.2.0 treats a list of that length as full, and then
-/// ends every session that is older than the first line.
+/// Most lines in a list of sign-outs. Must stay below 256: a list of that length was stored by release 0.2.0, and ends
+/// every session that is older than its first line.
 const LINES_MAX: usize = 255;
 /// Marks a line of a sign-out list as a cutoff, by setting all bits in the random half of its id.
 const CUTOFF: u128 = u64::MAX as u128;

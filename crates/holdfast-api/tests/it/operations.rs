@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
+use holdfast_core::types::bucket::AttributeStore;
 use holdfast_core::types::ids::{ObjectKey, PartId, UploadId};
 use holdfast_core::wire::request::{Upload, UploadPart, UploadStep, WantedBodies};
 use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
@@ -227,9 +228,7 @@ async fn an_acl_ends_with_its_version() {
         object.set_acl(&Caller::default(), &public).await.unwrap();
         ObjectRef::of(&opened).get(WantedBodies::None).await.unwrap();
     }
-    let side = backend.client_for(operator).bucket("_beside").await.unwrap().unwrap();
-    assert_eq!(
-        backend.client_for(operator).count(side.settings).await.unwrap().objects,
-        0
-    );
+    // A new bucket has nothing to migrate, and no request needs the bucket of the side records.
+    assert_eq!(bucket.versions.attributes, AttributeStore::Moved { since_ms: 0 });
+    assert_eq!(backend.client_for(operator).bucket("_beside").await.unwrap(), None);
 }

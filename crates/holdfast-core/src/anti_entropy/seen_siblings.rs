@@ -12,7 +12,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 
 /// The comparisons that begin at once after the last body. The members of a larger cluster get their periodic turns.
 const COMPARISONS_MAX: usize = 8;
@@ -69,7 +69,7 @@ impl AntiEntropyStep<'_> {
     pub(super) fn wants_to_see_siblings(&self, member: NodeId) -> bool {
         let has_hints = self.hints().index().has_any() || self.membership().gossip.all_hint_holders().next().is_some();
         !has_hints
-            && self.membership().is_known_to_have(member, DAMAGE_LEVEL)
+            && self.membership().is_known_to_have(member, LEVEL_OF_0_5)
             && self.garbage().lacks_comparison(member)
     }
 

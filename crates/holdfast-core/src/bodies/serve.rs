@@ -13,7 +13,7 @@ use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::storage::{Batch, Space, WriteSeq};
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
@@ -138,7 +138,7 @@ fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<
     // An earlier release reports its comparisons only in a cluster with codes.
     let never_reports = |node| {
         let facts = step.membership().gossip.facts_of(node);
-        !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
+        !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
     let awaited = holders.filter(|node| !is_done(node));

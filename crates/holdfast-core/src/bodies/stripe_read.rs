@@ -10,12 +10,11 @@ use crate::replica::ReplicaLayer;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::CodingResult;
-use crate::types::ids::{NodeId, RequestId};
-use crate::wire::ERASURE_LEVEL;
+use crate::types::ids::NodeId;
 use crate::wire::fault::timed_out_read;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
-use crate::wire::request::{Answer, LAST_RESORT_READ, ReadChunk, ReadFault};
+use crate::wire::request::{Answer, ReadChunk, ReadFault};
 
 pub(crate) struct ReadStripeOp {
     id: OpId,
@@ -36,13 +35,6 @@ impl ReadStripeOp {
         let layout = step.layout();
         layout.has_codes()
             && (placement_of(step, read).code().is_some() || layout.is_converting_in(chunk_partition(layout, read.id)))
-    }
-
-    /// Whether a request may use read-only disks (rule R6). Such a read sends a survey even without an erasure code, so
-    /// every member that is up must understand surveys.
-    pub(crate) fn is_last_resort(step: &ReplicaStep<'_>, request: RequestId) -> bool {
-        let can_answer = |node| !step.is_up(node) || step.membership().is_known_to_have(node, ERASURE_LEVEL);
-        request == LAST_RESORT_READ && step.layout().members().iter().all(|member| can_answer(member.id))
     }
 
     pub(crate) fn spawn(step: &mut ReplicaStep<'_>, origin: Origin, deadline_us: u64, read: &ReadChunk) {

@@ -38,7 +38,9 @@ use crate::types::quorum::{Tally, Vote};
 use crate::types::storage::WriteSeq;
 use crate::wire::fault::{unavailable_write, unchanged, unknown, write_fault};
 use crate::wire::message::Refusal;
-use crate::wire::request::{ClientRequest, Get, List, Put, PutValue, Request, SALVAGE_READ, UploadStep, WriteFault};
+use crate::wire::request::{
+    ClientRequest, Get, LAST_RESORT_READ, List, Put, PutValue, Request, SALVAGE_READ, UploadStep, WriteFault,
+};
 
 impl CoordinatorStep<'_> {
     /// Begins a request of a client or of a forwarding node.
@@ -81,7 +83,7 @@ impl CoordinatorStep<'_> {
                     self.spawned.push(Box::new(op));
                 }
             }
-            Request::ReadChunk(read) if ReadStripeOp::is_last_resort(self.replica(), request.request) => {
+            Request::ReadChunk(read) if request.request == LAST_RESORT_READ => {
                 let deadline_us = self.now().after_ms(deadline_ms.into());
                 ReadStripeOp::spawn_last_resort(self.replica_mut(), origin, deadline_us, &read);
             }

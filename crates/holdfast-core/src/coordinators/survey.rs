@@ -20,7 +20,7 @@ use crate::types::ids::{NodeId, Partition, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 use crate::types::quorum::{Vote, majority};
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::ReadFault;
@@ -177,7 +177,7 @@ impl HintSurveyOp {
     fn ask(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         for node in self.pending.iter().flat_map(|(survey, _)| &survey.roll.waiting) {
             let facts = step.membership().gossip.facts_of(*node);
-            let ask = if facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL) {
+            let ask = if facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4) {
                 GcRequest::Hints(self.partitions.clone())
             } else {
                 GcRequest::Testimony(self.partitions.clone(), self.place.clone())

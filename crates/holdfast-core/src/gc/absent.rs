@@ -18,13 +18,13 @@ use crate::types::ids::{Dot, NodeId};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 
 /// Whether all members know rule X1, and most of them are up. A member of release 0.4.0 does not say which siblings it
 /// holds outside its records.
 pub(crate) fn can_free_without_all(layout: &Layout, membership: &Membership) -> bool {
     let up = layout.voters().filter(|voter| membership.is_up(*voter));
-    (layout.members().iter()).all(|member| membership.is_known_to_have(member.id, DAMAGE_LEVEL))
+    (layout.members().iter()).all(|member| membership.is_known_to_have(member.id, LEVEL_OF_0_5))
         && up.count() >= majority(layout.voters().count())
 }
 

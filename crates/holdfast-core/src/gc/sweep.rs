@@ -34,7 +34,7 @@ use crate::types::member::facts::Trust;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::{Space, StoredChunk};
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -82,7 +82,7 @@ fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
     let can_answer = |home: &NodeId| {
         let facts = step.membership().gossip.facts_of(*home);
         step.is_up(*home)
-            && step.membership().is_known_to_have(*home, EVIDENCE_LEVEL)
+            && step.membership().is_known_to_have(*home, LEVEL_OF_0_4)
             && facts.is_none_or(|facts| facts.trust == Trust::Sound)
     };
     homes_to_ask(step, place).into_iter().find(can_answer)

@@ -64,11 +64,10 @@ impl FillOp {
             }
             return step.disk_mut().end_filling_if_full();
         };
-        let stage = match (step.disk().trust().is_filling(), step.layout().is_joint()) {
-            (false, _) => FillStage::Digests(0, Vec::new()),
-            // An older release has never voted.
-            (true, false) if step.membership().has_fixed_layout(source) => FillStage::Done,
-            (true, _) => FillStage::Vote,
+        let stage = if step.disk().trust().is_filling() {
+            FillStage::Vote
+        } else {
+            FillStage::Digests(0, Vec::new())
         };
         (step.work.last_source, step.work.stats.filling_from) = (Some(source), Some((source, 0)));
         let op = Self {

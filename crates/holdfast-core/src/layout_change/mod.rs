@@ -230,7 +230,7 @@ impl<'a> LayoutStep<'a> {
                 .facts_of(node)
                 .is_some_and(|facts| facts.trust == Trust::Sound)
         };
-        let can = |node: &NodeId| self.is_up(*node) && is_sound(*node) && !self.membership().has_fixed_layout(*node);
+        let can = |node: &NodeId| self.is_up(*node) && is_sound(*node);
         self.layout().voters().find(can) == Some(self.me())
     }
 

@@ -9,7 +9,7 @@ use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 
 /// The layout that a change would give.
 pub(crate) fn plan(
@@ -19,11 +19,6 @@ pub(crate) fn plan(
     change: &LayoutChange,
     planted: Option<Planted>,
 ) -> Result<Layout, LayoutRefusal> {
-    // An older release that is down does no harm: the others refuse its stamps when it returns.
-    let mut members = layout.members().iter().map(|member| member.id);
-    if let Some(older) = members.find(|node| membership.is_up(*node) && membership.has_fixed_layout(*node)) {
-        return Err(LayoutRefusal::NeedsUpgrade(older));
-    }
     let is_filling = |node| {
         membership
             .gossip
@@ -54,16 +49,16 @@ pub(crate) fn plan(
         None => layout.changed_with(change, &registry.quorums(layout), &facts)?,
     };
     let level = next.format_level();
-    // A half has checked the level of its members, and a lost disk would return with the same machine's program.
+    // A take-over has already checked the levels of the surviving disks, and the lost ones would run the same program.
     if level > layout.format_level() && !change.is_take_over() {
-        // An older member that is down could never return, so it counts as well.
+        // A member that is down counts too, because an older release could not rejoin under the new layout.
         let mut staying =
             (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));
         if let Some(older) = staying.find(|node| !membership.is_known_to_have(*node, level)) {
             return Err(LayoutRefusal::NeedsUpgrade(older));
         }
     }
-    // A node that gossip does not know yet is checked when it connects. It could not read this layout either.
+    // A newcomer must be able to read the layout, too. One that gossip does not know yet is checked when it connects.
     let is_older = |node: &NodeId| {
         let facts = membership.gossip.facts_of(*node);
         facts.is_some_and(|facts| facts.format_level < level)
@@ -74,7 +69,7 @@ pub(crate) fn plan(
         _ => None,
     });
     match newcomers.find(is_older) {
-        Some(older) if next.has_codes() || level >= DAMAGE_LEVEL => Err(LayoutRefusal::NeedsUpgrade(older)),
+        Some(older) if next.has_codes() || level >= LEVEL_OF_0_5 => Err(LayoutRefusal::NeedsUpgrade(older)),
         _ => Ok(next),
     }
 }

@@ -7,7 +7,7 @@ use crate::membership::Membership;
 use crate::registry::Registry;
 use crate::types::member::facts::{Hinted, Trust};
 use crate::types::planted::Planted;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 
 pub(crate) fn code_facts(
     layout: &Layout,
@@ -28,7 +28,7 @@ pub(crate) fn code_facts(
     }
     for node in layout.members().iter().map(|member| member.id) {
         let told = membership.gossip.facts_of(node);
-        facts.has_earlier_release |= !membership.is_known_to_have(node, DAMAGE_LEVEL);
+        facts.has_earlier_release |= !membership.is_known_to_have(node, LEVEL_OF_0_5);
         let has_hints = told.is_some_and(|told| told.hinted != Hinted::of(&[]));
         facts.has_hints |= has_hints;
         // A joining member is a stand-in, and keeps its hints if a cancelled change makes it a spare again.

@@ -3,6 +3,8 @@
 //! Gossip forgets a dead member's level when all others restart. Features that need the level on all members would then
 //! stay unavailable until its removal, against rule T1. So each node stores the levels that it has seen.
 //!
+//! A member whose level was never seen counts as lacking the levels of 0.4.0 and later, because it may return with 0.3.0.
+//!
 //! **Weak**: a member may be downgraded while it is down. Going back to an older release is not supported.
 
 use alloc::collections::BTreeMap;
@@ -14,7 +16,7 @@ use crate::types::ids::NodeId;
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::format::rows::{decode, encode};
-use crate::wire::{DAMAGE_LEVEL, EVIDENCE_LEVEL};
+use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 
 const LEVELS_KEY: &[u8] = b"format-levels";
 
@@ -49,10 +51,10 @@ impl Membership {
     pub(crate) fn gossip_piece_facts(&mut self, layout: &Layout, mut facts: PieceFacts) {
         let is_lacked = |level| (layout.members().iter()).any(|member| self.is_known_to_lack(member.id, level));
         // Release 0.4.0 counts a refilling member as a loss, too, so this binds its autopilot (rule R5).
-        if facts.is_damaged && is_lacked(DAMAGE_LEVEL) {
+        if facts.is_damaged && is_lacked(LEVEL_OF_0_5) {
             (facts.is_damaged, facts.is_refilling) = (false, true);
         }
-        facts.is_refilling = facts.is_refilling && (layout.has_codes() || !is_lacked(EVIDENCE_LEVEL));
+        facts.is_refilling = facts.is_refilling && (layout.has_codes() || !is_lacked(LEVEL_OF_0_4));
         self.gossip.set_piece_facts(facts);
     }
 

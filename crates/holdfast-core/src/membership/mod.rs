@@ -23,7 +23,6 @@ use crate::types::ids::NodeId;
 use crate::types::response_times::ResponseTimes;
 use crate::types::storage::Storage;
 use crate::types::time::Now;
-use crate::wire::LAYOUTS_LEVEL;
 use crate::wire::effect::Effect;
 use chord_node::ChordNode;
 use half::HalfWatch;
@@ -75,13 +74,6 @@ impl Membership {
             self.chord
                 .set_members(self.me, members.filter(|node| !self.gossip.is_down(*node)));
         }
-    }
-
-    /// Whether gossip says that a member runs a release whose layout never changes (rule L8).
-    pub(crate) fn has_fixed_layout(&self, node: NodeId) -> bool {
-        self.gossip
-            .facts_of(node)
-            .is_some_and(|facts| facts.format_level < LAYOUTS_LEVEL)
     }
 
     /// Whether a member can be used. This node itself always can.

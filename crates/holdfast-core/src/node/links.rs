@@ -3,7 +3,7 @@
 use super::{Node, Turn};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 use crate::wire::effect::Effect;
 use crate::wire::link::{LinkReport, Transfer};
 use crate::wire::message::OpId;
@@ -22,7 +22,7 @@ impl Turn<'_> {
         let io = self.step.io_mut();
         for transfer in io.membership.links.take_report(node, report, io.now.mono_us) {
             if let Transfer::Reply(op) = transfer
-                && self.step.membership().is_known_to_have(node, DAMAGE_LEVEL)
+                && self.step.membership().is_known_to_have(node, LEVEL_OF_0_5)
             {
                 self.step.reply_about_piece(node, op, PieceReply::InTransit);
             }

@@ -20,7 +20,6 @@ use crate::types::planted::Planted;
 use crate::types::response_times::{DiskWork, WorkTimes};
 use crate::types::storage::Storage;
 use crate::types::time::Now;
-use crate::wire::ROUNDS_LEVEL;
 use crate::wire::effect::{Effect, Notice};
 use crate::wire::link::{FAR_US, Transfer};
 use crate::wire::load::{Load, LoadToken};
@@ -317,12 +316,6 @@ pub(crate) trait Step<'a> {
     fn was_in_transit(&self, op: OpId, within_ms: u64) -> bool {
         let transit_us = self.membership().links.last_transit_us(op, self.now().mono_us);
         transit_us.is_some_and(|transit_us| self.now().mono_us < transit_us + within_ms * 1_000)
-    }
-
-    /// Whether gossip says that a member runs a release without rounds (rule L8).
-    fn lacks_rounds(&self, node: NodeId) -> bool {
-        let facts = self.membership().gossip.facts_of(node);
-        facts.is_some_and(|facts| facts.format_level < ROUNDS_LEVEL)
     }
 
     /// An id for a new operation, or for one that asks again and must not get late replies.

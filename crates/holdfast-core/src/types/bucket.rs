@@ -72,12 +72,14 @@ pub struct BucketVersions {
 /// Where a bucket stores tags and ACLs that were changed after an object was written. Times are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AttributeStore {
-    /// In side records in a hidden bucket, if a release up to 0.4.0 has changed any. The first amendment ends this state.
+    /// In side records in a hidden bucket. Only a release up to 0.4.0 creates a bucket in this state, and the first
+    /// amendment ends it.
     #[default]
     Beside,
     /// New changes are amendments (rule V6), and a job converts the remaining side records to amendments.
     Moving { since_ms: u64 },
     /// All tags and ACLs are stored with their objects. Side records are no longer read, and the job deletes them.
+    /// A new bucket begins in this state, with the time 0.
     Moved { since_ms: u64 },
 }
 

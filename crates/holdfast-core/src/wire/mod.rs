@@ -23,13 +23,4 @@ pub mod round_message;
 pub mod route_reply;
 pub mod salvage;
 
-pub use holdfast_types::levels::{
-    DAMAGE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL, FORMAT_LEVEL, IDENTITY_LEVEL, SHARING_LEVEL,
-    VERSIONS_LEVEL,
-};
-
-/// The first level whose layout can change.
-pub(crate) const LAYOUTS_LEVEL: u16 = 3;
-
-/// The first level with rounds, conditions and strict buckets.
-pub(crate) const ROUNDS_LEVEL: u16 = 2;
+pub use holdfast_types::levels::{FORMAT_LEVEL, LEVEL_OF_0_3, LEVEL_OF_0_4, LEVEL_OF_0_5, PEER_LEVEL_MIN};

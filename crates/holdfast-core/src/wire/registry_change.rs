@@ -132,8 +132,6 @@ pub struct BucketDeletion {
     stage: Stage,
     /// This deletion has seen the members close the bucket.
     is_closed: bool,
-    /// A member runs a release without rounds, so rows are written as that release does it.
-    is_plain: bool,
     attempts: u32,
     planted: Option<Planted>,
 }
@@ -162,7 +160,6 @@ impl BucketDeletion {
             read: RegistryRow::default(),
             stage: Stage::ReadRow,
             is_closed: false,
-            is_plain: false,
             attempts: 0,
             planted: None,
         }
@@ -193,11 +190,8 @@ impl BucketDeletion {
             ..self.bucket.settings
         };
         let put = |state| {
-            let mut put = self
-                .read
-                .replace(self.system, &RegistryEntry::Bucket(self.in_state(state)));
-            put.condition.take_if(|_| self.is_plain);
-            put
+            self.read
+                .replace(self.system, &RegistryEntry::Bucket(self.in_state(state)))
         };
         match self.stage {
             Stage::ReadRow => Request::Get(RegistryRow::get(self.system, bucket_row_key(&self.bucket.name))),
@@ -292,12 +286,6 @@ impl BucketDeletion {
                         fault: WriteFault::Contended,
                         ..error
                     })));
-                }
-                // That release cannot read a closed bucket, so the check for objects runs while the bucket
-                // is open.
-                WriteFault::NeedsUpgrade if !self.is_plain => {
-                    (self.is_plain, self.is_closed) = (true, true);
-                    Stage::ListUploads
                 }
                 _ => return Some(Err(DeleteBucketFault::Write(error))),
             },

@@ -53,7 +53,7 @@ pub enum WriteFault {
     Unmet(Unmet),
     /// Other writers of the key came first until the deadline.
     Contended,
-    /// The write needs a round, and a home runs a release without rounds (rule L8).
+    /// The write needs a feature that the release of a member or gateway lacks (rule L8).
     NeedsUpgrade,
     /// The bucket is closed while a deletion checks that it is empty (rule B5).
     BucketDeleting,

@@ -5,9 +5,6 @@
 //! A gateway stores nothing. It is admitted anew at each start, and before its certificate expires.
 //! It can read and write whatever clients may. But it cannot pass for a node, and learns neither the
 //! cluster's secret, nor the authority's key, nor the root secret.
-//!
-//! **Weak:** version 1 of this exchange hands out the root secret and a certificate without an end.
-//! Nodes speak it until the gateway token or the root key is replaced.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -53,11 +50,7 @@ const ANSWER_BYTES_MAX: usize = 32 << 10;
 const DER_BYTES_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 1024;
 const WRONG_CLUSTER: &str = "the node at this address is not of the cluster that the gateway token is for";
-pub(crate) const TOO_OLD: &str =
-    "this gateway is too old for a cluster whose gateway token or root key was replaced; upgrade the gateway";
 const VERSION: u8 = 2;
-/// What gateways and nodes of format level 1 speak.
-const OLD_VERSION: u8 = 1;
 const ADMITTED: u8 = 1;
 const REFUSED: u8 = 2;
 /// This node cannot admit the gateway. Another one may.
@@ -115,17 +108,9 @@ pub async fn request_admission(
 ) -> Result<GatewayIdentity, GatewayAdmissionError> {
     let key = generate_key().map_err(retry)?;
     let public_key = public_key(&key).map_err(retry)?;
-    let ask = |life_s| {
-        let answer = timeout(
-            2 * WITHIN,
-            exchange(address, token, write_request(token.0.secret.0, &public_key, life_s)),
-        );
-        async { answer.await.map_err(|_| retry("the node did not answer in time"))? }
-    };
-    let mut answer = ask(Some(life_s)).await?;
-    if answer.first() == Some(&OLD_VERSION) {
-        answer = ask(None).await?;
-    }
+    let request = write_request(token.0.secret.0, &public_key, life_s);
+    let answer = timeout(2 * WITHIN, exchange(address, token, request)).await;
+    let answer = answer.map_err(|_| retry("the node did not answer in time"))??;
     let refused = GatewayAdmissionError::Refused;
     match read_answer(&answer, token.0.cluster, key) {
         Ok(Ok(admitted)) => Ok(admitted),
@@ -137,12 +122,11 @@ pub async fn request_admission(
     }
 }
 
-/// Without `life_s`, the request is of the old version.
-fn write_request(secret: [u8; 16], public_key: &[u8], life_s: Option<u32>) -> Vec<u8> {
-    let mut request = vec![life_s.map_or(OLD_VERSION, |_| VERSION)];
+fn write_request(secret: [u8; 16], public_key: &[u8], life_s: u32) -> Vec<u8> {
+    let mut request = vec![VERSION];
     request.extend_from_slice(&secret);
     put_bytes(&mut request, public_key);
-    request.extend(life_s.into_iter().flat_map(u32::to_le_bytes));
+    request.extend(life_s.to_le_bytes());
     request
 }
 
@@ -191,8 +175,7 @@ enum Refusal {
 
 fn read_answer(bytes: &[u8], cluster: ClusterId, key: Vec<u8>) -> Result<Result<GatewayIdentity, Refusal>, Malformed> {
     let mut fields = FieldReader(bytes);
-    let version = fields.u8()?;
-    if !matches!(version, OLD_VERSION | VERSION) {
+    if fields.u8()? != VERSION {
         return Err(Malformed);
     }
     match fields.u8()? {
@@ -215,12 +198,9 @@ fn read_answer(bytes: &[u8], cluster: ClusterId, key: Vec<u8>) -> Result<Result<
         known_nodes: (0..fields.u32()?.min(KNOWN_NODES_MAX as u32))
             .map(|_| Ok((NodeId(fields.u64()?), fields.text(TEXT_BYTES_MAX)?)))
             .collect::<Result<_, Malformed>>()?,
-        terms: match version {
-            OLD_VERSION => GatewayTerms::default(),
-            _ => GatewayTerms {
-                generation: fields.u64()?,
-                until_s: fields.u64()?,
-            },
+        terms: GatewayTerms {
+            generation: fields.u64()?,
+            until_s: fields.u64()?,
         },
         second_context_key: fields.array().ok(),
     };
@@ -229,8 +209,7 @@ fn read_answer(bytes: &[u8], cluster: ClusterId, key: Vec<u8>) -> Result<Result<
 }
 
 fn write_answer(admitted: &GatewayIdentity) -> Vec<u8> {
-    let version = if admitted.terms.expires() { VERSION } else { OLD_VERSION };
-    let mut out = vec![version, ADMITTED];
+    let mut out = vec![VERSION, ADMITTED];
     out.extend_from_slice(&admitted.gateway.0.to_le_bytes());
     put_bytes(&mut out, &admitted.certificate);
     put_bytes(&mut out, &admitted.authority);
@@ -243,11 +222,9 @@ fn write_answer(admitted: &GatewayIdentity) -> Vec<u8> {
         out.extend_from_slice(&node.0.to_le_bytes());
         put_bytes(&mut out, address.as_bytes());
     }
-    if version == VERSION {
-        out.extend_from_slice(&admitted.terms.generation.to_le_bytes());
-        out.extend_from_slice(&admitted.terms.until_s.to_le_bytes());
-        out.extend(admitted.second_context_key.iter().flatten());
-    }
+    out.extend_from_slice(&admitted.terms.generation.to_le_bytes());
+    out.extend_from_slice(&admitted.terms.until_s.to_le_bytes());
+    out.extend(admitted.second_context_key.iter().flatten());
     out
 }
 
@@ -267,7 +244,6 @@ pub(crate) struct AdmittingNode {
     pub(crate) second_context_key: Option<[u8; 32]>,
     /// As of the founding. A gateway reads a replacement from the registry.
     pub(crate) root: RootKey,
-    pub(crate) is_root_replaced: bool,
     pub(crate) tokens: AcceptedTokens,
     /// The addresses of all members, this node included.
     pub(crate) members: Vec<(NodeId, String)>,
@@ -278,13 +254,11 @@ impl AdmittingNode {
     fn decide(&self, request: &[u8], now_s: u64) -> Result<GatewayIdentity, Refusal> {
         let mut fields = FieldReader(request);
         let mut read = || {
-            let (version, secret) = (fields.u8()?, fields.array()?);
-            let public_key = fields.bytes(DER_BYTES_MAX)?;
-            let life_s = match version {
-                OLD_VERSION => None,
-                VERSION => Some(fields.u32()?.min(CERTIFICATE_LIFE_S_MAX)),
-                _ => return Err(Malformed),
-            };
+            if fields.u8()? != VERSION {
+                return Err(Malformed);
+            }
+            let (secret, public_key) = (fields.array()?, fields.bytes(DER_BYTES_MAX)?);
+            let life_s = fields.u32()?.min(CERTIFICATE_LIFE_S_MAX);
             fields.end()?;
             Ok((crate::founding::TokenSecret(secret), public_key, life_s))
         };
@@ -295,11 +269,7 @@ impl AdmittingNode {
         let generation = self.tokens.generation_of(&secret, now_s).ok_or_else(|| {
             refuse("the gateway token is not valid, or was replaced; copy it again from a node's data directory (gateway-token)")
         })?;
-        let (until_s, secret) = match life_s {
-            Some(life_s) => (now_s + u64::from(life_s), secret_fingerprint(&self.root.secret)),
-            None if generation == 0 && !self.is_root_replaced => (0, self.root.secret.clone()),
-            None => return Err(refuse(TOO_OLD)),
-        };
+        let (until_s, secret) = (now_s + u64::from(life_s), secret_fingerprint(&self.root.secret));
         let (terms, id) = (GatewayTerms { generation, until_s }, self.root.id.clone());
         let Some(authority_key) = &self.identity.authority_key else {
             let why = "this node cannot sign certificates; ask a node that founded the cluster";
@@ -374,6 +344,7 @@ impl GatewayAdmission {
             Err(refusal) => {
                 let (Refusal::ThisNode(reason) | Refusal::AllNodes(reason)) = &refusal;
                 self.log_refusal(reason, address, reason);
+                // A gateway of release 0.1.0 shows the reason only if the answer has its own version.
                 let version = request.payload.first().map_or(VERSION, |theirs| VERSION.min(*theirs));
                 write_refusal(version, &refusal)
             }
@@ -448,36 +419,30 @@ mod tests {
             second_context_key: None,
             identity,
             root,
-            is_root_replaced: false,
             tokens: AcceptedTokens::parse(None, TokenSecret(TOKEN)).expect("first"),
             members: (1..=40).map(|node| (NodeId(node), format!("n{node}:9002"))).collect(),
         }
     }
 
-    fn request(secret: [u8; 16], life_s: Option<u32>) -> Vec<u8> {
+    fn request(secret: [u8; 16], life_s: u32) -> Vec<u8> {
         let key = generate_key().expect("key");
         write_request(secret, &public_key(&key).expect("public"), life_s)
     }
 
+    /// Version 1 of the exchange handed the root secret to every holder of the first token.
     #[test]
-    fn the_old_version_ends_with_the_first_token_and_the_first_root_secret() {
-        let too_old = Some(Refusal::AllNodes(TOO_OLD.into()));
-        let mut node = admission();
-        assert_eq!(
-            node.decide(&request(TOKEN, None), 1).expect("admitted").root.secret,
-            "secret"
-        );
-        let value = node.tokens.replaced(TokenSecret([1; 16]), 100);
-        node.tokens = AcceptedTokens::parse(Some(&value), TokenSecret(TOKEN)).expect("readable");
-        assert_eq!(node.decide(&request([1; 16], None), 1).err(), too_old);
-        node.is_root_replaced = true;
-        assert_eq!(node.decide(&request(TOKEN, None), 1).err(), too_old);
+    fn a_gateway_of_the_first_release_is_refused() {
+        let mut old = request(TOKEN, 60);
+        old[0] = 1;
+        old.truncate(old.len() - size_of::<u32>());
+        let refused = admission().decide(&old, 1).err();
+        assert!(matches!(refused, Some(Refusal::AllNodes(why)) if why.contains("same version")));
     }
 
     #[test]
     fn a_gateway_with_the_token_gets_what_it_needs_and_no_secret() {
         let admission = admission();
-        let admitted = admission.decide(&request(TOKEN, Some(u32::MAX)), 1).expect("admitted");
+        let admitted = admission.decide(&request(TOKEN, u32::MAX), 1).expect("admitted");
         assert_eq!(admitted.terms.until_s, 1 + u64::from(CERTIFICATE_LIFE_S_MAX));
         assert_eq!(admitted.root.secret, secret_fingerprint("secret"));
         assert_eq!(admitted.known_nodes.len(), KNOWN_NODES_MAX);
@@ -501,19 +466,19 @@ mod tests {
     #[test]
     fn a_gateway_without_the_token_is_refused() {
         let admission = admission();
-        let refused = admission.decide(&request([0; 16], Some(60)), 1).err().expect("refused");
+        let refused = admission.decide(&request([0; 16], 60), 1).err().expect("refused");
         assert!(
             matches!(&refused, Refusal::AllNodes(why) if why.contains("gateway-token")),
             "{refused:?}"
         );
         let read = read_answer(&write_refusal(VERSION, &refused), ClusterId(7), Vec::new()).expect("well formed");
         assert_eq!(read.err(), Some(refused));
-        for nonsense in [&[][..], &[VERSION], &request(TOKEN, None)[..20]] {
+        for nonsense in [&[][..], &[VERSION], &request(TOKEN, 60)[..20]] {
             assert!(admission.decide(nonsense, 1).is_err());
         }
         let mut without = admission;
         without.identity.authority_key = None;
-        let refused = without.decide(&request(TOKEN, Some(60)), 1).err().expect("refused");
+        let refused = without.decide(&request(TOKEN, 60), 1).err().expect("refused");
         assert!(
             matches!(&refused, Refusal::ThisNode(why) if why.contains("founded")),
             "{refused:?}"
@@ -528,7 +493,10 @@ mod tests {
             cluster: ClusterId(1),
             gateway: NodeId(2),
             certificate: vec![3],
-            terms: GatewayTerms::default(),
+            terms: GatewayTerms {
+                generation: 9,
+                until_s: 10,
+            },
             key: vec![4],
             authority: vec![5, 6],
             context_key: [7; 32],
@@ -539,20 +507,10 @@ mod tests {
             },
             known_nodes: vec![(NodeId(8), "n8:9002".into())],
         };
-        let answers = [
-            write_answer(&admitted),
-            write_refusal(OLD_VERSION, &Refusal::ThisNode("no".into())),
-            write_refusal(OLD_VERSION, &Refusal::AllNodes("never".into())),
-        ];
-        crate::golden::check("gateway-admission", &answers.concat());
-        let terms = GatewayTerms {
-            generation: 9,
-            until_s: 10,
-        };
-        let exchange = [
-            write_request(TOKEN, &[4], Some(60)),
-            write_answer(&GatewayIdentity { terms, ..admitted }),
-        ];
+        let refusals = [Refusal::ThisNode("no".into()), Refusal::AllNodes("never".into())];
+        let refusals = refusals.map(|refusal| write_refusal(VERSION, &refusal));
+        assert_eq!(refusals, [&b"\x02\x03\x02\0\0\0no"[..], b"\x02\x02\x05\0\0\0never"]);
+        let exchange = [write_request(TOKEN, &[4], 60), write_answer(&admitted)];
         crate::golden::check("gateway-admission-2", &exchange.concat());
     }
 }

@@ -15,15 +15,14 @@ use holdfast_core::types::ids::{NodeId, Partition, Position};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::message::{decode, encode};
-use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
-use holdfast_core::wire::{ERASURE_LEVEL, EVIDENCE_LEVEL, FORMAT_LEVEL};
+use holdfast_core::wire::{FORMAT_LEVEL, LEVEL_OF_0_4, PEER_LEVEL_MIN};
 use holdfast_store::buffers;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::GatewayIdentity;
-use super::level_1::reply_for_old_node;
 use super::registry_lease::RegistryLease;
 use super::secret_messages::{QuestionMessage, RENEW_NOW, decode_answer, is_secret_message};
 use crate::clock::unix_ms;
@@ -110,7 +109,7 @@ impl ClusterLink {
             certificate: admitted.certificate.clone(),
             key: admitted.key.clone(),
         };
-        let connections = NodeConnections::new(credentials, admitted.terms, (1, FORMAT_LEVEL), receiver)?;
+        let connections = NodeConnections::new(credentials, admitted.terms, (PEER_LEVEL_MIN, FORMAT_LEVEL), receiver)?;
         connections.connect(admitted.known_nodes.clone());
         let _ = link.connections.set(connections);
         tokio::spawn(run_timer(Arc::downgrade(&link)));
@@ -119,11 +118,6 @@ impl ClusterLink {
 
     pub(super) fn nodes(&self) -> Vec<(NodeId, String, bool)> {
         self.connections.get().map(NodeConnections::status).unwrap_or_default()
-    }
-
-    pub(super) fn addresses_below(&self, level: u16) -> Vec<String> {
-        let connections = self.connections.get();
-        connections.map_or_else(Vec::new, |connections| connections.addresses_below(level))
     }
 
     pub(super) fn cached_placement(&self, to: Position) -> Option<(Partition, Vec<NodeId>)> {
@@ -167,21 +161,9 @@ impl ClusterLink {
         };
         match effect {
             GatewayEffect::Send(to, mut envelope) => {
-                if let Some(message) = reply_for_old_node(&envelope.message)
-                    && connections.is_below(to, 2)
-                {
-                    return self.feed(GatewayInput::Peer(to, Envelope { message, ..envelope }));
-                }
-                if let Message::Forward { request, .. } = &mut envelope.message
-                    && let Request::ReadChunk(read) = &mut request.what
-                    && connections.is_below(to, ERASURE_LEVEL)
-                {
-                    // That node could not decode the length, and has no fragments for which it would need it.
-                    read.chunk_length = None;
-                }
                 if let Message::Forward { request, .. } = &mut envelope.message
                     && let Request::List(list) | Request::WholeList(list) = &mut request.what
-                    && connections.is_below(to, EVIDENCE_LEVEL)
+                    && connections.is_below(to, LEVEL_OF_0_4)
                 {
                     list.drop_scope();
                 }

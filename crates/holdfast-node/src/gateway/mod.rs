@@ -4,7 +4,6 @@
 
 pub(crate) mod accepted_tokens;
 mod admission;
-pub(crate) mod level_1;
 mod link;
 mod registry_cache;
 pub(crate) mod registry_filter;
@@ -23,7 +22,7 @@ use holdfast_core::types::bucket::{AccessKey, is_valid_key_id};
 use holdfast_core::types::ids::{BucketId, NodeId, Partition, Position, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
 
-pub(crate) use admission::{AdmittingNode, GatewayAdmission, TOO_OLD};
+pub(crate) use admission::{AdmittingNode, GatewayAdmission};
 pub use admission::{CERTIFICATE_LIFE_S_MAX, GatewayAdmissionError, GatewayIdentity, request_admission};
 pub use token::GatewayToken;
 
@@ -120,12 +119,6 @@ impl RunningGateway {
     #[must_use]
     pub fn nodes(&self) -> Vec<(NodeId, String, bool)> {
         self.inner.link().nodes()
-    }
-
-    /// The addresses of the connected nodes that do not understand this format level.
-    #[must_use]
-    pub fn nodes_below(&self, level: u16) -> Vec<String> {
-        self.inner.link().addresses_below(level)
     }
 
     /// The size of the cluster. `None`: no node has told it yet.

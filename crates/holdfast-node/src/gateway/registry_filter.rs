@@ -3,9 +3,6 @@
 //! **Invariants.** No secret of an access key and no value of a setting under `secret/` goes to a
 //! gateway. A gateway changes no such setting. A row that this version cannot decode passes in
 //! neither direction. A gateway that knows no users sees each key with an identity as disabled (rule I7).
-//!
-//! **Weak:** a gateway of format level 1 needs the secrets of access keys, and gets them. Every
-//! holder of the first gateway token can pass for one.
 
 use holdfast_core::registry::RegistryEntry;
 use holdfast_core::types::bucket::{AccessKey, KeyState};
@@ -36,7 +33,7 @@ pub(crate) fn concerns_registry(request: &Request) -> bool {
 }
 
 /// A request names its bucket twice, and either name counts.
-pub(crate) fn named_buckets(request: &Request) -> impl Iterator<Item = BucketId> {
+fn named_buckets(request: &Request) -> impl Iterator<Item = BucketId> {
     let (settings, key) = match request {
         Request::Put(put) => (&put.settings, Some(&put.key)),
         Request::Get(get) | Request::WholeGet(get) => (&get.settings, Some(&get.key)),
@@ -54,7 +51,7 @@ pub(crate) fn may_read(row_key: &str) -> bool {
 }
 
 /// The answer to a read of the registry, as a gateway may see it.
-pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool, knows_users: bool) -> Option<Answer> {
+pub(crate) fn without_secrets(mut answer: Answer, knows_users: bool) -> Option<Answer> {
     match &mut answer {
         Answer::Got(got) => {
             for (_, body) in &mut got.bodies {
@@ -65,7 +62,7 @@ pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool, knows
                         setting.value = setting.value.as_deref().map(|value| secret_fingerprint(value).into());
                     }
                     RegistryEntry::Key(key) if key.identity.is_some() && !knows_users => show_as_disabled(key),
-                    RegistryEntry::Key(key) if !needs_key_secrets => key.secret = secret_fingerprint(&key.secret),
+                    RegistryEntry::Key(key) => key.secret = secret_fingerprint(&key.secret),
                     _ => continue,
                 }
                 *body = encode_entry_with(&row.entry, &row.extensions).into();
@@ -130,7 +127,7 @@ mod tests {
     use super::*;
     use crate::cluster::remotes::{BucketSource, REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
 
-    fn as_read(key: &AccessKey, needs_key_secrets: bool, knows_users: bool) -> AccessKey {
+    fn as_read(key: &AccessKey, knows_users: bool) -> AccessKey {
         let body = encode_entry_with(&RegistryEntry::Key(key.clone()), &[]);
         let got = GetOutcome {
             record: Record::new(),
@@ -142,7 +139,7 @@ mod tests {
             stand_ins: Vec::new(),
             holders_unheard: Vec::new(),
         };
-        let Some(Answer::Got(got)) = without_secrets(Answer::Got(got), needs_key_secrets, knows_users) else {
+        let Some(Answer::Got(got)) = without_secrets(Answer::Got(got), knows_users) else {
             panic!("the row was withheld");
         };
         let RegistryEntry::Key(key) = decode_entry_row(&got.bodies[0].1).unwrap().entry else {
@@ -171,17 +168,11 @@ mod tests {
             (KeyState::Deleted, KeyState::Deleted),
         ] {
             let of_user = key(stored, "secret", identity());
-            assert_eq!(as_read(&of_user, false, true), key(stored, &withheld, identity()));
-            for needs_key_secrets in [false, true] {
-                assert_eq!(as_read(&of_user, needs_key_secrets, false), key(shown, &withheld, None));
-            }
+            assert_eq!(as_read(&of_user, true), key(stored, &withheld, identity()));
+            assert_eq!(as_read(&of_user, false), key(shown, &withheld, None));
         }
         let released = key(KeyState::Enabled, "secret", None);
-        assert_eq!(
-            as_read(&released, false, false),
-            key(KeyState::Enabled, &withheld, None)
-        );
-        assert_eq!(as_read(&released, true, false), released);
+        assert_eq!(as_read(&released, false), key(KeyState::Enabled, &withheld, None));
     }
 
     #[test]

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{NodeId, Tick};
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use tokio::time::timeout;
 use tracing::warn;
 
 use super::registry_cache::RegistryCache;
 use crate::cluster::WeakClusterClient;
-use crate::lease_protocol::{LEASES_LEVEL, LeaseCalls, LeaseMessage, LeaseReply, LeaseRequest};
+use crate::lease_protocol::{LeaseCalls, LeaseMessage, LeaseReply, LeaseRequest};
 use crate::peer::NodeConnections;
 use crate::random::random_u64;
 
@@ -82,7 +83,7 @@ impl RegistryLease {
     }
 
     fn node_to_ask(&self, nodes: &NodeConnections) -> Option<NodeId> {
-        nodes.next_of_level(LEASES_LEVEL, NodeId(self.ask_from.load(Ordering::Relaxed)))
+        nodes.next_of_level(PEER_LEVEL_MIN, NodeId(self.ask_from.load(Ordering::Relaxed)))
     }
 
     async fn call(&self, nodes: &NodeConnections, node: NodeId, request: LeaseRequest) -> LeaseReply {

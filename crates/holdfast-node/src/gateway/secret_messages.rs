@@ -2,7 +2,7 @@
 //! connections that carry the core's messages, and differ from those in their first byte.
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::{EVIDENCE_LEVEL, VERSIONS_LEVEL};
+use holdfast_core::wire::{LEVEL_OF_0_4, PEER_LEVEL_MIN};
 
 use crate::cluster::remotes::{ReadSignature, SourceRead};
 use crate::cluster::{FORWARDED_BYTES_MAX, SecretAnswer, SecretQuestion};
@@ -14,8 +14,6 @@ const NAME_BYTES_MAX: usize = 1024;
 const SIGNED_BYTES_MAX: usize = 2 << 20;
 /// Limits the parameters of a read from a source, and its headers.
 const PAIRS_MAX: u32 = 64;
-/// The format level from which nodes answer questions about the secrets of keys.
-const KEY_QUESTIONS_LEVEL: u16 = 2;
 /// A whole message, by which a node tells a gateway to renew its certificate now.
 pub(crate) const RENEW_NOW: &[u8] = &[0xf1];
 
@@ -36,9 +34,8 @@ impl QuestionMessage {
     /// The lowest format level of a node that can answer.
     pub(crate) const fn level(&self) -> u16 {
         match self.question {
-            SecretQuestion::DayKey(_) | SecretQuestion::Verify { .. } => KEY_QUESTIONS_LEVEL,
-            SecretQuestion::Sign(..) => VERSIONS_LEVEL,
-            SecretQuestion::Forward(_) => EVIDENCE_LEVEL,
+            SecretQuestion::DayKey(_) | SecretQuestion::Verify { .. } | SecretQuestion::Sign(..) => PEER_LEVEL_MIN,
+            SecretQuestion::Forward(_) => LEVEL_OF_0_4,
         }
     }
 

@@ -148,17 +148,6 @@ impl GossipSocket {
         self.shared.sessions.lock().keys = keys;
     }
 
-    /// Learns from a member's greeting which version of datagrams it speaks.
-    pub fn note_hello(&self, hello: &crate::peer::Hello) {
-        let legacy = hello.is_of_level_1().then_some(hello.process);
-        let again = self
-            .shared
-            .sessions
-            .lock()
-            .set_legacy(hello.node, legacy, Instant::now());
-        again.into_iter().for_each(|bytes| self.send(hello.node, bytes));
-    }
-
     /// Replaces the other members, with the `host:port` of each.
     pub fn set_members(&self, others: impl Iterator<Item = (NodeId, String)>) {
         self.shared.addresses.lock().set_members(others);
@@ -272,7 +261,7 @@ async fn resolve(shared: Arc<Shared>, mut wanted: mpsc::Receiver<NodeId>) {
 }
 
 /// Distinguishes this process from all others that ran on this node, because no two may seal with
-/// the same key. Only version 1 of the datagrams relies on the order of the stamps.
+/// the same key.
 fn process_stamp() -> u64 {
     (unix_ms() << 16) | u64::from(u16::from_be_bytes(crate::random::random_bytes()))
 }

@@ -7,15 +7,17 @@
 //!
 //! **Weak:** all members share the secret, so a member could send in the name of another.
 
-use aws_lc_rs::aead::{AES_256_GCM, AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use bytes::Bytes;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::format::datagram::SEAL_BYTES_MAX;
 
-const HEADER_BYTES_MAX: usize = 1 + 5 * 8;
+/// Release 0.1.0 sent version 1, which had no protection against replays.
+const VERSION: u8 = 2;
+const HEADER_BYTES: usize = 1 + 5 * 8;
 const TAG_BYTES: usize = 16;
 
-const _: () = assert!(HEADER_BYTES_MAX + TAG_BYTES <= SEAL_BYTES_MAX);
+const _: () = assert!(HEADER_BYTES + TAG_BYTES <= SEAL_BYTES_MAX);
 
 /// The part of a datagram that is sent in the clear.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,8 +25,7 @@ pub(super) struct SealHeader {
     pub(super) sender: NodeId,
     pub(super) process: u64,
     pub(super) counter: u64,
-    /// `None`: version 1, which earlier releases speak.
-    pub(super) challenges: Option<Challenges>,
+    pub(super) challenges: Challenges,
 }
 
 /// The numbers by which two processes prove to each other that they are running.
@@ -38,44 +39,31 @@ pub(super) struct Challenges {
 
 impl SealHeader {
     fn encode(&self) -> Vec<u8> {
-        let version = if self.challenges.is_some() { 2 } else { 1 };
-        let challenges = self.challenges.into_iter().flat_map(|both| [both.own, both.echo]);
-        let numbers = [self.sender.0, self.process, self.counter]
-            .into_iter()
-            .chain(challenges);
-        [version]
-            .into_iter()
-            .chain(numbers.flat_map(u64::to_be_bytes))
-            .collect()
+        let Challenges { own, echo } = self.challenges;
+        let numbers = [self.sender.0, self.process, self.counter, own, echo].map(u64::to_be_bytes);
+        [&[VERSION], numbers.as_flattened()].concat()
     }
 
     /// The header, and the bytes after it.
     fn decode(sealed: &[u8]) -> Option<(Self, &[u8])> {
-        let (version, mut rest) = sealed.split_first()?;
+        let mut rest = sealed.strip_prefix(&[VERSION])?;
         let mut number = || Some(u64::from_be_bytes(rest.split_off(..8)?.try_into().ok()?));
         let header = Self {
             sender: NodeId(number()?),
             process: number()?,
             counter: number()?,
-            challenges: match version {
-                1 => None,
-                2 => Some(Challenges {
-                    own: number()?,
-                    echo: number()?,
-                }),
-                _ => return None,
+            challenges: Challenges {
+                own: number()?,
+                echo: number()?,
             },
         };
         Some((header, rest))
     }
 
     fn cipher(&self, shared: &[u8; 32], receiver: NodeId) -> Option<(LessSafeKey, Nonce, Aad<Vec<u8>>)> {
-        let (algorithm, context) = match self.challenges {
-            None => (&AES_256_GCM, "holdfast gossip sender v1"),
-            Some(_) => (&AES_256_GCM_SIV, "holdfast gossip sender v2"),
-        };
         let material = [&shared[..], &self.sender.0.to_be_bytes(), &self.process.to_be_bytes()].concat();
-        let key = UnboundKey::new(algorithm, &blake3::derive_key(context, &material)).ok()?;
+        let key = blake3::derive_key("holdfast gossip sender v2", &material);
+        let key = UnboundKey::new(&AES_256_GCM_SIV, &key).ok()?;
         let mut nonce = [0; NONCE_LEN];
         nonce[NONCE_LEN - 8..].copy_from_slice(&self.counter.to_be_bytes());
         let bound = [&self.encode()[..], &receiver.0.to_be_bytes()].concat();
@@ -110,30 +98,24 @@ mod tests {
 
     const KEY: [u8; 32] = [7; 32];
     const BOB: NodeId = NodeId(2);
-    const V1: SealHeader = SealHeader {
+    const HEADER: SealHeader = SealHeader {
         sender: NodeId(1),
         process: 10,
         counter: 0,
-        challenges: None,
-    };
-    const V2: SealHeader = SealHeader {
-        challenges: Some(Challenges { own: 3, echo: 4 }),
-        ..V1
+        challenges: Challenges { own: 3, echo: 4 },
     };
 
     #[test]
     fn only_the_receiver_opens_a_datagram_and_only_an_unchanged_one() {
-        for header in [V1, V2] {
-            let sealed = seal(&KEY, header, BOB, b"up").expect("sealed");
-            assert_eq!(open(&KEY, BOB, &sealed), Some((header, Bytes::from_static(b"up"))));
-            assert_eq!(open(&KEY, NodeId(3), &sealed), None);
-            assert_eq!(open(&[8; 32], BOB, &sealed), None);
-            for bit in 0..sealed.len() * 8 {
-                let mut flipped = sealed.clone();
-                flipped[bit / 8] ^= 1 << (bit % 8);
-                assert_eq!(open(&KEY, BOB, &flipped), None, "bit {bit}");
-                assert_eq!(open(&KEY, BOB, &sealed[..bit / 8]), None);
-            }
+        let sealed = seal(&KEY, HEADER, BOB, b"up").expect("sealed");
+        assert_eq!(open(&KEY, BOB, &sealed), Some((HEADER, Bytes::from_static(b"up"))));
+        assert_eq!(open(&KEY, NodeId(3), &sealed), None);
+        assert_eq!(open(&[8; 32], BOB, &sealed), None);
+        for bit in 0..sealed.len() * 8 {
+            let mut flipped = sealed.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(open(&KEY, BOB, &flipped), None, "bit {bit}");
+            assert_eq!(open(&KEY, BOB, &sealed[..bit / 8]), None);
         }
     }
 
@@ -147,13 +129,11 @@ mod tests {
                 .map(|sent| sent ^ byte)
                 .collect()
         };
-        assert_eq!(stream(V1, 1), stream(V1, 2));
-        assert_ne!(stream(V2, 1), stream(V2, 2));
+        assert_ne!(stream(HEADER, 1), stream(HEADER, 2));
     }
 
     #[test]
     fn datagrams_keep_their_format() {
-        crate::golden::check("gossip-datagram", &seal(&KEY, V1, BOB, b"up").expect("sealed"));
-        crate::golden::check("gossip-datagram-2", &seal(&KEY, V2, BOB, b"up").expect("sealed"));
+        crate::golden::check("gossip-datagram-2", &seal(&KEY, HEADER, BOB, b"up").expect("sealed"));
     }
 }

@@ -4,9 +4,6 @@
 //! process must first echo the node's challenge, which changes with every accepted datagram. An
 //! empty datagram tells it the challenge. This takes one round trip after a start, and needs no disk
 //! and no clock.
-//!
-//! **Weak:** version 1 has no challenges, so it can be replayed once after a restart. It is used only
-//! with a member that has said over TLS that it runs an earlier release.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -37,8 +34,6 @@ pub(super) struct DatagramSessions {
 struct Session {
     challenges: Challenges,
     window: Option<ReplayWindow>,
-    /// The process that greeted over TLS, if it speaks only version 1.
-    legacy: Option<u128>,
     unanswered: VecDeque<(Instant, Bytes)>,
 }
 
@@ -109,19 +104,8 @@ impl DatagramSessions {
                 echo: 0,
             },
             window: None,
-            legacy: None,
             unanswered: VecDeque::new(),
         })
-    }
-
-    /// Notes which process of an earlier release a member runs, if any. Returns what to send again.
-    pub(super) fn set_legacy(&mut self, member: NodeId, process: Option<u128>, now: Instant) -> Vec<Bytes> {
-        let session = self.session(member);
-        if session.legacy == process {
-            return Vec::new();
-        }
-        (session.legacy, session.window) = (process, None);
-        session.take_unanswered(now)
     }
 
     /// Seals a datagram for one member.
@@ -131,11 +115,11 @@ impl DatagramSessions {
             session.unanswered.pop_front();
         }
         session.unanswered.push_back((now, bytes.clone()));
-        let challenges = session.legacy.is_none().then_some(session.challenges);
+        let challenges = session.challenges;
         self.seal_with(to, challenges, bytes)
     }
 
-    fn seal_with(&mut self, to: NodeId, challenges: Option<Challenges>, bytes: &[u8]) -> Option<Vec<u8>> {
+    fn seal_with(&mut self, to: NodeId, challenges: Challenges, bytes: &[u8]) -> Option<Vec<u8>> {
         let header = SealHeader {
             sender: self.me,
             process: self.process,
@@ -157,20 +141,15 @@ impl DatagramSessions {
         } = header;
         let session = self.session(from);
         let window = session.window.as_mut();
-        let may_begin = match challenges {
-            Some(theirs) => theirs.echo == session.challenges.own,
-            None if session.legacy.is_none() => return None,
-            None => window.as_ref().is_none_or(|known| known.process < process),
-        };
+        let may_begin = challenges.echo == session.challenges.own;
         let continues = window.is_some_and(|known| known.process == process && known.is_new(counter));
         if !continues && !may_begin {
             // An empty datagram gets no answer, or two nodes could answer each other for ever.
-            let asked = challenges.filter(|_| !bytes.is_empty());
-            let answer = asked.map(|theirs| Challenges {
-                echo: theirs.own,
+            let answer = (!bytes.is_empty()).then_some(Challenges {
+                echo: challenges.own,
                 ..session.challenges
             });
-            let replies = Vec::from_iter(answer.and_then(|answer| self.seal_with(from, Some(answer), &[])));
+            let replies = Vec::from_iter(answer.and_then(|answer| self.seal_with(from, answer, &[])));
             return Some(OpenedDatagram {
                 from,
                 bytes: None,
@@ -189,9 +168,7 @@ impl DatagramSessions {
             });
         }
         session.challenges.own = session.challenges.own.wrapping_add(1);
-        if let Some(theirs) = challenges {
-            (session.challenges.echo, session.legacy) = (theirs.own, None);
-        }
+        session.challenges.echo = challenges.own;
         let is_newest = session.window.as_ref().is_some_and(|known| known.highest == counter);
         let replies = again.iter().filter_map(|bytes| self.seal(from, bytes, now)).collect();
         Some(OpenedDatagram {
@@ -284,22 +261,6 @@ mod tests {
             opened.bytes.map(|_| opened.is_newest)
         });
         assert_eq!(is_newest, [Some(true), Some(false), None, None, Some(true), None]);
-    }
-
-    #[test]
-    fn version_1_is_taken_only_from_the_newest_process_of_an_earlier_release() {
-        let of = |process| start(ALICE, process).seal_with(BOB, None, b"up").expect("sealed");
-        let mut bob = start(BOB, 20);
-        assert!(!accepts(&mut bob, &of(10)));
-        bob.set_legacy(ALICE, Some(1), *NOW);
-        assert_eq!(
-            [10, 10, 11, 9].map(|process| accepts(&mut bob, &of(process))),
-            [true, false, true, false]
-        );
-        bob.set_legacy(ALICE, Some(2), *NOW);
-        assert!(accepts(&mut bob, &of(5)), "restarted with its clock set back");
-        tell(&mut start(ALICE, 12), &mut bob);
-        assert!(!accepts(&mut bob, &of(13)), "upgraded");
     }
 
     #[test]

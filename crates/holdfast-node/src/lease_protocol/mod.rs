@@ -7,6 +7,3 @@ mod messages;
 
 pub(crate) use calls::LeaseCalls;
 pub(crate) use messages::{LeaseGrant, LeaseMessage, LeaseReply, LeaseRequest, is_lease_message};
-
-/// The first format level that knows these messages (rule L8).
-pub(crate) const LEASES_LEVEL: u16 = holdfast_core::wire::SHARING_LEVEL;

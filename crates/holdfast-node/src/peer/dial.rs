@@ -160,7 +160,10 @@ struct Session {
 /// Runs one session. Returns why it ended.
 async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>, turn: DialTurn<'_>) -> WireError {
     let (mut session, mut outdated) = (random_u128(), shared.reconnect.lock().subscribe());
-    let (mut reader, mut writer, theirs) = match dial(shared, peer, session, Lane::Small, turn).await {
+    let dialled = dial(shared, peer, session, Lane::Small, turn).await;
+    let is_refused = matches!(dialled, Err(WireError::Refused(_)));
+    peer.is_refused.store(is_refused, Ordering::Relaxed);
+    let (mut reader, mut writer, theirs) = match dialled {
         Ok(connected) => connected,
         Err(error) => return error,
     };
@@ -307,6 +310,9 @@ async fn dial(
         let secured = Box::pin(handshake_on(stream, shared, peer, MemberTls::dialling));
         let (mut reader, mut writer) = in_turn(&mut turn, HANDSHAKE_TURN, secured).await?;
         let theirs = reader.hello().await?;
+        if theirs.node == peer.id {
+            peer.level.store(theirs.format_levels.1, Ordering::Relaxed);
+        }
         let refusal_reason = shared.refusal_reason(&theirs).or_else(|| {
             let other = theirs.node != peer.id;
             other.then(|| format!("node {} answers at the address of node {}", theirs.node, peer.id))

@@ -193,11 +193,6 @@ impl Hello {
         }
     }
 
-    #[must_use]
-    pub const fn is_of_level_1(&self) -> bool {
-        self.format_levels.1 < 2
-    }
-
     /// The bytes of the greeting, which are the head of a frame of kind `Hello`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -93,12 +93,8 @@ impl GatewaySessions {
         });
     }
 
-    pub fn renewable(&self) -> Vec<NodeId> {
-        self.sessions
-            .lock()
-            .iter()
-            .filter_map(|(id, session)| (session.level > 1).then_some(*id))
-            .collect()
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.sessions.lock().keys().copied().collect()
     }
 
     pub fn is_below(&self, id: NodeId, level: u16) -> bool {

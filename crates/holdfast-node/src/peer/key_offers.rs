@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdfast_core::types::ids::NodeId;
-use rustls::AlertDescription::NoApplicationProtocol;
 use rustls::pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use super::frame::FrameKind;
-use super::{FrameReader, FrameWriter, HandshakeError, PeerConnections, Shared, WireError, dial};
+use super::{FrameReader, FrameWriter, PeerConnections, Shared, WireError, dial};
 use crate::tls::MemberTls;
 
 /// A member answers when it has stored the keys and moved its connections and gateways.
@@ -53,9 +52,6 @@ impl PeerConnections {
         match timeout(ANSWER_WITHIN, offered).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(WireError::Refused(why))) => Err(why),
-            Ok(Err(WireError::Handshake(HandshakeError::Tls(rustls::Error::AlertReceived(NoApplicationProtocol))))) => {
-                Err("it runs an earlier release".into())
-            }
             Ok(Err(error)) => Err(format!("it cannot be reached ({error})")),
             Err(_) => Err("it does not answer".into()),
         }

@@ -64,8 +64,9 @@ use outbox::{OutgoingMessage, PeerOutbox};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Instant;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -96,9 +97,9 @@ pub trait PeerReceiver: Send + Sync + 'static {
     }
     /// Called right before queued messages are written to a member or a gateway. If it returns `false`, they are dropped.
     fn prepare_to_send(&self) -> bool;
-    /// Members whose newest format level is lower are refused (rule V12).
+    /// The format level that the layout needs. Members below it are refused (rule L8).
     fn member_level_min(&self) -> u16 {
-        1
+        0
     }
 
     /// The members as this node knows them, for a node with which it has no session.
@@ -194,6 +195,8 @@ pub struct PeerStatus {
     pub up: bool,
     /// Whether it has no connection back although this node has one, for example through NAT or a firewall.
     pub is_one_way: bool,
+    /// Whether the last dial was refused because the peer runs a release that is too old (rule L8).
+    pub is_too_old: bool,
     /// Messages written to the network.
     pub sent: u64,
     /// Their bytes.
@@ -223,6 +226,10 @@ struct Peer {
     /// When the member last acknowledged bytes of a backlog, behind which a ping may wait.
     backlog_moved: Mutex<Option<Instant>>,
     is_one_way: AtomicBool,
+    /// The newest format level that the member has named in a greeting. 0: it has not greeted yet.
+    level: AtomicU16,
+    /// Whether the last dial ended in a refusal, as opposed to a session or a failure of the network.
+    is_refused: AtomicBool,
     /// Signalled when there is a reason to dial before the backoff ends.
     redial: Notify,
 }
@@ -295,8 +302,7 @@ impl Shared {
         let is_gateway = matches!(theirs.lane, Lane::GatewaySmall | Lane::GatewayBulk);
         if !is_gateway && theirs.format_levels.1 < self.receiver.member_level_min() {
             return Some(format!(
-                "the cluster uses versions or several disks for each node, or erasure coding, or a later kind of layout, \
-                 and node {} runs a release without them; upgrade that node",
+                "the cluster uses a later kind of layout than the release of node {} can read; upgrade that node",
                 theirs.node
             ));
         }
@@ -335,6 +341,8 @@ impl Shared {
                 outbox: self.new_outbox(&self.config.limits),
                 backlog_moved: Mutex::new(None),
                 is_one_way: AtomicBool::new(false),
+                level: AtomicU16::new(0),
+                is_refused: AtomicBool::new(false),
                 redial: Notify::new(),
             });
             let dialling = tokio::spawn(dial::keep_dialling(self.clone(), peer.clone())).abort_handle();
@@ -444,11 +452,22 @@ impl PeerConnections {
         self.shared.set_members(members);
     }
 
-    /// Ends both sessions with a member, so that the two nodes greet each other anew.
-    pub fn disconnect(&self, id: NodeId) {
-        self.shared.accepted.disconnect(id);
-        // Dialled sessions cannot be told apart, so all of them move to new connections. That loses no message.
-        std::mem::take(&mut *self.shared.reconnect.lock()).send_replace(());
+    /// Ends the sessions with members that cannot read the layout. There are such members if one went back to an earlier
+    /// release while it was cut off from the node that proposed the layout.
+    pub fn disconnect_older_members(&self) {
+        let too_old = self.too_old_levels();
+        let peers = Vec::from_iter(self.shared.peers.read().values().map(|(peer, _)| peer.clone()));
+        for peer in peers {
+            if peer.outbox.is_up() && too_old.contains(&peer.level.load(Ordering::Relaxed)) {
+                self.shared.accepted.disconnect(peer.id);
+                // Dialled sessions cannot be told apart, so all of them move to new connections. That loses no message.
+                std::mem::take(&mut *self.shared.reconnect.lock()).send_replace(());
+            }
+        }
+    }
+
+    fn too_old_levels(&self) -> Range<u16> {
+        1..self.shared.receiver.member_level_min()
     }
 
     /// Asks which member listens at an address, and dials it there unless it is connected.
@@ -468,10 +487,10 @@ impl PeerConnections {
         self.shared.gateways.retain(is_trusted);
     }
 
-    /// The connected gateways that can renew their certificates.
+    /// The connected gateways.
     #[must_use]
-    pub fn renewable_gateways(&self) -> Vec<NodeId> {
-        self.shared.gateways.renewable()
+    pub fn gateway_ids(&self) -> Vec<NodeId> {
+        self.shared.gateways.ids()
     }
 
     /// Whether this is a connected gateway that does not understand this format level.
@@ -503,6 +522,7 @@ impl PeerConnections {
     /// Counters of every peer, for metrics and the status page.
     #[must_use]
     pub fn status(&self) -> Vec<PeerStatus> {
+        let too_old = self.too_old_levels();
         let peers = self.shared.peers.read();
         let status = |peer: &Peer| {
             let count = &peer.outbox.counters;
@@ -510,6 +530,8 @@ impl PeerConnections {
                 id: peer.id,
                 up: peer.outbox.is_up(),
                 is_one_way: peer.is_one_way.load(Ordering::Relaxed),
+                is_too_old: peer.is_refused.load(Ordering::Relaxed)
+                    && too_old.contains(&peer.level.load(Ordering::Relaxed)),
                 sent: count.sent.load(Ordering::Relaxed),
                 sent_bytes: count.sent_bytes.load(Ordering::Relaxed),
                 dropped_full: count.dropped_full.load(Ordering::Relaxed),

@@ -113,7 +113,7 @@ impl NodeConnections {
             let host = Arc::new(NodeConnection {
                 id,
                 address: Mutex::new(address),
-                level: AtomicU16::new(1),
+                level: AtomicU16::new(0),
                 outbox: PeerOutbox::new(small_queue_bytes_max, bulk_queue_bytes_max),
             });
             let dialling = tokio::spawn(keep_dialling(self.shared.clone(), host.clone()));
@@ -136,14 +136,6 @@ impl NodeConnections {
         nodes
             .get(&id)
             .is_some_and(|(host, _)| host.level.load(Ordering::Relaxed) < level)
-    }
-
-    /// The addresses of the connected nodes below this format level.
-    pub fn addresses_below(&self, level: u16) -> Vec<String> {
-        let nodes = self.nodes.read();
-        let hosts = nodes.values().map(|(host, _)| host);
-        let older = hosts.filter(|host| host.outbox.is_up() && host.level.load(Ordering::Relaxed) < level);
-        older.map(|host| host.address.lock().clone()).collect()
     }
 
     /// The first connected node of at least this format level, searched in a circle from this id.

@@ -18,6 +18,7 @@ use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::link::LinkReport;
 use holdfast_core::wire::load::{Load, LoadToken};
+use holdfast_core::wire::{LEVEL_OF_0_4, PEER_LEVEL_MIN};
 use holdfast_store::{ChunkSlice, Completions, LoadedRows, StoreFailure};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -26,7 +27,7 @@ use super::{Core, Inner, StopReason};
 use crate::clock::unix_ms;
 use crate::lease_protocol::is_lease_message;
 use crate::peer::{Hello, PeerReceiver, SendOutcome};
-use crate::runtime::gateways::older::adapt_reply;
+use crate::runtime::gateways::messages::adapt_reply;
 use crate::runtime::leases::Requester;
 use crate::runtime::members::address_book::is_moves_message;
 
@@ -204,7 +205,7 @@ impl Inner {
         match effect {
             Effect::Send(to, mut envelope) => {
                 let Some(peers) = self.peers.get() else { return };
-                adapt_reply(&mut envelope.message, |level| peers.is_gateway_below(to, level));
+                adapt_reply(&mut envelope.message, || peers.is_gateway_below(to, LEVEL_OF_0_4));
                 self.delay_departure(&mut envelope.message);
                 let (head, payload) = encode(&envelope);
                 let Ok(ticket) = self.ticket_for(to, &envelope, head.len() + payload.len()) else {
@@ -251,10 +252,13 @@ impl Inner {
             // `feed` reads the rows. A node that stops needs none.
             Effect::Load(..) => {}
             // `feed` has published it, and `members::changes::follow` does the rest.
-            Effect::LayoutChanged(_) => self.disconnect_older_members(),
+            Effect::LayoutChanged(_) => {
+                if let Some(peers) = self.peers.get() {
+                    peers.disconnect_older_members();
+                }
+            }
             // `feed` has published the new registry.
             Effect::RegistryChanged(_) => {
-                self.disconnect_older_members();
                 self.registry_changes.send_replace(());
             }
         }
@@ -419,7 +423,9 @@ impl PeerReceiver for PeerEvents {
     }
 
     fn member_level_min(&self) -> u16 {
-        self.inner.upgrade().map_or(1, |inner| inner.member_level_min())
+        self.inner
+            .upgrade()
+            .map_or(PEER_LEVEL_MIN, |inner| inner.layout().format_level())
     }
 
     fn member_list(&self) -> Vec<u8> {
@@ -438,10 +444,6 @@ impl PeerReceiver for PeerEvents {
     fn up(&self, peer: &Hello) {
         tracing::info!(member = %peer.node, boot = peer.boot, "connected to a member");
         if let Some(inner) = self.inner.upgrade() {
-            if let Some(gossip_socket) = inner.gossip_socket.get() {
-                gossip_socket.note_hello(peer);
-            }
-            inner.leases.note_hello(peer);
             inner.clone().share_keys(peer.node);
             inner.send_moves(peer.node);
             inner.feed(Input::PeerUp(peer.node));

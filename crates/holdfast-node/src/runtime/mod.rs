@@ -404,7 +404,7 @@ impl Inner {
             credentials: self.identity.credentials(),
             actor,
             boot,
-            format_levels: (1, holdfast_core::wire::FORMAT_LEVEL),
+            format_levels: (holdfast_core::wire::PEER_LEVEL_MIN, holdfast_core::wire::FORMAT_LEVEL),
             members: peer_addresses(&self.address_book.peers()),
             limits: peer::PeerLimits::default(),
             is_worker,

@@ -5,7 +5,7 @@
 
 use holdfast_core::types::ids::ClusterId;
 
-/// The terms of a gateway's certificate. The default stands for a certificate of format level 1,
+/// The terms of a gateway's certificate. The default stands for a certificate that release 0.1.0 has signed,
 /// which the first token admitted and which never expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GatewayTerms {

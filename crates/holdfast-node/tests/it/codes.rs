@@ -1,14 +1,10 @@
 //! Running nodes of a cluster that was founded with an erasure code (rule E10).
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{ChunkId, ObjectKey};
-use holdfast_core::wire::ERASURE_LEVEL;
 use holdfast_node::cluster::{BodyReader, ChunkedWriter, CreateBucket, RootKey};
 use holdfast_node::founding::Registration;
-use holdfast_node::peer::PeerLimits;
 use holdfast_node::runtime::{ClusterSpec, RunningNode};
 
 use crate::body_reads::wait_until;
@@ -30,18 +26,12 @@ async fn run(node: &TestNode) -> RunningNode {
 }
 
 #[tokio::test]
-async fn earlier_releases_can_neither_open_the_store_nor_connect() {
+async fn earlier_releases_cannot_open_the_store() {
     let scratch = TestDirectory::new();
-    let mut nodes = coded(&scratch).await;
+    let nodes = coded(&scratch).await;
     let running = run(&nodes[0]).await;
     let format = std::fs::read_to_string(nodes[0].data.join("store/FORMAT")).expect("exists");
     assert_eq!(format.trim(), "holdfast-store 3");
-    let members = nodes[0].founding.peers();
-    nodes[1].start_with(1, PeerLimits::default(), members.clone(), (1, ERASURE_LEVEL - 1));
-    nodes[2].start_with(1, PeerLimits::default(), members, (1, ERASURE_LEVEL));
-    wait_until(|| nodes[2].peers().is_up(running.node())).await;
-    tokio::time::sleep(Duration::from_millis(600)).await;
-    assert!(!nodes[1].peers().is_up(running.node()));
     running.stop().await.expect("stops");
 }
 

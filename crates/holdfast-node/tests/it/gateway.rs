@@ -11,6 +11,7 @@ use holdfast_core::types::announcement::Announcement;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{NodeId, ObjectKey, Partition, Position, RequestId, SYSTEM_BUCKET};
 use holdfast_core::types::place::Place;
+use holdfast_core::wire::LEVEL_OF_0_3;
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, RecordCopy, ReplicaWrite, WritePurpose};
 use holdfast_core::wire::request::{Get, Put, PutValue, WantedBodies};
@@ -58,6 +59,13 @@ impl NodeReceiver for Told {
 
 /// Connections like those of an admitted gateway, on which a test can send any message.
 pub fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::UnboundedReceiver<Option<Message>>) {
+    connected_at_level(admitted, LEVEL_OF_0_3)
+}
+
+pub fn connected_at_level(
+    admitted: &GatewayIdentity,
+    level: u16,
+) -> (NodeConnections, mpsc::UnboundedReceiver<Option<Message>>) {
     let (sender, told) = mpsc::unbounded_channel();
     let credentials = TlsCredentials {
         cluster: admitted.cluster,
@@ -66,7 +74,7 @@ pub fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::Unbounde
         certificate: admitted.certificate.clone(),
         key: admitted.key.clone(),
     };
-    let hosts = NodeConnections::new(credentials, admitted.terms, (1, 2), Arc::new(Told(sender))).expect("usable");
+    let hosts = NodeConnections::new(credentials, admitted.terms, (1, level), Arc::new(Told(sender))).expect("usable");
     hosts.connect(admitted.known_nodes.clone());
     (hosts, told)
 }

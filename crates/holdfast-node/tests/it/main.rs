@@ -15,6 +15,7 @@ mod gossip;
 mod joining;
 mod key_rotation;
 mod leases;
+mod old_releases;
 mod refusals;
 mod registry;
 mod sessions;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_valid_key_id};
-use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{ClusterClient, is_secret_of};
 use holdfast_node::random::random_u128;
@@ -55,7 +55,7 @@ pub(crate) async fn keys_where(
     is_wanted: &(dyn Fn(&AccessKey) -> bool + Sync),
 ) -> Result<Vec<AccessKey>, ReadFault> {
     // Bypass the cached registry while there are older members, which create keys without waiting for the leases.
-    if backend.require_level(IDENTITY_LEVEL).is_err() {
+    if backend.require_level(LEVEL_OF_0_4).is_err() {
         let mut keys = backend.client.stored_access_keys().await?;
         keys.retain(is_wanted);
         return Ok(keys);
@@ -132,7 +132,6 @@ pub(crate) fn end_self_management(key: &mut AccessKey) {
 /// Stores a new access key, which works on all nodes and gateways when this returns. Returns `false`, and changes
 /// nothing, if the cluster has or had a key with this id.
 pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> BackendResult<bool> {
-    backend.require_versions_level()?;
     if backend.client.root_key().await?.id == key.id {
         return Ok(false);
     }

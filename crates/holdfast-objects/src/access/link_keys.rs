@@ -16,19 +16,6 @@ pub(crate) const KEY_ID_PREFIX: &str = "link~";
 impl Authenticator {
     /// Returns the id and the secret of the key that signs this client's share links.
     pub async fn link_key(&self, sharer: &Caller) -> Result<(String, String), ReadFault> {
-        let backend = self.backend();
-        // During an upgrade, sign with a stored access key: the link may reach an older member, which knows no others.
-        if backend.server.node().is_some() && backend.server.view().has_outdated_member() {
-            // Use the root key only for an operator without a user: a user must not share more than its policies allow.
-            let id = if sharer.manages_keys && sharer.user.is_none() {
-                self.root_key_id.as_deref().unwrap_or_default()
-            } else {
-                sharer.subject()
-            };
-            if let Some(key) = backend.client.access_key(id).await? {
-                return Ok((key.id, key.secret));
-            }
-        }
         // Replace slashes, because a slash ends the key id in a SigV4 credential.
         let ticket = self.ticket(sharer, LINKS).await?.replace('/', "~");
         let id = [KEY_ID_PREFIX, &ticket].concat();

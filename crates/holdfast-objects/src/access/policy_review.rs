@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
-use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::model::names::check_user_name;
@@ -24,9 +24,7 @@ const NAMES_CHECKED_MAX: usize = 16;
 /// Refuses a policy that an older member cannot parse. That member would fail every request of its holder.
 pub fn require_readable(backend: &Backend, policy: &AccessPolicy) -> BackendResult<()> {
     if policy.has_minio_keys() {
-        backend.require_level(IDENTITY_LEVEL)?;
-    } else if policy.needs_upgraded_members() {
-        backend.require_sharing_level()?;
+        backend.require_level(LEVEL_OF_0_4)?;
     }
     Ok(())
 }

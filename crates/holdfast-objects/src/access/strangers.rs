@@ -114,9 +114,6 @@ pub async fn set_unsigned_writes(
     bucket: &Bucket,
     is_on: bool,
 ) -> BackendResult<BucketAccess> {
-    if is_on {
-        backend.require_sharing_level()?;
-    }
     let change = |access: &mut BucketAccess| switch_unsigned_writes(access, is_on);
     let access = backend.client.change_bucket_access(bucket, change).await?;
     if is_on {

@@ -185,7 +185,6 @@ impl<'a> KeyOwner<'a> {
     }
 
     async fn store_makers(&self, key: &AccessKey, creator: &AccessKey) -> RequestResult<()> {
-        self.backend.require_versions_level()?;
         let client = &self.backend.client;
         let earlier = key_makers::makers_of(client, creator).await?;
         let makers = earlier.map_or_else(|| creator.id.clone(), |earlier| format!("{} {earlier}", creator.id));
@@ -248,8 +247,6 @@ impl<'a> KeyOwner<'a> {
     /// Deletes a key of the user. `None`: the user has no such key.
     pub async fn delete(&self, id: &str) -> RequestResult<Option<AccessKey>> {
         self.require_permitted().await?;
-        // Require upgraded members, because before that the operator cannot forbid a user to delete its keys.
-        self.backend.require_versions_level()?;
         self.require_other_key(id)?;
         // Reading first keeps a user from starting Paxos rounds on the keys of others.
         let Some(seen) = self.get(id, DeleteOwnKey).await? else {
@@ -320,8 +317,6 @@ impl<'a> KeyOwner<'a> {
 
 /// Sets how many access keys a user may have.
 pub async fn set_keys_max(backend: &Backend, _: Operator, user: &str, keys: Option<u64>) -> BackendResult<()> {
-    // Require upgraded members, because an older one would drop the limit of keys when it changes the user's quota.
-    backend.require_versions_level()?;
     change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await
 }
 

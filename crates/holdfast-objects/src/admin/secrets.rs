@@ -122,10 +122,6 @@ pub async fn replace(
     by: String,
     members: MemberKeys,
 ) -> RequestResult<ReplacedSecret> {
-    if backend.server.view().has_outdated_member() {
-        let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
-        return Err(WriteError { state, fault }.into());
-    }
     let backend = Arc::clone(backend);
     // Replace the secret in a task of its own, so that its steps do not stop halfway when the client disconnects.
     let replacing = tokio::spawn(async move {

@@ -25,7 +25,6 @@ use std::time::Duration;
 
 use holdfast_core::types::bucket::{Bucket, BucketOwnership, BucketSettings};
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
@@ -35,7 +34,7 @@ use http::StatusCode;
 
 use crate::encryption::key_report::MasterKeyState;
 use crate::encryption::keyring::EncryptionKeys;
-use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::error::{BackendResult, RequestError, RequestResult};
 use crate::server::conditions::MemberConditions;
 use crate::server::fairness::Fairness;
 use crate::server::load::LoadMeter;
@@ -185,11 +184,6 @@ impl Backend {
         if is_avoided { Err(NotReady::NoMasterKey) } else { Ok(()) }
     }
 
-    /// Refuses a setting that a member of release 0.2.0 would ignore.
-    pub(crate) fn require_sharing_level(&self) -> BackendResult<()> {
-        self.require_level(SHARING_LEVEL)
-    }
-
     /// Refuses a setting that a member below this format level would ignore.
     pub(crate) fn require_level(&self, level: u16) -> BackendResult<()> {
         if self.server.view().has_member_below(level) {
@@ -197,18 +191,6 @@ impl Backend {
             return Err(WriteError { state, fault }.into());
         }
         Ok(())
-    }
-
-    /// Refuses a change that needs every member to support versions (rule V12).
-    pub(crate) fn require_versions_level(&self) -> BackendResult<()> {
-        let older = self.server.members_without_versions();
-        if older.is_empty() {
-            return Ok(());
-        }
-        let describe = |name| format!("{name} runs an older release");
-        let mut reasons: Vec<String> = older.into_iter().map(describe).collect();
-        reasons.sort();
-        Err(OperationError::OlderMembers(reasons.join("; ")))
     }
 
     /// The canonical id of the cluster, which owns the buckets without a user.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, BucketOwnership, Versioning};
+use holdfast_core::types::bucket::{AccessKey, AttributeStore, Bucket, BucketAccess, BucketOwnership, Versioning};
 use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::encoding::headers;
@@ -42,9 +42,6 @@ pub async fn default_ownership(backend: &Backend) -> BackendResult<ObjectOwnersh
 }
 
 pub async fn set_default_ownership(backend: &Backend, _: Operator, new: ObjectOwnership) -> BackendResult<()> {
-    if new.has_acls() {
-        backend.require_sharing_level()?;
-    }
     let name = new.has_acls().then(|| Arc::<str>::from(new.name()));
     backend
         .client
@@ -279,7 +276,6 @@ async fn first_ownership(
         check_acl(backend, &access, &acl).await?;
         access.ownership.acl = acl.stored_for_bucket().map(Arc::from);
     }
-    HiddenBucket::Side.create(&backend.client).await?;
     Ok(access.ownership)
 }
 
@@ -290,7 +286,8 @@ pub async fn set_object_ownership(
     new: ObjectOwnership,
     drops_acl: bool,
 ) -> BackendResult<BucketAccess> {
-    if new.has_acls() {
+    // Servers up to release 0.4.0 write side records for such a bucket, and every reader expects their hidden bucket.
+    if new.has_acls() && bucket.versions.attributes == AttributeStore::Beside {
         HiddenBucket::Side.create(&backend.client).await?;
     }
     let change = |access: &mut BucketAccess| {

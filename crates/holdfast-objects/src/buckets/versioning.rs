@@ -58,9 +58,6 @@ pub async fn change_versioning(
         }
         Ok(changed)
     };
-    if !bucket.settings.versioning.has_versions() && apply(bucket)?.settings.versioning.has_versions() {
-        backend.require_versions_level()?;
-    }
     let refusal = Mutex::new(None);
     let edit = |row: &mut Bucket| *refusal.lock() = apply(row).map(|changed| *row = changed).err();
     let stored = backend.client.change_bucket_everywhere(bucket, edit).await?;
@@ -142,11 +139,7 @@ pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> Backend
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
     let layout = backend.server.node().map(|node| node.layout());
     // Check with the id of the empty name, for which the layout names no erasure code, as for any new bucket.
-    check_code(layout.as_deref(), &new.settings(bucket_id("", 0), 1))?;
-    if new.versioning.has_versions() || new.import != ImportState::Never {
-        backend.require_versions_level()?;
-    }
-    Ok(())
+    check_code(layout.as_deref(), &new.settings(bucket_id("", 0), 1))
 }
 
 /// Refuses bucket settings that its erasure code cannot satisfy (rule E1). A gateway has no layout, and leaves the

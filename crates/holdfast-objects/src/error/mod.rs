@@ -31,9 +31,6 @@ pub enum OperationError {
     NoHiddenBucket(&'static str),
     #[error("the bucket {0} exists and is not strict, and its mode cannot change")]
     BucketNotStrict(String),
-    /// The feature needs upgraded members. The text names those that run an older release, or might.
-    #[error("this feature needs the new release on every node, but {0}")]
-    OlderMembers(String),
     /// A bucket of this name exists, and has another owner.
     #[error("the name {0} is taken, and all users share the names of buckets")]
     BucketTaken(String),

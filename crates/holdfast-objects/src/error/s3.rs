@@ -51,11 +51,6 @@ impl From<OperationError> for S3Error {
             } => return Self::is_marker(version, modified_ms),
             E::DeleteMarker { key, version, .. } => return Self::hidden_by_marker(&key, version),
             E::NoHiddenBucket(_) => return InternalError.because(format!("The request failed: {error}.")),
-            E::OlderMembers(_) => {
-                return ServiceUnavailable
-                    .because(format!("Nothing was changed: {error}. Upgrade all nodes first."))
-                    .unchanged();
-            }
             E::NoSuchUpload => return Self::no_such_upload(),
             E::WrongLength => return Self::incomplete_body(),
             E::TooLarge { bytes_max } => return Self::too_large(bytes_max),

@@ -1,8 +1,9 @@
 //! Migrates the changed tags and ACLs of a bucket from side records in `_beside` into the objects' own records
 //! (rule V6). A *line* is the entry of one sibling in a side record.
 //!
-//! The bucket's row says how far the move is ([`AttributeStore`]). A bucket begins it with its first amendment or with
-//! versioning. This job begins it for the other buckets that may have lines.
+//! Only buckets that a release up to 0.4.0 has created need this. The bucket's row says how far the move is
+//! ([`AttributeStore`]). The first amendment or versioning begins the move, and this job begins it for the other buckets
+//! that may have lines.
 //!
 //! **Invariant**: readers stop reading lines only after a walk that met no failure, while all members were up and held
 //! no hints. The walk fills only headers that no client has amended, so it never undoes a change. All listings and
@@ -187,10 +188,7 @@ impl AttributeMove {
     async fn begin_if_due(&self, pass: &mut Pass, bucket: &Bucket) -> BackendResult<ControlFlow<()>> {
         let backend = &*self.backend;
         let (due_ms, stage) = match pass.from {
-            AttributeStore::Beside => {
-                backend.require_versions_level()?;
-                (0, None)
-            }
+            AttributeStore::Beside => (0, None),
             AttributeStore::Moving { since_ms } => (
                 since_ms + MESSAGE_LIVES * self.message_life_ms,
                 Some(Stage::Collect(String::new())),

@@ -62,8 +62,8 @@ pub(crate) async fn keep_time(backend: Arc<Backend>) {
         let stored = stored_ms(backend.client.registry().setting(TIME_SETTING));
         let verdict = TimeVerdict::of(stored, unix_ms());
         let is_due = verdict != TimeVerdict::Fresh;
-        // Stores no time if other hosts contradict our clock, which has its own finding, or if a member is too old.
-        if !is_due || !backend.is_clock_agreed() || backend.server.view().has_outdated_member() {
+        // Stores no time if other hosts contradict our clock, which has its own finding.
+        if !is_due || !backend.is_clock_agreed() {
             report(&backend, None);
         } else if (was_due || is_mine(&backend, TIME_SETTING))
             && let Ok(jumped_from_ms) = advance(&backend, &mut jumps).await

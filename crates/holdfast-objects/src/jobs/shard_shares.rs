@@ -5,7 +5,7 @@
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 
 use super::is_mine;
 use crate::backend::Backend;
@@ -14,8 +14,7 @@ use crate::backend::Backend;
 pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     let (mut view, shards) = (backend.server.view(), 0..bucket.settings.shards);
     // Assign whole buckets while an older member would skip its shards. A machine on half of its disks gets no work.
-    if view.has_member_below(EVIDENCE_LEVEL) || view.half.is_some() || backend.client.is_planted(Planted::WorkNotShared)
-    {
+    if view.has_member_below(LEVEL_OF_0_4) || view.half.is_some() || backend.client.is_planted(Planted::WorkNotShared) {
         return if is_mine(backend, &bucket.name) {
             shards.collect()
         } else {

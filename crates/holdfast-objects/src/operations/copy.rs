@@ -12,7 +12,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::condition::WriteCondition;
-use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -66,7 +66,7 @@ impl ObjectRef<'_> {
     /// keeps the ETag, so `If-Match` alone would let the copy restore the old tags.
     pub(super) fn guard_copied_tags(self, source: &FoundObject, condition: Option<&mut WriteCondition>) {
         if let Some(condition) = condition.filter(|it| it.if_match.is_some())
-            && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL)
+            && !self.backend.server.view().has_member_below(LEVEL_OF_0_4)
         {
             condition.amendments = source.amendments;
         }

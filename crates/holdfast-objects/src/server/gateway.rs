@@ -8,7 +8,6 @@ use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::{ClusterId, Position};
 use holdfast_core::types::place::{shard_of, shard_position};
-use holdfast_core::wire::VERSIONS_LEVEL;
 use holdfast_core::wire::request::{Location, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::gateway::RunningGateway;
@@ -71,11 +70,6 @@ impl Server for GatewayServer {
             let _ = events_ended.wait_for(|events_ended| *events_ended).await;
         }));
         Box::pin(ended.filter_map(|()| async { None }))
-    }
-
-    fn members_without_versions(&self) -> Vec<String> {
-        let older = self.running.nodes_below(VERSIONS_LEVEL).into_iter();
-        older.map(|address| format!("the node at {address}")).collect()
     }
 
     /// A gateway is ready if it reaches any node.

@@ -73,11 +73,6 @@ pub trait Server: Send + Sync + 'static {
     fn garbage(&self) -> GarbageStats {
         self.view().forgetting
     }
-    /// The members whose release is too old for versioning (rule V12). A gateway knows only those that it is connected
-    /// to.
-    fn members_without_versions(&self) -> Vec<String> {
-        Vec::new()
-    }
 
     /// [`ClusterView::clock_off_ms`], without the cost of a view.
     fn clock_off_ms(&self) -> Option<i64> {

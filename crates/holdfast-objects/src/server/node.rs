@@ -63,6 +63,7 @@ impl Server for NodeServer {
         let seen: BTreeMap<NodeId, Seen> = node.members().into_iter().map(|seen| (seen.node, seen)).collect();
         let all_addresses: BTreeMap<NodeId, _> = node.addresses().into_iter().map(|at| (at.node, at)).collect();
         let up = node.members_up();
+        let too_old = Vec::from_iter(node.peers().into_iter().filter(|peer| peer.is_too_old));
         let members = layout.members().iter().map(|member| {
             let seen = seen.get(&member.id);
             let addresses = all_addresses.get(&member.id);
@@ -78,6 +79,7 @@ impl Server for NodeServer {
                 rest: address(|addresses| &addresses.rest),
                 capacity_bytes: member.capacity_bytes,
                 up: up.contains(&member.id),
+                is_too_old: too_old.iter().any(|peer| peer.id == member.id),
                 state: seen.map_or(MemberState::Unheard, |seen| seen.state),
                 since_ms: seen.map_or(0, |seen| seen.since_ms),
                 maintenance: seen.is_some_and(|seen| seen.maintenance.is_some()),
@@ -110,10 +112,6 @@ impl Server for NodeServer {
 
     fn garbage(&self) -> GarbageStats {
         self.running.garbage()
-    }
-
-    fn members_without_versions(&self) -> Vec<String> {
-        self.running.members_without_versions()
     }
 
     /// Whether load balancers should use this node. Without a majority it is not ready: it accepts writes, but other

@@ -44,11 +44,6 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// Whether a member is known to run a release from before settings and link keys.
-    pub fn has_outdated_member(&self) -> bool {
-        self.has_member_below(2)
-    }
-
     /// Whether a member is known to run a release with a lower format level (rule L8).
     pub fn has_member_below(&self, level: u16) -> bool {
         self.members
@@ -75,6 +70,8 @@ pub struct MemberStatus {
     pub capacity_bytes: u64,
     /// Whether this node uses the member: there is a connection, and gossip does not report it as down.
     pub up: bool,
+    /// Whether it runs, but this node refuses to connect to its release (rule L8).
+    pub is_too_old: bool,
     /// The member's state according to gossip.
     pub state: MemberState,
     /// Since when the member has had its gossip state, in Unix milliseconds. 0 if unknown.
@@ -134,6 +131,7 @@ impl MemberStatus {
             rest: String::new(),
             capacity_bytes: 0,
             up,
+            is_too_old: false,
             state: if up { MemberState::Up } else { MemberState::Unheard },
             since_ms: 0,
             maintenance: false,

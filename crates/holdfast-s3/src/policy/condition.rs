@@ -262,10 +262,10 @@ impl Test {
             // Only `StringEquals` is without wildcards: as in AWS, `ArnEquals` has them, too.
             "StringEquals" | "StringLike" | "ArnEquals" | "ArnLike" => {
                 return match Principal::of_arn(value).filter(|_| fact == Fact::PrincipalArn) {
-                    None | Some((Principal::Everybody | Principal::Account, _)) => {
+                    None | Some(Principal::Everybody | Principal::Account) => {
                         pattern(operator != "StringEquals").map(Self::Like)
                     }
-                    Some((principal, _)) => Ok(Self::Names(principal)),
+                    Some(principal) => Ok(Self::Names(principal)),
                 };
             }
             "StringEqualsIgnoreCase" if value.contains("${") => return pattern(false).map(Self::AnyCaseWithVariables),
@@ -310,16 +310,9 @@ impl Test {
     }
 }
 
-/// Parses a whole number, or a date as Unix seconds, in the forms that release 0.2.0 reads.
-pub(super) fn whole_number_or_day(text: &str) -> Option<u64> {
-    text.parse()
-        .ok()
-        .or_else(|| parse_iso_date(text))
-        .or_else(|| parse_iso_date(&format!("{text}T00:00:00Z")))
-}
-
 fn number_or_date(text: &str) -> Option<f64> {
-    let whole = whole_number_or_day(text).or_else(|| parse_iso_date(&format!("{text}-01T00:00:00Z")));
+    let date = |rest| parse_iso_date(&format!("{text}{rest}"));
+    let whole = (text.parse().ok()).or_else(|| ["", "T00:00:00Z", "-01T00:00:00Z"].into_iter().find_map(date));
     // Adding zero turns -0 into 0, which `total_cmp` would treat as different numbers.
     let decimal = || Some(text.parse::<f64>().ok().filter(|number| number.is_finite())? + 0.0);
     whole.map(|whole| whole as f64).or_else(decimal)

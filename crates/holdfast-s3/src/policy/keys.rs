@@ -100,9 +100,8 @@ const CANNED_ACLS: &str = "private public-read public-read-write authenticated-r
 /// claim.
 type Row = (&'static str, Fact, ValueKind, &'static str);
 
-/// The condition keys that release 0.2.0 knows, too.
 #[rustfmt::skip]
-const FIRST_KEYS: &[Row] = &[
+const KEYS: &[Row] = &[
     ("aws:CurrentTime", Fact::CurrentTime, Date, ALL),
     ("aws:EpochTime", Fact::EpochTime, Date, ALL),
     ("aws:SecureTransport", Fact::SecureTransport, Bool, ALL),
@@ -140,10 +139,6 @@ const FIRST_KEYS: &[Row] = &[
     ("s3:x-amz-server-side-encryption-customer-algorithm",
         Fact::Write(WriteFact::Stored("x-amz-server-side-encryption-customer-algorithm")), OneOf("AES256"),
         "PutObject GetObject BypassGovernanceRetention ReplicateObject"),
-];
-
-#[rustfmt::skip]
-const LATER_KEYS: &[Row] = &[
     ("aws:PrincipalAccount", Fact::PrincipalAccount, Text, ALL),
     ("aws:PrincipalType", Fact::PrincipalType, OneOf("Account User FederatedUser AssumedRole Anonymous"), ALL),
     ("aws:PrincipalIsAWSService", Fact::IsAwsService, Bool, ALL),
@@ -225,8 +220,6 @@ pub(super) struct ConditionKey {
     actions: &'static str,
     /// The offset in `name` at which the name of a tag or claim begins.
     suffix_at: usize,
-    /// Whether the condition key is one that release 0.2.0 cannot parse.
-    pub(super) is_new: bool,
 }
 
 impl ConditionKey {
@@ -241,17 +234,14 @@ impl ConditionKey {
                 name.eq_ignore_ascii_case(known)
             }
         };
-        for (rows, is_new) in [(FIRST_KEYS, false), (LATER_KEYS, true)] {
-            if let Some(&(known, fact, kind, actions)) = rows.iter().find(|row| is_named(row.0)) {
-                return Ok(Self {
-                    name: name.to_owned(),
-                    fact,
-                    kind,
-                    actions,
-                    suffix_at: known.len(),
-                    is_new,
-                });
-            }
+        if let Some(&(known, fact, kind, actions)) = KEYS.iter().find(|row| is_named(row.0)) {
+            return Ok(Self {
+                name: name.to_owned(),
+                fact,
+                kind,
+                actions,
+                suffix_at: known.len(),
+            });
         }
         let is_among = |names: &str| names.split_ascii_whitespace().any(is_named);
         if let Some(&(_, actions, lacked)) = ABSENT_KEYS.iter().find(|(names, ..)| is_among(names)) {
@@ -285,7 +275,6 @@ impl ConditionKey {
             kind: Text,
             actions: ALL,
             suffix_at: name.len(),
-            is_new: true,
         }
     }
 

@@ -251,11 +251,6 @@ impl Statement {
         in_resources.chain(self.conditions.iter().flat_map(Condition::keys))
     }
 
-    fn patterns(&self) -> impl Iterator<Item = &Pattern> {
-        let in_conditions = self.conditions.iter().flat_map(Condition::patterns);
-        self.resources.listed.iter().chain(in_conditions)
-    }
-
     /// Whether the statement allows more than reading to `"*"`, and nothing limits that to some clients or to their own
     /// folders.
     fn lets_every_key_write(&self) -> bool {
@@ -395,11 +390,6 @@ impl AccessPolicy {
             }
         }
         grants
-    }
-
-    /// Whether release 0.2.0 cannot parse the policy, and so would fail every request that the policy judges.
-    pub const fn needs_upgraded_members(&self) -> bool {
-        self.findings.is_new
     }
 
     /// Whether the policy has a condition key that begins with `minio:`, which release 0.3.0 cannot parse.

@@ -88,7 +88,7 @@ fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> 
     };
     root.remove("Id");
     // Also accepts `ID` for `Id`, because MinIO and RustFS export that spelling.
-    findings.is_new |= root.remove("ID").is_some();
+    root.remove("ID");
     let listed = one_or_more(root.remove("Statement").ok_or("it has no Statement")?)?;
     refuse_rest(&root)?;
     let (mut statements, mut denials) = (Vec::new(), Vec::new());
@@ -175,7 +175,6 @@ impl<'a> StatementReader<'a> {
             // Treats an empty list as absent, because RustFS exports the unused one of an element and its negation that
             // way.
             let is_empty = value.as_array().is_some_and(Vec::is_empty);
-            self.findings.is_new |= is_empty;
             (!is_empty).then_some(value)
         };
         match (take(name), take(&format!("Not{name}"))) {
@@ -200,9 +199,7 @@ impl<'a> StatementReader<'a> {
         } else {
             for (kind, names) in members(value, "Principal").map_err(|_| FORMS)? {
                 for name in texts(names)? {
-                    let (principal, is_new) = Principal::parse(&kind, &name)?;
-                    self.findings.is_new |= is_new;
-                    listed.push(principal);
+                    listed.push(Principal::parse(&kind, &name)?);
                 }
             }
         }
@@ -231,7 +228,7 @@ impl<'a> StatementReader<'a> {
                     .map(|(_, action)| *action),
             );
             if listed.len() == count_before {
-                (self.findings.is_new, self.reaches_beyond) = (true, true);
+                self.reaches_beyond = true;
                 let mut controls = actions::CONTROL_ACTIONS.split_ascii_whitespace();
                 if !controls.any(|action| matches(&qualified(action))) {
                     self.unknown_action(&text, is_negated)?;
@@ -287,7 +284,6 @@ impl<'a> StatementReader<'a> {
         };
         let mut listed = Vec::new();
         for arn in texts(value)? {
-            self.findings.is_new |= arn != "*" && !arn.starts_with("arn:aws:s3:::");
             let pattern = path_in(&arn, is_only_s3)?.map(|path| Pattern::parse(path, syntax));
             let pattern = pattern.transpose()?;
             if let PolicyHolder::Bucket(name) = self.holder

@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::policy::PolicyRequest;
-use crate::policy::keys::{ConditionKey, Fact, WriteFact};
+use crate::policy::keys::ConditionKey;
 
 #[derive(Debug)]
 pub(super) struct Pattern(Vec<Piece>);
@@ -173,18 +173,6 @@ impl Pattern {
             Piece::Variable(variable) => Some(&variable.key),
             _ => None,
         })
-    }
-
-    /// Whether the pattern has a variable with a default, or a tag as a variable. Release 0.2.0 cannot parse those.
-    pub(super) fn has_new_variables(&self) -> bool {
-        let is_tag = |fact| {
-            matches!(
-                fact,
-                Fact::ObjectTag | Fact::Write(WriteFact::RequestTag | WriteFact::RequestTagKeys)
-            )
-        };
-        let is_new = |variable: &Variable| variable.default.is_some() || is_tag(variable.key.fact);
-        (self.0.iter()).any(|piece| matches!(piece, Piece::Variable(variable) if is_new(variable)))
     }
 
     /// The text of a pattern without wildcards. `None` if a variable has no value.

@@ -27,8 +27,8 @@ pub(super) enum Principal {
 }
 
 impl Principal {
-    /// Parses one entry of a principal `{"KIND": [...]}`. Also returns whether release 0.2.0 cannot parse it.
-    pub(super) fn parse(kind: &str, name: &str) -> Result<(Self, bool), String> {
+    /// Parses one entry of a principal `{"KIND": [...]}`.
+    pub(super) fn parse(kind: &str, name: &str) -> Result<Self, String> {
         let why = match kind {
             "AWS" => match Self::of_arn(name) {
                 Some(parsed) => return Ok(parsed),
@@ -36,8 +36,8 @@ impl Principal {
                 None if name.contains(":federated-user/") => "Holdfast issues no keys to federated users",
                 None => "this form is unknown",
             },
-            "CanonicalUser" if name == "*" => return Ok((Self::Everybody, true)),
-            "CanonicalUser" => return Ok((Self::Canonical(name.to_owned()), true)),
+            "CanonicalUser" if name == "*" => return Ok(Self::Everybody),
+            "CanonicalUser" => return Ok(Self::Canonical(name.to_owned())),
             "Service" => "no service of AWS sends requests to Holdfast",
             "Federated" => "the users of an identity provider act as a role",
             _ => "this kind is unknown",
@@ -47,12 +47,12 @@ impl Principal {
         ))
     }
 
-    pub(super) fn of_arn(arn: &str) -> Option<(Self, bool)> {
+    pub(super) fn of_arn(arn: &str) -> Option<Self> {
         if arn == "*" {
-            return Some((Self::Everybody, false));
+            return Some(Self::Everybody);
         }
         if arn.len() == 12 && arn.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Some((Self::Account, true));
+            return Some(Self::Account);
         }
         let ["arn", partition, service, "", _account, resource] = arn.splitn(6, ':').collect::<Vec<_>>()[..] else {
             return None;
@@ -60,15 +60,14 @@ impl Principal {
         if !is_partition(partition) || resource.contains(['*', '?', '$']) || resource.ends_with('/') {
             return None;
         }
-        let is_new = partition != "aws";
         // Ignores the ARN's path between the kind and the name, which only sorts users in AWS's console.
         Some(match (service, &resource.split('/').collect::<Vec<_>>()[..]) {
-            ("iam", ["root"]) => (Self::Account, is_new),
-            ("iam", ["user", path @ .., name]) => (Self::User((*name).into()), is_new || !path.is_empty()),
-            ("iam", ["role", path @ .., name]) => (Self::Role((*name).into()), is_new || !path.is_empty()),
+            ("iam", ["root"]) => Self::Account,
+            ("iam", ["user", .., name]) => Self::User((*name).into()),
+            ("iam", ["role", .., name]) => Self::Role((*name).into()),
             ("sts", ["assumed-role", role, name @ ..]) if !name.is_empty() => {
                 let (role, name) = ((*role).into(), name.join("/"));
-                (Self::Session { role, name }, true)
+                Self::Session { role, name }
             }
             _ => return None,
         })

@@ -8,7 +8,7 @@
 //! server knows whether the text is already stored (rule I8).
 
 use crate::model::names::{ACCOUNT, check_bucket_name};
-use crate::policy::condition::{Condition, Test, whole_number_or_day};
+use crate::policy::condition::{Condition, Test};
 use crate::policy::context::ANONYMOUS;
 use crate::policy::keys::{ConditionKey, Fact, PRINCIPAL_TAGS, ValueKind, WriteFact};
 use crate::policy::pattern::{Budget, Pattern};
@@ -27,8 +27,6 @@ pub(super) struct Findings {
     pub(super) faults: Vec<String>,
     pub(super) unenforceable: Vec<String>,
     pub(super) warnings: Vec<String>,
-    /// Whether the policy uses something that release 0.2.0 cannot parse.
-    pub(super) is_new: bool,
 }
 
 impl Findings {
@@ -99,8 +97,6 @@ impl Findings {
         let family = operator.rsplit(':').next().unwrap_or_default();
         let is = |start: &str| family.starts_with(start);
         let is_ordered = is("Numeric") || is("Date");
-        self.is_new |= is_ordered && values.iter().any(|value| whole_number_or_day(value).is_none());
-        self.is_new |= (condition.tests.iter()).any(|test| matches!(test, Test::AnyCaseWithVariables(_)));
         // Accepts any operator for tags and claims, because they can hold numbers, dates and booleans.
         let is_untyped = matches!(fact, Fact::Absent(_)) || !condition.key.suffix().is_empty();
         let is_on_address = family.contains("IpAddress");
@@ -188,7 +184,6 @@ impl Findings {
             self.review_key(condition, &actions, denies, holder != PolicyHolder::AccessKey);
         }
         for key in statement.keys() {
-            self.is_new |= key.is_new;
             match key.fact {
                 Fact::Absent(lacked) => self.warn(&format!("no request has {}: Holdfast has no {lacked}", key.name)),
                 Fact::HasMfa => self.warn(&format!(
@@ -199,7 +194,6 @@ impl Findings {
             }
         }
         self.review_principal_tags(statement);
-        self.is_new |= statement.patterns().any(Pattern::has_new_variables);
         if denies && let Some(action) = actions::unasked_variant(&actions) {
             self.warn(&format!(
                 "a Deny of s3:{action} stops nothing: s3:GetObject and s3:GetObjectVersion decide on requests for \

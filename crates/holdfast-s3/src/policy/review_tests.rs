@@ -54,10 +54,7 @@ fn what_cannot_do_what_it_says_is_refused_but_still_loads() {
         let message = AccessPolicy::parse(&text, KEY).unwrap_err().message;
         assert!(message.contains(named), "{message}");
         let stored = AccessPolicy::stored(&text, KEY).unwrap();
-        assert!(
-            stored.warnings()[0].contains(named) && !stored.needs_upgraded_members(),
-            "{text}"
-        );
+        assert!(stored.warnings()[0].contains(named), "{text}");
     }
 }
 
@@ -157,16 +154,13 @@ fn ready_made_policies_have_no_warning_and_suit_every_release() {
         };
         for (text, holder) in [(scope.policy(), KEY), (public_read("photos", prefix), BUCKET)] {
             let policy = AccessPolicy::parse(&text.unwrap(), holder).unwrap();
-            assert!(
-                policy.warnings().is_empty() && !policy.needs_upgraded_members(),
-                "{policy:?}"
-            );
+            assert!(policy.warnings().is_empty(), "{policy:?}");
         }
     }
 }
 
 #[test]
-fn policies_for_aws_load_and_need_upgraded_members() {
+fn policies_for_aws_load() {
     let tagged = json!({"StringEquals": {"ec2:CreateAction": "CreateVolume", "aws:RequestTag/a": "b"}});
     for (change, expected) in [
         (
@@ -221,10 +215,9 @@ fn policies_for_aws_load_and_need_upgraded_members() {
         let text = of_key(change);
         let policy = AccessPolicy::parse(&text, KEY).unwrap();
         assert_eq!(policy.permission(&get("photos/a")), expected, "{text}");
-        assert!(policy.needs_upgraded_members(), "{text}");
     }
     let exported = of_key(json!({})).replacen('{', r#"{"ID": "","#, 1);
-    assert!(AccessPolicy::parse(&exported, KEY).unwrap().needs_upgraded_members());
+    assert!(AccessPolicy::parse(&exported, KEY).is_ok());
     let only_s3 = of_key(json!({"Effect": "Deny", "Action": null, "NotAction": "s3:*"}));
     assert!(AccessPolicy::parse(&only_s3, KEY).is_ok());
 }

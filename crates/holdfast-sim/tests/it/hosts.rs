@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::layout::LayoutEdit::{Join, Remove};
+use holdfast_core::layout::LayoutEdit::{Join, Remove, Tune};
 use holdfast_core::layout::{Layout, LayoutRefusal, Member};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::planted::Planted;
@@ -222,18 +222,22 @@ fn all_disks_of_a_lost_host_are_removed_without_giving_anything_up() {
     assert!(names.iter().all(|name| exists(&mut cluster, 0, name)));
 }
 
+/// A member that was never seen may return with release 0.3.0, but not with an earlier one.
 #[test]
-fn members_become_disks_only_when_the_release_of_each_is_known() {
+fn a_member_of_unknown_release_blocks_only_layouts_that_the_oldest_peer_cannot_read() {
     let mut cluster = SmallCluster::new(3);
-    let make_disks = |cluster: &mut SmallCluster| {
-        let change = cluster.nodes[0].0.layout().change_to_disks().expect("not disks yet");
-        cluster.change(0, change)
+    let limit_uplink = |cluster: &mut SmallCluster| {
+        let mut settings = cluster.nodes[0].0.layout().settings();
+        settings.zones.uplink_bytes_per_s = 1 << 20;
+        cluster.change(0, edits(&[Tune(settings)]))
     };
     let never_started = Join(member(4), String::new());
     cluster.change(0, edits(&[never_started])).expect("joins");
-    assert_eq!(make_disks(&mut cluster), Err(LayoutRefusal::NeedsUpgrade(NodeId(4))));
+    let to_disks = cluster.nodes[0].0.layout().change_to_disks().expect("not disks yet");
+    cluster.change(0, to_disks).expect("every peer reads that layout");
+    assert_eq!(limit_uplink(&mut cluster), Err(LayoutRefusal::NeedsUpgrade(NodeId(4))));
     cluster.change(0, edits(&[Remove(NodeId(4))])).expect("removed");
-    make_disks(&mut cluster).expect("all are known");
+    limit_uplink(&mut cluster).expect("all are known");
     cluster.pass_ms(1_000);
     assert!(
         cluster

@@ -8,8 +8,8 @@
 //! 3. In a new file beside this one, turn [`ClusterHealth::raised`] into a finding, and list that
 //!    function in [`ClusterHealth::condition_findings`]. `events.rs` is an example.
 //!
-//! Conditions travel in the member's report, by the name of their kind. Release 0.2.0 sends none and
-//! ignores them, and every release ignores kinds that it does not know.
+//! Conditions travel in the member's report, by the name of their kind. Every release ignores kinds that it
+//! does not know.
 //!
 //! **Weak**: conditions live in memory. A component must raise them again after a restart, and those of a
 //! member that is down do not show.

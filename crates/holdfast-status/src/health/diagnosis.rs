@@ -44,6 +44,9 @@ impl ClusterHealth<'_> {
         if let Some(one_way_count) = self.one_way_count() {
             return self.diagnose_unreachable(one_way_count, findings);
         }
+        if let Some(too_old) = self.too_old_members() {
+            return self.diagnose_too_old(too_old, findings);
+        }
         if let Some(outage) = Outage::of(self, idle) {
             return Some(self.diagnose_outage(&outage, findings));
         }
@@ -115,6 +118,18 @@ impl ClusterHealth<'_> {
             .risk
             .extend(self.failing_requests().map(|text| format!(" {text}")));
         Some(diagnosis)
+    }
+
+    /// A refused member has its data, and may have writes that no other member has, so the status proposes no removal.
+    fn diagnose_too_old(&self, too_old: HealthFinding, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
+        let is_other =
+            |one: &&HealthFinding| needs_action(one.kind) && !is_consequence(one.kind) && one.text != too_old.text;
+        let mut causes = Vec::from_iter(findings.iter().filter(is_other).cloned());
+        causes.insert(0, too_old);
+        Some(HealthDiagnosis {
+            risk: self.present_risk(),
+            ..HealthDiagnosis::of_causes(causes)?
+        })
     }
 
     fn diagnose_outage(&self, outage: &Outage<'_>, findings: &[HealthFinding]) -> HealthDiagnosis {

@@ -24,6 +24,7 @@ const CERTIFICATE_WARNING_S: u64 = 14 * 86_400;
 impl ClusterHealth<'_> {
     pub(super) fn member_findings(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
         let mut findings = self.damage();
+        findings.extend(self.too_old_members());
         findings.extend(self.absences(idle));
         let mut off_hosts = BTreeSet::new();
         for member in self.members_up() {
@@ -47,6 +48,26 @@ impl ClusterHealth<'_> {
         findings
     }
 
+    /// Reports the members that run, but whose release this node refuses (rule L8).
+    pub(super) fn too_old_members(&self) -> Option<HealthFinding> {
+        let is_refused =
+            |member: &&MemberStatus| member.is_too_old && self.layout.role(member.id) != Some(MemberRole::Gone);
+        let refused = Vec::from_iter(self.view.members.iter().filter(is_refused));
+        let (verb, them) = if refused.len() == 1 {
+            ("runs", "it")
+        } else {
+            ("run", "them")
+        };
+        (!refused.is_empty()).then(|| HealthFinding {
+            kind: FindingKind::NodeDown,
+            text: format!(
+                "{} {verb} a release that is too old to connect.",
+                self.names_of(&refused)
+            ),
+            advice: format!("stop {them}, install this release there, and start {them} with the same data"),
+        })
+    }
+
     /// Reports the hosts and members that are down. A member whose disk has failed gets `disk_failed` instead.
     fn absences(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
         let has_failed = |member: &MemberStatus| {
@@ -62,6 +83,7 @@ impl ClusterHealth<'_> {
         );
         let absent = self.view.members.iter().filter(|member| {
             !member.up
+                && !member.is_too_old
                 && self.layout.role(member.id) != Some(MemberRole::Gone)
                 && !has_failed(member)
                 && !hosts.contains_key(self.host(member.id))
@@ -306,7 +328,7 @@ impl ClusterHealth<'_> {
         (!names.is_empty()).then_some(FindingKind::UnsafeNoSync.says(text))
     }
 
-    /// Reports members that run different releases. The first release sends no reports.
+    /// Reports members that run different releases.
     fn versions(&self) -> Option<HealthFinding> {
         let mut running: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for member in self.members_up() {

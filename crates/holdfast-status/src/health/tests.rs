@@ -210,6 +210,28 @@ fn a_node_that_others_cannot_reach_names_its_port_and_proposes_no_removal() {
 }
 
 #[test]
+fn members_of_a_refused_release_are_to_be_upgraded_and_not_removed() {
+    for (nodes, refused, problem) in [
+        (4, &[4][..], "node-4 runs a release that is too old to connect."),
+        (
+            3,
+            &[2, 3],
+            "node-2 and node-3 run a release that is too old to connect.",
+        ),
+    ] {
+        let mut story = Story::of(nodes).bucket("photos", 3, true);
+        for number in refused {
+            story = story.down(*number, 600);
+            story.member(*number).is_too_old = true;
+        }
+        let found = story.judge().diagnosis.unwrap();
+        assert_eq!(found.problem, problem);
+        assert!(found.action.contains("install this release"), "{}", found.action);
+        assert!(found.plan.is_none() && found.others.is_empty());
+    }
+}
+
+#[test]
 fn copies_on_a_removed_member_are_missing() {
     let mut story = Story::of(4).down(4, 60);
     story.edit = Some(LayoutEdit::Remove(NodeId(4)));

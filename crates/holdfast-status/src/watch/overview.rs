@@ -136,9 +136,6 @@ impl WatchState {
         }
         if last_day.is_none() {
             warnings.push("The history cannot be read now. The status of the cluster says what is down.".to_owned());
-        } else if self.usage.awaits_upgrade() {
-            warnings
-                .push("The history is stored once all nodes and gateways are known to run this release.".to_owned());
         } else if !self.reports().load_unsaved.is_empty() {
             warnings
                 .push("The history cannot be saved now. The graphs may lack what is older than two hours.".to_owned());

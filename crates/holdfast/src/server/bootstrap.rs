@@ -1,6 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
-use holdfast_core::wire::{DAMAGE_LEVEL, DISKS_LEVEL, EVIDENCE_LEVEL, VERSIONS_LEVEL};
+use holdfast_core::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
     CredentialSource, FoundConfig, Founder, FoundingError, JOINING_KEY_FILE, JoinConfig, NodeDescription, Registration,
@@ -87,15 +87,10 @@ pub async fn bootstrap(
                 write_secret(path, &token)?;
             }
             if let Some(worker) = worker {
-                founder.require_level(if is_one_machine(config) {
-                    EVIDENCE_LEVEL
-                } else {
-                    DISKS_LEVEL
-                });
+                if is_one_machine(config) {
+                    founder.require_level(LEVEL_OF_0_4);
+                }
                 worker.report(NodeProgress::Founding(founder.token()));
-            } else if config.zone != DEFAULT_ZONE {
-                // Zones count only if all nodes can read such a layout, so ask their levels. Any answer passes.
-                founder.require_level(VERSIONS_LEVEL);
             }
             if worker.is_none() || *members as usize > config.directories.len() {
                 admission::log_how_to_join(config, data_dir, *members);
@@ -127,7 +122,7 @@ async fn found_or_return(
     returning: Option<JoinConfig>,
 ) -> Result<NodeIdentity, Failure> {
     let (own, root) = (founder.token().cluster, secrets::root_key(config)?);
-    let all_know_zones = founder.all_have_level(DAMAGE_LEVEL);
+    let all_know_zones = founder.all_have_level(LEVEL_OF_0_5);
     let existing = async move { Some(join_existing(returning?, own).await) };
     tokio::select! {
         founding = founder.run(listener, encode_cluster(config, root, all_know_zones)) => {

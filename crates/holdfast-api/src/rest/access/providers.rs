@@ -3,7 +3,6 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::identity::{ProviderDetails, ProviderDetailsList};
-use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_objects::backend::oidc::discovery::ProviderMetadata;
 use holdfast_objects::backend::oidc::providers;
 use http::StatusCode;
@@ -115,15 +114,6 @@ pub(crate) async fn set(
         return Err(Problem::bad_request(
             "a provider with given keys needs an issuer, and cannot serve the console, which must contact it",
             "give the issuer of its tokens, and leave out --console or --keys-file",
-        ));
-    }
-    let has_new_fields = config.keys.is_some() || !config.trusted_clients.is_empty();
-    if has_new_fields && app.backend.server.view().has_member_below(SHARING_LEVEL) {
-        return Err(Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "needs_upgrade",
-            "a node runs a release without --keys-file and --trust-client",
-            "upgrade all nodes and gateways, then try again",
         ));
     }
     if ProviderMetadata::discover(&mut config)

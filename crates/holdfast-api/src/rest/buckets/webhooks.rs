@@ -137,7 +137,7 @@ pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath
     app.backend.require_node("webhooks")?;
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
     webhook.validate().map_err(unusable)?;
-    webhooks::set(&app.backend, operator, &name, &webhook).await?;
+    webhooks::set(app.backend.client_for(operator), operator, &name, &webhook).await?;
     answer(&app.backend, operator, vec![(name, webhook)]).await
 }
 

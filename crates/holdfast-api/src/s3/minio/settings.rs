@@ -125,7 +125,7 @@ async fn set_webhook(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
         "on" | "true" => {
             let webhook = changed_webhook(stored.unwrap_or_default(), &fields)?;
             input.audit(&name, &webhook.origin());
-            webhooks::set(backend, operator, &name, &webhook).await?;
+            webhooks::set(backend.client_for(operator), operator, &name, &webhook).await?;
         }
         "off" | "false" => {
             input.audit(&name, "delete the webhook");

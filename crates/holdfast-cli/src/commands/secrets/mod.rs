@@ -23,8 +23,7 @@ use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
 /// The length of a root secret or admin token that the command generates: 160 bits, in hex.
 const DRAWN_SECRET_DIGITS: usize = 40;
 
-const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\
-                              Gateways of release 0.1.0 cannot use it: upgrade them.";
+const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.";
 
 #[derive(Subcommand, Debug)]
 pub enum SecretCommand {
@@ -35,9 +34,6 @@ pub enum SecretCommand {
         rest: RestArgs,
     },
     /// Replace a secret, and print the new value. The old one stops working
-    ///
-    /// Upgrade all gateways before you first replace gateway-token or root-key: those of release 0.1.0
-    /// stop working then.
     Replace {
         /// A name from `holdfast secret list`, or the id of an access key
         name: String,

@@ -13,7 +13,7 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, SEGMENT_ROWS_MAX, together};
 use crate::types::ids::NodeId;
 use crate::types::place::after_key;
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, RangeRows, Refusal};
 
@@ -148,7 +148,7 @@ pub(crate) fn serve_compare(
 fn split_at_unread(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Comparison> {
     let mut unread = *segments_to_read(step, peer, range, true).first()?;
     // An earlier release would read the rest of the partition again after each split within it.
-    if !step.membership().is_known_to_have(peer, EVIDENCE_LEVEL) {
+    if !step.membership().is_known_to_have(peer, LEVEL_OF_0_4) {
         unread.after = None;
     }
     let end = unread.start_key();

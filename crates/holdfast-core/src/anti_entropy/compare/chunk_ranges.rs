@@ -9,7 +9,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::Partition;
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::operation::Progress;
 
@@ -47,7 +47,7 @@ impl CompareOp {
         let end = (step.layout().partition_count() as u16).min(first.saturating_add(PARTITIONS_PER_QUESTION));
         let reading = self.read_chunk_sums(step, &range_of(first, end));
         // An earlier release may read all chunks of a question in one step.
-        let keeps_sums = step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
+        let keeps_sums = step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
         let count_max = if keeps_sums {
             CHUNKS_PER_QUESTION
         } else {

@@ -34,7 +34,7 @@ use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::NodeId;
 use crate::types::storage::{ReadError, Space};
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
@@ -422,7 +422,7 @@ impl CompareOp {
                 step.anti_entropy.unserved.remove(&self.peer);
             }
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
-            let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
+            let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
                 step.anti_entropy.unreported.insert(self.peer);
             } else if can_read && !self.may_skip_step {

@@ -10,7 +10,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::list::{ListOp, ShardFetch};
 use crate::coordinators::page::MergedWalk;
 use crate::replica::step::Step;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
 
 impl ListOp {
@@ -19,7 +19,7 @@ impl ListOp {
         let mut members = step.layout().members().iter();
         self.skips_runs = !core::mem::take(&mut self.needs_tombstones)
             && self.kind() == WalkKind::Records
-            && members.all(|member| step.membership().is_known_to_have(member.id, DAMAGE_LEVEL));
+            && members.all(|member| step.membership().is_known_to_have(member.id, LEVEL_OF_0_5));
     }
 
     /// The shards to fetch: those without rows, and those that stand among tombstones. The latter would otherwise run

@@ -17,7 +17,7 @@ use crate::types::planted::Planted;
 use crate::types::random::SeededRandom;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::Batch;
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::fault::timed_out_write;
 use crate::wire::message::RecordCopy;
 use crate::wire::operation::Progress;
@@ -37,7 +37,7 @@ impl PutOp {
         };
         // Release 0.3.0 would neither recognise nor cover an attempt with a nonce.
         let mut coordinators = self.pass.tally.homes().chain([receiver]);
-        let has_older = coordinators.any(|node| step.membership().is_known_to_lack(node, EVIDENCE_LEVEL));
+        let has_older = coordinators.any(|node| step.membership().is_known_to_lack(node, LEVEL_OF_0_4));
         // All attempts of these have the same dot, so their bytes must be the same, too.
         let has_fixed_dot = request.fixed_dot.is_some() || request.is_expiry;
         if has_older || has_fixed_dot || step.is_planted(Planted::RetryCoveredAsAttempt) {

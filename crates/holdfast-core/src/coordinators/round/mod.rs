@@ -120,7 +120,7 @@ impl CoordinatorStep<'_> {
             .homes(place.partition, place.copies(n))
             .take_while(|home| *home != self.me());
         before
-            .filter(|home| self.is_up(*home) && !self.is_unresponsive(*home) && !self.lacks_rounds(*home))
+            .filter(|home| self.is_up(*home) && !self.is_unresponsive(*home))
             .collect()
     }
 

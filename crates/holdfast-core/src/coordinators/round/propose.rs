@@ -13,7 +13,7 @@ use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
-use crate::types::ids::{NodeId, SYSTEM_BUCKET};
+use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
@@ -198,10 +198,6 @@ impl ProposeOp {
         }
         self.has_prepared = true;
         self.tally = step.voters(&self.place, self.n);
-        if self.has_older_home(step) {
-            self.fail(step, |_| Some(WriteFault::NeedsUpgrade));
-            return self.next_round(step);
-        }
         self.fail_unavailable(step);
         if self.tally.verdict() == QuorumState::Unreachable {
             return self.next_round(step);
@@ -239,12 +235,6 @@ impl ProposeOp {
             versions: self.question.clone(),
         };
         self.ask_homes(step, prepare)
-    }
-
-    /// A home that is down may miss the rounds of an object. But it must be able to read the registry.
-    fn has_older_home(&self, step: &CoordinatorStep<'_>) -> bool {
-        let matters = |home: NodeId| step.is_up(home) || self.place.bucket == SYSTEM_BUCKET;
-        self.tally.homes().any(|home| matters(home) && step.lacks_rounds(home))
     }
 
     fn read_own(&self, step: &CoordinatorStep<'_>) -> Option<(RecordCopy, Digest)> {
@@ -473,7 +463,7 @@ impl Operation<CoordinatorLayer> for ProposeOp {
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         // A new round also reaches homes that have returned.
         let has_returned = self.tally.with(Vote::Down).any(|home| step.is_up(home));
-        if self.ask.is_none() || has_returned || self.has_older_home(step) {
+        if self.ask.is_none() || has_returned {
             return self.next_round(step);
         }
         self.fail_overdue(step);

@@ -23,7 +23,7 @@ use crate::types::paxos::{ROUND_ACTOR, Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::version::{VersionQuestion, VersionRank};
-use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::LEVEL_OF_0_4;
 use crate::wire::message::{RecordCopy, VersionsHeld};
 use crate::wire::request::{PutValue, WriteFault};
 use crate::wire::round_message::Proposal;
@@ -88,10 +88,10 @@ pub(super) fn require_lock_fences(step: &CoordinatorStep<'_>) -> Result<(), Writ
     let may_be_older = |node: &NodeId| {
         layout.role(*node) != Some(MemberRole::Gone)
             && !step.membership().is_unstarted_spare(layout, *node)
-            && !step.membership().is_known_to_have(*node, EVIDENCE_LEVEL)
+            && !step.membership().is_known_to_have(*node, LEVEL_OF_0_4)
     };
     let older = Vec::from_iter(layout.members().iter().map(|member| member.id).filter(may_be_older));
-    if older.is_empty() || layout.format_level() >= EVIDENCE_LEVEL {
+    if older.is_empty() || layout.format_level() >= LEVEL_OF_0_4 {
         Ok(())
     } else if older.iter().any(|node| step.is_up(*node)) {
         Err(WriteFault::NeedsUpgrade)

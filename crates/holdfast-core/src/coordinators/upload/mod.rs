@@ -29,7 +29,7 @@ use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::Space;
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 use crate::wire::fault::{refused_write, timed_out_read, timed_out_write, unavailable_write, unchanged, unknown};
 use crate::wire::format::rows::{PartRow, decode_part, decode_upload, encode_part};
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
@@ -207,7 +207,7 @@ impl UploadOp {
         // An earlier release frees nothing without this node, and can only repeat its read.
         if let Some(created_ms) = self
             .announced_ms
-            .filter(|_| !step.membership().is_known_to_lack(home, DAMAGE_LEVEL))
+            .filter(|_| !step.membership().is_known_to_lack(home, LEVEL_OF_0_5))
         {
             let ask = GcRequest::Completing(created_ms);
             return Message::GcRequest { op: self.id, ask };

@@ -113,7 +113,7 @@ fn a_leaving_member_that_was_added_again_goes_on_leaving_after_a_cancel() {
     let mixed = moving.changed_with(&change(&[Add(former)]), &QuorumsInUse::new(), &facts);
     assert_eq!(
         [mixed.expect("allowed"), recalled].map(|layout| layout.format_level()),
-        [1, 8]
+        [6, 8]
     );
 }
 

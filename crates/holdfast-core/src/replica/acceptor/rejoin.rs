@@ -327,11 +327,7 @@ impl Acceptor<'_> {
     /// Copies all acceptor states that a member holds for this node, which has lost its disk. The forgotten
     /// votes have expired while the disk was filled, so no further wait is needed.
     pub(crate) fn copy_all_from(&mut self, source: NodeId) {
-        if self.lacks_rounds(source) {
-            self.disk_mut().acceptor_states_copied(source, true);
-        } else {
-            RejoinOp::spawn_for_disk(self, source);
-        }
+        RejoinOp::spawn_for_disk(self, source);
     }
 
     /// Known damage lowers the budget (rule T1), so a failed repair must not wait for the key's next round.

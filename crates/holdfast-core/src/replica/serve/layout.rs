@@ -24,7 +24,7 @@ use crate::wire::request::WantedBodies;
 pub(crate) fn ask_about_layout(step: &mut ReplicaStep<'_>, member: NodeId, op: OpId, ask: LayoutRequest) {
     if member == step.me() {
         serve_layout(step, member, op, &ask);
-    } else if !step.membership().has_fixed_layout(member) {
+    } else {
         step.send(member, Message::Layout { op, ask: Box::new(ask) }, About::default());
     }
 }

@@ -10,7 +10,7 @@ use crate::types::ids::{NodeId, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::{Place, VERSION_TAG, after_prefix};
 use crate::types::storage::{ReadError, Space, Visit};
-use crate::wire::DAMAGE_LEVEL;
+use crate::wire::LEVEL_OF_0_5;
 use crate::wire::format::hint::decode_hint;
 use crate::wire::load::Load;
 
@@ -37,7 +37,7 @@ pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Pla
     let mut testimony = step.membership().witness.testimony();
     if let Some(place) = place {
         add_hints_of_key(step, place, &mut testimony)?;
-        if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, DAMAGE_LEVEL) {
+        if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, LEVEL_OF_0_5) {
             // An unreadable former row may be newer than any hint. The rest of the testimony still holds.
             testimony.former_tick = former_tick(step, place).unwrap_or(Tick(u64::MAX));
         }

@@ -106,10 +106,7 @@ fn merge_write(
             .refuse_if_versioning_changed(place.bucket, settings_version)?;
         refuse_removal_of_locked(step, place, &role, &copy.record)?;
         if copy.record.shown().is_some() {
-            // A release without rounds could not read this refusal.
-            step.buckets()
-                .refuse_if_bucket_closed(place.bucket, settings_version)
-                .or_else(|refusal| step.lacks_rounds(from).then_some(()).ok_or(refusal))?;
+            step.buckets().refuse_if_bucket_closed(place.bucket, settings_version)?;
         }
     }
     refuse_if_full(step, copy, *purpose)?;

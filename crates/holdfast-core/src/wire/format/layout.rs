@@ -7,7 +7,7 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::wire::format::field::{Field, in_order};
 use crate::wire::format::limit::BODY_ROW_BYTES_MAX;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote, MovedRows};
-use crate::wire::{DAMAGE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, EVIDENCE_LEVEL};
+use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5, PEER_LEVEL_MIN};
 
 in_order! {
     LayoutVote, 17: promised, accepted;
@@ -70,19 +70,15 @@ tagged! {
 }
 
 impl Layout {
-    /// The format level that every member needs for this layout, apart from the one for changing layouts (rule L8).
+    /// The format level that every member needs for this layout (rule L8).
     #[must_use]
     pub fn format_level(&self) -> u16 {
         if self.recalled().next().is_some() || self.settings().zones != ZoneSettings::default() {
-            DAMAGE_LEVEL
+            LEVEL_OF_0_5
         } else if self.names_default_n() || self.lists_eras() {
-            EVIDENCE_LEVEL
-        } else if self.has_codes() {
-            ERASURE_LEVEL
-        } else if self.settings().members_are_disks {
-            DISKS_LEVEL
+            LEVEL_OF_0_4
         } else {
-            1
+            PEER_LEVEL_MIN
         }
     }
 }

@@ -302,14 +302,10 @@ impl CreateBucket {
                 ownership: self.ownership.clone(),
                 ..BucketAccess::default()
             },
-            versions: if self.versioning.has_versions() || self.import != ImportState::Never {
-                BucketVersions {
-                    changed_in: 1,
-                    default_retention: self.default_retention,
-                    attributes: AttributeStore::Moved { since_ms: 0 },
-                }
-            } else {
-                BucketVersions::default()
+            versions: BucketVersions {
+                changed_in: u64::from(self.versioning.has_versions() || self.import != ImportState::Never),
+                default_retention: self.default_retention,
+                attributes: AttributeStore::Moved { since_ms: 0 },
             },
         })
     }

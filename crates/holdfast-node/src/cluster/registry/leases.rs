@@ -1,9 +1,9 @@
 //! Leases: how long a node or a gateway trusts its cached registry (rules B4, B7).
 //!
 //! One lease covers all rows, and requests renew it. A server that cannot get it, for example because
-//! its copy is behind or the nodes run an earlier release, leases each row in use by a read from a
-//! majority. A change is answered once all holders have confirmed it, or else once their leases have
-//! ended. So it also holds on a server that was frozen or unreachable meanwhile.
+//! its copy is behind, leases each row in use by a read from a majority. A change is answered once all
+//! holders have confirmed it, or else once their leases have ended. So it also holds on
+//! a server that was frozen or unreachable meanwhile.
 //!
 //! **Weak**: where no majority answers, the cached row is used as it is. Otherwise the smaller
 //! side of a partition could take no writes (promise P2).

@@ -21,7 +21,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{NodeId, RequestId, Tick};
 use holdfast_core::wire::registry_change::{CHANGE_ATTEMPTS_MAX, RegistryRow};
 use holdfast_core::wire::request::{
-    GetOutcome, List, Listed, PageEntry, Put, PutOutcome, ReadFault, StateChange, WriteError, WriteFault,
+    GetOutcome, List, Listed, PageEntry, PutOutcome, ReadFault, StateChange, WriteError, WriteFault,
 };
 use tracing::warn;
 
@@ -150,7 +150,8 @@ impl ClusterClient {
                 });
             };
             let sent_at = Instant::now();
-            match self.replace_entry(&row, &entry).await {
+            let put = row.replace(self.system().await.map_err(unread)?, &entry);
+            match self.put(RequestId(random_u128()), put).await {
                 Ok(PutOutcome { coordinator, dot, .. }) => {
                     self.inner.handler.note_entry(&entry, sent_at);
                     return Ok(ChangedEntry {
@@ -171,20 +172,6 @@ impl ClusterClient {
             state: StateChange::Unchanged,
             fault: WriteFault::Contended,
         })
-    }
-
-    /// While a member runs a release without Paxos rounds, the rows that it can read are written
-    /// without a condition.
-    async fn replace_entry(&self, row: &RegistryRow, entry: &RegistryEntry) -> Result<PutOutcome, WriteError> {
-        let put = row.replace(self.system().await.map_err(unread)?, entry);
-
-        match self.put(RequestId(random_u128()), put.clone()).await {
-            Err(WriteError {
-                fault: WriteFault::NeedsUpgrade,
-                ..
-            }) if entry.is_of_level_1() => self.put(RequestId(random_u128()), Put { condition: None, ..put }).await,
-            written => written,
-        }
     }
 }
 

@@ -151,8 +151,7 @@ pub async fn require_level(
     match receive_message(reader).await {
         Ok(JoinMessage::Level(level)) if level >= level_min.into() => Ok(level),
         _ => Err(ChallengeFailure::Later(format!(
-            "the cluster uses versions or several disks for each node, or erasure coding, and the node did not confirm \
-             format level {level_min}; upgrade it"
+            "the cluster needs format level {level_min}, and the node did not confirm that level; upgrade it"
         ))),
     }
 }

@@ -48,10 +48,8 @@ pub(crate) enum Entitlement {
 #[async_trait]
 pub(crate) trait Admitter: Send + Sync + 'static {
     async fn proof_keys(&self) -> Result<ProofKeys, ChallengeFailure>;
-    /// Nodes whose newest format level is lower are refused (rule V12).
-    fn level_min(&self) -> u16 {
-        1
-    }
+    /// Nodes whose newest format level is lower are refused (rule L8).
+    fn level_min(&self) -> u16;
 
     /// Records the format level of a node that is about to register.
     fn note_level(&self, _level: u32) {}
@@ -142,10 +140,8 @@ impl JoinService {
     ) -> Result<(), ChallengeFailure> {
         let applicant = challenge(&self.admitter.proof_keys().await?, reader, writer).await?;
         drop(unproved);
-        self.admitter.note_level(match self.admitter.level_min() {
-            level_min @ 2.. => require_level(level_min, reader, writer).await?,
-            _ => 1,
-        });
+        let level = require_level(self.admitter.level_min(), reader, writer).await?;
+        self.admitter.note_level(level);
         let (node, registered) = self.admitter.register(&applicant).await?;
         send_message(writer, &registered).await?;
         let answer = tokio::select! {

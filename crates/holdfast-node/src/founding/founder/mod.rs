@@ -102,8 +102,7 @@ impl Founder {
         self.registrar.level_min.store(level_min, Ordering::Relaxed);
     }
 
-    /// Returns a test of whether all nodes that have registered are known to have this format level. They are only
-    /// asked after [`Self::require_level`].
+    /// Returns a test of whether all nodes that have registered are known to have this format level.
     pub fn all_have_level(&self, level: u16) -> impl Fn() -> bool + use<> {
         let registrar = self.registrar.clone();
         move || registrar.lowest_level.load(Ordering::Relaxed) >= level.into()

@@ -16,6 +16,7 @@ use crate::identity::files::{self, PUBLIC, SECRET};
 use crate::tls::authority::fingerprint;
 use async_trait::async_trait;
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -108,7 +109,7 @@ impl Registrar {
             secret: secret.cloned(),
             state: Mutex::new(state),
             progress,
-            level_min: AtomicU16::new(1),
+            level_min: AtomicU16::new(PEER_LEVEL_MIN),
         })
     }
 

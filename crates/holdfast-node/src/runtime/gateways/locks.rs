@@ -1,7 +1,6 @@
 //! The changes of the registry by which a gateway could undo an object lock, and which nodes refuse (rules V8, V12, E1).
 //!
-//! A gateway of this release checks them itself. An older one does not know of locks, and a gateway may run on a machine
-//! that is trusted less than the nodes.
+//! A gateway checks these changes itself, but it may run on a machine that is trusted less than the nodes.
 
 use holdfast_core::registry::RegistryEntry;
 use holdfast_core::types::bucket::{Bucket, BucketState, Versioning};
@@ -19,9 +18,6 @@ const OUTDATED: WriteFault = WriteFault::Unmet(Unmet::OtherObject);
 impl RunningNode {
     pub(super) async fn check_locks(&self, row: &EntryRow) -> Result<(), WriteFault> {
         let is_allowed = match &row.entry {
-            new if new.needs_versions_level() && !self.members_without_versions().is_empty() => {
-                return Err(WriteFault::NeedsUpgrade);
-            }
             RegistryEntry::Bucket(new) => self.keeps_lock(new).await,
             RegistryEntry::Setting(new) if new.name.starts_with(NAMED_KEYS) => self.client.keeps_pins(row).await,
             // A gateway creates the first cluster key. Only nodes replace the master key.

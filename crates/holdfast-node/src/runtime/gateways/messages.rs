@@ -12,7 +12,7 @@ use holdfast_core::node::Input;
 use holdfast_core::registry::{IDENTITY_TOMBSTONE, ROLE_PREFIX, RegistryEntry, system_settings};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::format::message::decode;
 use holdfast_core::wire::format::rows::encode_entry_with;
@@ -63,14 +63,7 @@ impl Inner {
             }
             // A gateway may forward client requests, answer a home that asks whether a write is
             // still wanted, and look up nodes. Nothing else.
-            Message::Forward { op, request, .. } => match self.refuse_older_gateway(hello, &request.what) {
-                Some(answer) => {
-                    let message = Message::ForwardReply { op: *op, answer };
-                    self.reply_to_gateway(gateway, Envelope { message, ..envelope });
-                }
-                None => self.feed(Input::Peer(gateway, envelope)),
-            },
-            Message::LeaseGrant { .. } | Message::Find { .. } => {
+            Message::Forward { .. } | Message::LeaseGrant { .. } | Message::Find { .. } => {
                 self.feed(Input::Peer(gateway, envelope));
             }
             _ => warn!(%gateway, "ignored a message that gateways must not send; check who runs this gateway"),
@@ -147,9 +140,7 @@ impl RunningNode {
         let Some(answer) = self.client.handle(read.request, read.deadline_ms, read.what).await else {
             return Answer::ReadFailed(ReadFault::Overloaded);
         };
-        let needs_key_secrets = hello.is_of_level_1() && !hello.gateway_terms().expires();
-        registry_filter::without_secrets(answer, needs_key_secrets, knows_users(hello))
-            .unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
+        registry_filter::without_secrets(answer, knows_users(hello)).unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
     }
 
     /// Refuses a row that no gateway may write, and puts the secret back into a key. The ETag stays,
@@ -193,7 +184,24 @@ impl RunningNode {
     }
 }
 
+/// Replaces the one fault that a gateway of release 0.3.0 cannot decode. Its client would otherwise wait until the deadline.
+pub(in crate::runtime) fn adapt_reply(message: &mut Message, is_for_0_3: impl FnOnce() -> bool) {
+    if let Message::ForwardReply {
+        answer: Answer::WriteFailed(WriteError { fault, .. }),
+        ..
+    } = message
+        && let WriteFault::ReadOnly { needed, reached, down } = fault
+        && is_for_0_3()
+    {
+        *fault = WriteFault::Unavailable {
+            needed: *needed,
+            reached: *reached,
+            down: std::mem::take(down),
+        };
+    }
+}
+
 /// Whether a gateway judges keys by the rows of their users (rule I7).
 const fn knows_users(gateway: &Hello) -> bool {
-    gateway.format_levels.1 >= IDENTITY_LEVEL
+    gateway.format_levels.1 >= LEVEL_OF_0_4
 }

@@ -11,11 +11,10 @@ use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_s3::admin::secret_names::GATEWAY_TOKEN;
 
 use crate::clock::unix_s;
-use crate::cluster::secrets::ROOT_KEY_SETTING;
 use crate::founding::{JoinToken, TokenSecret};
 use crate::gateway::accepted_tokens::{AcceptedTokens, GATEWAY_TOKEN_SETTING};
 use crate::gateway::secret_messages::RENEW_NOW;
-use crate::gateway::{AdmittingNode, GatewayAdmission, GatewayToken, TOO_OLD};
+use crate::gateway::{AdmittingNode, GatewayAdmission, GatewayToken};
 use crate::peer::{GATEWAY_CHECK_EVERY, Hello};
 use crate::random::random_u128;
 use crate::runtime::{Inner, RunningNode};
@@ -64,7 +63,7 @@ impl RunningNode {
         let Some(peers) = self.inner.peers.get() else {
             return Vec::new();
         };
-        let gateways = peers.renewable_gateways();
+        let gateways = peers.gateway_ids();
         for gateway in &gateways {
             peers.send(*gateway, RENEW_NOW.to_vec(), bytes::Bytes::new());
         }
@@ -76,17 +75,13 @@ impl RunningNode {
     pub async fn renew_gateways(&self) {
         let Some(peers) = self.inner.peers.get() else { return };
         let (old, begun) = (self.ask_gateways_to_renew(), Instant::now());
-        while begun.elapsed() < RENEWED_WITHIN && peers.renewable_gateways().iter().any(|id| old.contains(id)) {
+        while begun.elapsed() < RENEWED_WITHIN && peers.gateway_ids().iter().any(|id| old.contains(id)) {
             tokio::time::sleep(RENEWED_WITHIN / 100).await;
         }
     }
 
     /// See [`crate::peer::PeerReceiver::check_gateway`].
     pub(in crate::runtime) async fn check_gateway(&self, gateway: &Hello, is_idle: bool) -> Result<(), &'static str> {
-        // Such a gateway would go on accepting the first root secret.
-        if gateway.is_of_level_1() && self.is_root_replaced() {
-            return Err(TOO_OLD);
-        }
         let terms = gateway.gateway_terms();
         if is_idle
             && self
@@ -97,10 +92,6 @@ impl RunningNode {
         }
         let unreadable = "this node cannot read the gateway token; check its log";
         self.leased_tokens().await.ok_or(unreadable)?.check(terms, unix_s())
-    }
-
-    fn is_root_replaced(&self) -> bool {
-        self.client.registry().setting(ROOT_KEY_SETTING).is_some()
     }
 
     fn token_with(&self, secret: TokenSecret) -> GatewayToken {
@@ -136,7 +127,6 @@ async fn admitting_node(inner: Weak<Inner>) -> Option<AdmittingNode> {
     Some(AdmittingNode {
         tokens: node.leased_tokens().await?,
         root: node.cluster().root.clone(),
-        is_root_replaced: node.is_root_replaced(),
         identity: keyring.used().lend_authority(node.identity()),
         second_context_key: keyring.used().second_context_key(),
         members: node.inner.address_book.peers().into_iter().collect(),

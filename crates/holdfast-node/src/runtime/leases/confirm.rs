@@ -12,7 +12,7 @@ use holdfast_core::types::ids::{NodeId, Tick};
 use tokio::time::{sleep_until, timeout_at};
 
 use crate::gateway::registry_filter::may_read;
-use crate::lease_protocol::{LEASES_LEVEL, LeaseReply, LeaseRequest};
+use crate::lease_protocol::{LeaseReply, LeaseRequest};
 use crate::runtime::Inner;
 
 impl Inner {
@@ -31,14 +31,12 @@ impl Inner {
             return self.confirm_here(stamp, row_key, tick).await;
         }
         let request = LeaseRequest::Confirm(stamp, row_key.to_owned(), tick);
-        self.leases.is_upgraded(member) && self.call_server(member, request).await == LeaseReply::Confirmed
+        self.call_server(member, request).await == LeaseReply::Confirmed
     }
 
     /// Whether this node and its gateways trust no older version of the row. The caller needs a timeout.
     pub(super) async fn confirm_here(&self, stamp: LayoutStamp, row_key: &str, tick: Tick) -> bool {
-        let Some(peers) = self.peers.get() else { return false };
-        // A gateway of an earlier release cannot be told, and its caches rely on the full wait.
-        if peers.has_gateway_below(LEASES_LEVEL) || !self.await_write(stamp, row_key, tick).await {
+        if !self.await_write(stamp, row_key, tick).await {
             return false;
         }
         if let Some(client) = self.client.get().and_then(|client| client.upgrade()) {

@@ -10,12 +10,10 @@ mod confirm;
 mod holders;
 mod renew;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
@@ -23,8 +21,8 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::cluster::LEASE;
-use crate::lease_protocol::{LEASES_LEVEL, LeaseCalls, LeaseMessage, LeaseReply, LeaseRequest};
-use crate::peer::{Hello, SendOutcome};
+use crate::lease_protocol::{LeaseCalls, LeaseMessage, LeaseReply, LeaseRequest};
+use crate::peer::SendOutcome;
 use crate::runtime::{Inner, RunningNode};
 use holders::LeaseHolders;
 
@@ -35,8 +33,6 @@ pub(super) struct NodeLeases {
     /// This node's registry has every change that was chosen before this time.
     pub(super) start: RwLock<Option<Instant>>,
     pub(super) holders: Mutex<LeaseHolders>,
-    /// The format level of each member, as of its last greeting.
-    levels: Mutex<BTreeMap<NodeId, u16>>,
     calls: LeaseCalls,
     requests: Arc<Semaphore>,
 }
@@ -58,32 +54,9 @@ impl NodeLeases {
         Self {
             start: RwLock::default(),
             holders: Mutex::new(holders),
-            levels: Mutex::default(),
             calls: LeaseCalls::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
         }
-    }
-
-    pub(super) fn note_hello(&self, member: &Hello) {
-        self.levels.lock().insert(member.node, member.format_levels.1);
-    }
-
-    /// The format level of a member as of its last greeting.
-    pub(super) fn level_of(&self, member: NodeId) -> Option<u16> {
-        self.levels.lock().get(&member).copied()
-    }
-
-    /// Whether a member knows these messages.
-    fn is_upgraded(&self, member: NodeId) -> bool {
-        self.level_of(member) >= Some(LEASES_LEVEL)
-    }
-
-    /// Whether a member runs release 0.1, beside which the registry changes without rounds.
-    fn has_member_without_rounds(&self, layout: &Layout) -> bool {
-        self.levels
-            .lock()
-            .iter()
-            .any(|(id, level)| *level == 1 && layout.role(*id).is_some())
     }
 }
 

@@ -48,7 +48,7 @@ impl Inner {
     /// All members use the same order, so their requests cannot form a cycle.
     fn first_member_before_me(&self, layout: &Layout) -> Option<NodeId> {
         let mut earlier = layout.voters().take_while(|member| *member != self.identity.node);
-        earlier.find(|member| self.leases.is_upgraded(*member) && self.lock_core().node.is_up(*member))
+        earlier.find(|member| self.lock_core().node.is_up(*member))
     }
 
     async fn lease_from_member(&self, member: NodeId, stamp: LayoutStamp) -> Option<Instant> {
@@ -64,14 +64,8 @@ impl Inner {
     async fn lease_from_majority(&self, layout: &Layout) -> Option<Instant> {
         let (asked_at, stamp) = (Instant::now(), layout.stamp());
         let mut tally = layout.tally(Partition(0), N_ALL, majority);
-        let mut votes = FuturesUnordered::new();
-        for member in tally.homes().collect::<Vec<_>>() {
-            if member == self.identity.node || self.leases.is_upgraded(member) {
-                votes.push(async move { (member, with_retries(|| self.matching_digest(member, stamp)).await) });
-            } else {
-                tally.set(member, Vote::Down);
-            }
-        }
+        let ask = |member| async move { (member, with_retries(|| self.matching_digest(member, stamp)).await) };
+        let mut votes: FuturesUnordered<_> = tally.homes().map(ask).collect();
         while tally.verdict() == QuorumState::Pending {
             let (member, digest) = votes.next().await?;
             tally.set(member, if digest.is_some() { Vote::Yes } else { Vote::No });
@@ -118,10 +112,6 @@ impl RunningNode {
         gateway: NodeId,
         since: Option<RegistryDigest>,
     ) -> Option<LeaseGrant> {
-        // Without rounds, the gateway could read a changed row from a majority that lacks the change, and keep it.
-        if self.inner.leases.has_member_without_rounds(&self.inner.layout()) {
-            return None;
-        }
         self.inner.leases.holders.lock().add(gateway, Instant::now());
         let start = self.client.lease_to_pass_on().await?;
         let core = self.inner.lock_core();

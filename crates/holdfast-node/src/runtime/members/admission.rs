@@ -13,6 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, MEMBERS_MAX, Member};
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
@@ -240,7 +241,9 @@ impl Admitter for AdmittingMember {
     }
 
     fn level_min(&self) -> u16 {
-        self.node.upgrade().map_or(1, |inner| inner.member_level_min())
+        self.node
+            .upgrade()
+            .map_or(PEER_LEVEL_MIN, |inner| inner.layout().format_level())
     }
 
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {

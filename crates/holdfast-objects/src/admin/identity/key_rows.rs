@@ -7,7 +7,7 @@
 
 use futures_util::future::try_join_all;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_key_id};
-use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::cluster::is_secret_of;
 use parking_lot::Mutex;
 
@@ -45,9 +45,7 @@ pub(in crate::admin) async fn insert(
     check_texts(&key, None)?;
     let is_plain = is_key_id(id) && !key.needs_versions_level() && key.identity.is_none();
     if key.identity.is_some() {
-        backend.require_level(IDENTITY_LEVEL)?;
-    } else if !is_plain {
-        backend.require_versions_level()?;
+        backend.require_level(LEVEL_OF_0_4)?;
     }
     if client.root_key().await?.id == id {
         return Err(taken());
@@ -65,7 +63,7 @@ pub(in crate::admin) async fn insert(
         && is_same_life(&stored, &key)
         && is_secret_of(&stored, &key.secret);
     if !is_own_write {
-        let may_reuse = deleted_id == DeletedId::Reuse && backend.require_level(IDENTITY_LEVEL).is_ok();
+        let may_reuse = deleted_id == DeletedId::Reuse && backend.require_level(LEVEL_OF_0_4).is_ok();
         if !may_reuse || is_alive(client, &stored).await? {
             return Err(taken());
         }
@@ -161,9 +159,7 @@ pub(in crate::admin) async fn edit(
         edit(&mut key)?;
         check_texts(&key, Some(old))?;
         if key.identity.is_some() && old.identity.is_none() {
-            backend.require_level(IDENTITY_LEVEL)?;
-        } else if key.needs_versions_level() && !seen.needs_versions_level() {
-            backend.require_versions_level()?;
+            backend.require_level(LEVEL_OF_0_4)?;
         }
         Ok(key)
     };

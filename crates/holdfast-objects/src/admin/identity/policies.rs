@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::wire::DAMAGE_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::limits::POLICY_BYTES_MAX;
 use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
@@ -52,7 +52,7 @@ impl Identities<'_> {
         let translation = check_text(text, dialect)?;
         // Require upgraded members, because one that cannot translate this policy would refuse all its holders.
         if dialect == Dialect::Minio && tests_versions_or_locks(text) {
-            self.backend.require_level(DAMAGE_LEVEL)?;
+            self.backend.require_level(LEVEL_OF_0_5)?;
         }
         labels.as_ref().map_or(Ok(()), check_labels)?;
         match self.policy(name).await {

@@ -64,7 +64,7 @@ pub(crate) const fn has_tag_lines(bucket: &Bucket) -> bool {
 pub(crate) enum SideIndex {
     /// The keys of all side records of the bucket.
     Listed(BTreeSet<String>),
-    /// The side records were not listed, so any key may have some.
+    /// Any key may have side records, so each one is looked up.
     Unknown,
     /// Any key may have side records. They are read by salvage reads, so they may be outdated or missing.
     Salvaged,
@@ -131,7 +131,7 @@ impl RecordRef<'_> {
         self.changed_values(has_tag_lines(self.bucket)).await
     }
 
-    /// Reads the ACLs that the key's side record holds. Call it only for a bucket that has ACLs.
+    /// The caller must have checked that the bucket has ACLs.
     pub(crate) async fn changed_acls(self) -> BackendResult<ChangedValues<Acl>> {
         self.changed_values(reads_lines(self.bucket)).await
     }
@@ -180,12 +180,12 @@ impl RecordRef<'_> {
         Ok(lines.ok_or(ReadFault::Damaged)?)
     }
 
-    /// Stops all servers from writing side records in this bucket, as an amendment requires. A server of release 0.4.0
-    /// would otherwise go on writing them, and readers ignore those of an amended sibling.
+    /// Begins the bucket's move, which must precede its first amendment. A server of release 0.3.0 or 0.4.0 would
+    /// otherwise go on writing side records, and readers ignore those of an amended sibling.
     pub(crate) async fn close_side_records(self) -> BackendResult<()> {
         let now_ms = unix_ms();
         match self.bucket.versions.attributes {
-            AttributeStore::Beside => self.backend.require_versions_level()?,
+            AttributeStore::Beside => {}
             AttributeStore::Moving { since_ms } if now_ms.abs_diff(since_ms) < OLD_ROW_CACHED_MS => {}
             AttributeStore::Moving { .. } | AttributeStore::Moved { .. } => return Ok(()),
         }

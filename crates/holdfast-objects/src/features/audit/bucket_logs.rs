@@ -63,8 +63,6 @@ pub async fn change_logging(
         }
         return backend.set_configuration(bucket, LOGGING, None).await;
     };
-    // Requires upgraded members, because an older one would leave its requests out of the access log.
-    backend.require_versions_level()?;
     require_writable(&*target_bucket(backend, bucket, target).await?)?;
     let key = target.object_key((&bucket.name, &backend.region), unix_ms(), unix_ms(), 0);
     access::open_bucket(backend, caller, &target.bucket, WantedAction::put(&key)).await?;

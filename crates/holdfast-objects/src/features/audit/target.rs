@@ -83,8 +83,6 @@ pub async fn enable(
             "send them to a bucket to keep them longer",
         ));
     }
-    // Requires upgraded members: an older one would record nothing, and would show the hidden bucket to its clients.
-    backend.require_versions_level()?;
     let created = HiddenBucket::Audit.create(&backend.client);
     created.await.map_err(OperationError::Write)?;
     let edit = |setting: &mut AuditSetting| {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
-use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::random::random_u64;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ impl AccessKeyCopy {
     pub(super) async fn store(&self, backend: &Backend) -> RequestResult<()> {
         let id = &self.new.id;
         if self.new.identity.is_some() {
-            backend.require_level(IDENTITY_LEVEL)?;
+            backend.require_level(LEVEL_OF_0_4)?;
         }
         if let Some(makers) = &self.makers {
             key_makers::store(&backend.client, id, makers).await?;

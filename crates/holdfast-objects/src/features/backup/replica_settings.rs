@@ -32,7 +32,6 @@ use crate::error::{RequestError, RequestResult};
 use crate::features::portable::copied_limits::{LimitHashes, limit_hashes, mark_as_copied, overwritten_limits};
 use crate::features::replication::replicas::{self, ReplicationSite};
 use crate::server::Operator;
-use crate::storage::hidden_buckets::HiddenBucket;
 
 const UNSIGNED_WRITES: u8 = BucketFeature::UnsignedWrites as u8;
 
@@ -206,9 +205,6 @@ async fn store(
             default_retention: Some(retention),
         };
         change_versioning(backend, &OpenBucket::unchecked(bucket.clone().into()), change).await?;
-    }
-    if access.ownership.of_objects.is_some() {
-        HiddenBucket::Side.create(&backend.client).await?;
     }
     let apply = |row: &mut Bucket| {
         let features = (row.access.features & !UNSIGNED_WRITES) | (access.features & UNSIGNED_WRITES);

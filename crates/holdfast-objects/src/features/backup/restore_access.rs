@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::registry::{IDENTITY_TOMBSTONE, bucket_setting_name};
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState};
-use holdfast_core::wire::{DAMAGE_LEVEL, IDENTITY_LEVEL};
+use holdfast_core::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::REMOTE_ADDRESSES;
 use serde_json::{Value, json};
@@ -61,7 +61,6 @@ pub async fn restore(
 ) -> RequestResult<AccessOutcome> {
     backend.require_node("backups")?;
     let mut saved = SavedAccess::parse(document)?;
-    backend.require_versions_level()?;
     let identity = ClusterIdentity::of(backend).await?;
     let here = RegistryContents::read(backend).await?;
     let mut outcome = AccessOutcome::default();
@@ -70,10 +69,10 @@ pub async fn restore(
         distrust_other_providers(backend, &mut saved, &mut outcome.warnings).await?;
         saved.check_policies()?;
         if saved.needs_identity_level() {
-            backend.require_level(IDENTITY_LEVEL)?;
+            backend.require_level(LEVEL_OF_0_4)?;
         }
         if saved.identities.tests_versions_or_locks() {
-            backend.require_level(DAMAGE_LEVEL)?;
+            backend.require_level(LEVEL_OF_0_5)?;
         }
     }
     let mut restore = AccessRestore {
@@ -406,7 +405,7 @@ impl<'a> AccessRestore<'a> {
                 self.additions
                     .warn(format!("this node cannot use the webhook {name}: {why}"));
             }
-            let set = async move { webhooks::set(backend, operator, name, &webhook).await };
+            let set = async move { webhooks::set(&backend.client, operator, name, &webhook).await };
             self.additions.plan(Some(format!("webhook {name}")), is_known, set);
         }
         for (name, remote) in &saved.remotes {

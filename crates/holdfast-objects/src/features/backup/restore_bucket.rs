@@ -257,9 +257,6 @@ async fn create(backend: &Backend, name: &str, new: &CreateBucket, claim: &Resto
 
 async fn configure(backend: &Backend, bucket: &Bucket, definition: &BucketDefinition) -> BackendResult<()> {
     let access = definition.access();
-    if access.ownership.of_objects.is_some() {
-        HiddenBucket::Side.create(&backend.client).await?;
-    }
     let apply = |row: &mut Bucket| {
         if row.settings.import == ImportState::Restoring {
             row.created_ms = definition.created_ms;

@@ -15,7 +15,6 @@ use holdfast_s3::sts::is_name;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
-use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
@@ -110,16 +109,7 @@ pub(crate) async fn set_full_buckets(client: &ClusterClient, name: &str, full: &
 }
 
 /// Creates or replaces a webhook. Queued events go to the new address.
-pub async fn set(backend: &Backend, operator: Operator, name: &str, webhook: &Webhook) -> BackendResult<()> {
-    // `backlog_max` needs upgraded members: all webhooks share one setting, which an older member could not parse.
-    if webhook.backlog_max.is_some() {
-        backend.require_sharing_level()?;
-    }
-    store(&backend.client, operator, name, webhook).await
-}
-
-/// Like [`set`], for a server that has no backend yet. It must not add a `backlog_max`.
-pub async fn store(client: &ClusterClient, _: Operator, name: &str, webhook: &Webhook) -> BackendResult<()> {
+pub async fn set(client: &ClusterClient, _: Operator, name: &str, webhook: &Webhook) -> BackendResult<()> {
     HiddenBucket::Events.create(client).await?;
     let stored = change(client, |all| drop(all.insert(name.to_owned(), Some(webhook.clone())))).await?;
     if stored.get(name).and_then(Option::as_ref) != Some(webhook) {

@@ -15,7 +15,7 @@ use holdfast_core::types::place::shard_of;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
-use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
 use holdfast_s3::configuration::notification::EventName;
@@ -270,7 +270,7 @@ async fn write_expiry(
         return Err(ServiceUnavailable.because(why).into());
     }
     if evidence.depends_on_tags
-        && !object.backend.server.view().has_member_below(EVIDENCE_LEVEL)
+        && !object.backend.server.view().has_member_below(LEVEL_OF_0_4)
         && !object.backend.client.is_planted(Planted::ExpiryIgnoresRetag)
     {
         write = write.map(|write| write.unless_amended_since(evidence.read));

@@ -196,7 +196,7 @@ impl LostObjects {
     }
 
     async fn read_siblings(&self, bucket: &Bucket, object: &LostKey) -> Result<GetOutcome, ReadFault> {
-        // Reads by version id only if necessary, because members of an older release cannot read by id.
+        // Without versions the null version is the current one, so the read needs no id.
         let needs_id = bucket.settings.versioning.has_versions() || !object.version.is_null();
         let get = Get {
             settings: bucket.settings,

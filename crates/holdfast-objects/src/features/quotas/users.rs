@@ -134,9 +134,6 @@ pub(crate) async fn change_user_quota(
 
 /// Replaces a user's limits on data and buckets, and keeps its limit on access keys.
 pub async fn set_user_quota(backend: &Backend, _: Operator, user: &str, new: UserQuota) -> BackendResult<()> {
-    if new != UserQuota::default() {
-        backend.require_sharing_level()?;
-    }
     let change = |old: UserQuota| UserQuota {
         default_buckets: old.default_buckets,
         keys: old.keys,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures_core::future::BoxFuture;
 use holdfast_core::registry::SETTING_BYTES_MAX;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS};
 use holdfast_remote::{
@@ -206,21 +206,8 @@ pub async fn set(backend: &Backend, _: Operator, name: &str, remote: Remote) -> 
     backend.require_node("keys of remotes")?;
     check_name(name)?;
     let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
-    // Requires upgraded nodes: an older one would let a gateway redirect a remote, or change a bucket's source.
-    let older = backend.server.members_without_versions();
-    if !older.is_empty() {
-        return Err(RequestError::refused(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "needs_upgrade",
-            format!(
-                "remotes need the new release on every node, but these are older: {}",
-                older.join(", ")
-            ),
-            "upgrade every node, then repeat this",
-        ));
-    }
     let has_options = remote.session_token.is_some() || remote.address.options != RemoteOptions::default();
-    if has_options && backend.server.view().has_member_below(EVIDENCE_LEVEL) {
+    if has_options && backend.server.view().has_member_below(LEVEL_OF_0_4) {
         return Err(RequestError::refused(
             StatusCode::SERVICE_UNAVAILABLE,
             "needs_upgrade",

@@ -11,7 +11,7 @@ use holdfast_core::replication::ChainRanking;
 use holdfast_core::types::bucket::{Bucket, BucketState, Versioning};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::types::import::ImportState;
-use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
@@ -139,7 +139,6 @@ pub async fn create(
             "choose the mode available",
         ));
     }
-    backend.require_versions_level()?;
     HiddenBucket::Imports.create(&backend.client).await?;
     let new = CreateBucket {
         import: ImportState::Replica,
@@ -217,11 +216,11 @@ pub async fn site(backend: &Backend, _: Operator, name: &str) -> RequestResult<R
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     let node = backend.running_node();
-    let has_older_gateway = node.is_some_and(|node| node.has_gateway_below(EVIDENCE_LEVEL));
+    let has_older_gateway = node.is_some_and(|node| node.has_gateway_below(LEVEL_OF_0_4));
     Ok(ReplicationSite {
         origin: OriginBinding::read(backend, bucket.settings.id).await?,
         now_ms: backend.agreed_ms(),
-        can_demote: !has_older_gateway && !backend.server.view().has_member_below(EVIDENCE_LEVEL),
+        can_demote: !has_older_gateway && !backend.server.view().has_member_below(LEVEL_OF_0_4),
         bucket,
     })
 }

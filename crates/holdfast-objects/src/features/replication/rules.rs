@@ -80,7 +80,6 @@ pub async fn change_replication(
 }
 
 async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRules) -> BackendResult<()> {
-    backend.require_versions_level()?;
     if bucket.settings.has_source() {
         let message = "A bucket cannot be replicated while it is imported or restored, or is a replica. Finish or \
                        promote it first.";

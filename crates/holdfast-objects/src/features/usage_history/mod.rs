@@ -64,13 +64,6 @@ pub struct UsageHistory {
     days: Mutex<BTreeMap<u64, (DayRecord, bool)>>,
 }
 
-pub(crate) fn awaits_upgrade(backend: &Backend) -> bool {
-    let node = backend.running_node();
-    HiddenBucket::Usage.cached(&backend.client).is_none()
-        && (!backend.server.members_without_versions().is_empty()
-            || node.is_some_and(|node| node.has_gateway_without_versions()))
-}
-
 impl UsageHistory {
     pub fn new(backend: Arc<Backend>) -> Self {
         Self {
@@ -166,7 +159,7 @@ impl UsageHistory {
     ) -> BackendResult<Option<Arc<Bucket>>> {
         let bucket = match self.bucket().await? {
             Some(bucket) => bucket,
-            None if may_create && !self.awaits_upgrade() => HiddenBucket::Usage.create(&self.backend.client).await?,
+            None if may_create => HiddenBucket::Usage.create(&self.backend.client).await?,
             None => return Ok(None),
         };
         for (day, (record, has_changed)) in days.iter_mut().filter(|(_, (_, has_changed))| *has_changed) {
@@ -183,11 +176,6 @@ impl UsageHistory {
             Some(_) => HiddenBucket::Usage.cached(&self.backend.client),
             None => HiddenBucket::Usage.find(&self.backend.client).await?,
         })
-    }
-
-    /// Whether the usage bucket must not be created yet, because an older release would show it to clients.
-    pub fn awaits_upgrade(&self) -> bool {
-        awaits_upgrade(&self.backend)
     }
 
     fn prefix_of(&self, day: u64) -> String {

@@ -59,7 +59,7 @@ pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> Backen
             ..stored.clone()
         };
         if webhook != stored || !webhooks::exists(client, name).await? {
-            webhooks::store(client, operator, name, &webhook).await?;
+            webhooks::set(client, operator, name, &webhook).await?;
         }
     }
     Ok(())

@@ -19,7 +19,6 @@ use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::Printer;
 use holdfast_terminal::progress::StatusBoard;
-use holdfast_types::levels::SHARING_LEVEL;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -128,13 +127,8 @@ async fn find(args: &RepairArgs) -> Result<Vec<RepairingNode>, Failure> {
     let mut needs_checker = true;
     let watched = members.into_iter().map(|member| {
         let rest = endpoints.client_of(member)?;
-        // During an upgrade, a member of release 0.2.0 cannot check objects.
-        let is_upgraded = member
-            .facts
-            .as_ref()
-            .is_some_and(|facts| facts.format_level >= SHARING_LEVEL);
         Ok(RepairingNode {
-            checks_objects: member.up && is_upgraded && rest.is_some() && std::mem::take(&mut needs_checker),
+            checks_objects: member.up && rest.is_some() && std::mem::take(&mut needs_checker),
             name: member.name.clone(),
             id: member.id.clone(),
             rest,

@@ -6,7 +6,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::identity::{DeletedNames, GroupJson, PolicyJson, UserDetails};
 use holdfast_terminal::failure::Failure;
-use holdfast_types::levels::IDENTITY_LEVEL;
+use holdfast_types::levels::LEVEL_OF_0_4;
 
 #[derive(Default)]
 pub(super) struct IdentityInventory {
@@ -29,7 +29,7 @@ impl IdentityInventory {
             member
                 .facts
                 .as_ref()
-                .is_some_and(|facts| facts.format_level < IDENTITY_LEVEL)
+                .is_some_and(|facts| facts.format_level < LEVEL_OF_0_4)
         };
         let keys = rest.keys().await?.into_typed().keys;
         let users = rest.users_in_detail().await?.into_typed().users;

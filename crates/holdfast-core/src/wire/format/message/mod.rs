@@ -38,16 +38,16 @@ use crate::wire::request::{Answer, Request};
 
 pub use chunk::piece_to_store;
 
-/// First byte of every head. Later format levels only add tags, so it stays 1.
-pub const FORMAT_LEVEL: u8 = 1;
+/// The first byte of every message head. Later format levels only add tags, so it stays 1.
+pub const HEAD_VERSION: u8 = 1;
 
-/// Level, header and tag.
+/// The shortest head has only its version, the header and the tag.
 pub const HEAD_BYTES_MIN: usize = 1 + HEADER_BYTES + 1;
 
 #[must_use]
 pub fn encode(envelope: &Envelope) -> (Vec<u8>, Bytes) {
     let mut head = Encoder::with_capacity(capacity_of(&envelope.message));
-    head.u8(FORMAT_LEVEL);
+    head.u8(HEAD_VERSION);
     write_header(&mut head, &envelope.header);
     head.u8(tag_of(&envelope.message));
     write_message(&mut head, &envelope.message);
@@ -57,7 +57,7 @@ pub fn encode(envelope: &Envelope) -> (Vec<u8>, Bytes) {
 pub fn decode(head: Bytes, payload: Bytes) -> Result<Envelope, DecodeError> {
     let mut reader = Decoder::over_frame(&head);
     match reader.u8()? {
-        FORMAT_LEVEL => {}
+        HEAD_VERSION => {}
         version => {
             return Err(DecodeError::UnknownVersion {
                 what: "message",

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::backend::Backend;
 use crate::backend::records::documents::{read_document, write_document};
 use crate::error::BackendResult;
-use crate::features::usage_history::{self, CHECKPOINT_PREFIX};
+use crate::features::usage_history::CHECKPOINT_PREFIX;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// How many times a day (hourly) expiry retries a shard that had failures, or versions awaiting replication.
@@ -116,7 +116,7 @@ impl ExpiryCheckpoints {
         bucket: BucketId,
         shards: &mut BTreeSet<u16>,
     ) -> BackendResult<()> {
-        if shards.is_empty() || usage_history::awaits_upgrade(backend) {
+        if shards.is_empty() {
             return Ok(());
         }
         let store = match HiddenBucket::Usage.cached(&backend.client) {
