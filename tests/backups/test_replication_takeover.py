@@ -18,6 +18,7 @@ from test_replication import is_sent, keys_of, wait_for
 pytestmark = pytest.mark.soak
 LEASE_S = 10
 RESTART = "a replication restarts"
+EXPIRED = "holdfast_replication_announcements_expired_total"
 # Another store gets an object of this size in parts.
 LARGE = 17 * MIB
 every_target = pytest.mark.parametrize(
@@ -81,6 +82,7 @@ def test_a_job_that_was_frozen_in_a_send_restarts_and_undoes_nothing(site, new_s
         until(lambda: len(nodes_with_a_job(site)) == 1)
         [sender] = nodes_with_a_job(site)
         log = site.cluster.data / f"node-{sender}/log"
+        expired = site.metrics(sender)[EXPIRED]
         with ExitStack() as freeze:
             with proxy.stalling(lambda request: len(request.body or b"") >= MIB) as has_stalled:
                 put(site.s3(), "photos", "deleted", size=LARGE)
@@ -97,6 +99,7 @@ def test_a_job_that_was_frozen_in_a_send_restarts_and_undoes_nothing(site, new_s
             until(lambda: time.monotonic() > lease_ends_at)
 
         until(lambda: log.read_text().count(RESTART) > restarts)
+        until(lambda: site.metrics(sender)[EXPIRED] > expired)
         until(lambda: nodes_with_a_job(site) == [sender])
         put(site.s3(), "photos", "after")
         until(lambda: "after" in keys_of(target.s3(), "photos"))

@@ -70,7 +70,7 @@ def warnings_in(machine):
     return {warning for warning in WARNINGS if warning in machine.logged()}
 
 
-def assert_warns_and_serves(machine, directories, expected):
+def assert_warns_and_serves(machine, directories, expected, has_size=True):
     machine.launch(directories, "--allow-shared-disk", "--check")
     assert machine.launcher.wait() == 0 and warnings_in(machine) == expected - {WITHOUT_HOLES}, machine.logged()
     machine.start(directories, "--allow-shared-disk")
@@ -78,6 +78,7 @@ def assert_warns_and_serves(machine, directories, expected):
     machine.s3().create_bucket(Bucket="things")
     assert put(machine, "one-300000")
     assert_intact(machine, ["one-300000"])
+    assert ("disk_size_unknown" not in [finding["kind"] for finding in machine.status()["findings"]]) == has_size
     machine.stop()
 
 
@@ -105,7 +106,7 @@ EXPECTED = {"ext4": set(), "tmpfs": {IN_MEMORY}, "ramfs": {IN_MEMORY, WITHOUT_HO
 @pytest.mark.parametrize(("kind", "disks"), [*((kind, 1) for kind in EXPECTED), ("ramfs", 2)])
 def test_a_start_says_what_its_file_system_cannot_keep(place, new_machine, work, kind, disks):
     with mounted(kind, place, work):
-        assert_warns_and_serves(new_machine(), [place / f"d{number}" for number in range(disks)], EXPECTED[kind])
+        assert_warns_and_serves(new_machine(), [place / f"d{number}" for number in range(disks)], EXPECTED[kind], has_size=kind != "ramfs")
 
 
 @contextmanager

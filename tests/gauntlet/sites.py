@@ -212,6 +212,8 @@ class Deployment:
         """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""
         if not self.store.is_upgraded:
             tolerated = (*tolerated, "versions_differ")
+        if self.servers[0].conditions.file_system == "ramfs":
+            tolerated = (*tolerated, "disk_size_unknown")
         if self.absent:
             tolerated = (*tolerated, *ABSENCE_FINDINGS)
         wait_for("a green status", lambda: self.obstacles(tolerated))

@@ -69,6 +69,7 @@ pub fn finding_kinds() -> Object {
         "restore_unfinished",
         "backup_old",
         "disk_low",
+        "disk_size_unknown",
         "garbage_backlog",
         "certificate_expiring",
         "unsafe_no_sync",

@@ -47,12 +47,13 @@ pub(crate) struct WriteStripeOp {
     holders: Vec<Holder>,
     /// The members that were asked to stand in.
     stand_ins: Vec<NodeId>,
-    /// By index. Empty until the chunk is encoded.
+    /// The fragments in the order of their indexes. The list is empty until the chunk is encoded.
     fragments: Vec<PieceBody>,
-    /// When the homes that have not answered are sent their fragments again.
+    /// When the write stops waiting for the encoding or the homes. It then falls back to copies or, if it has been
+    /// acknowledged, sends the missing fragments again.
     resend_us: u64,
     confirmations: ConfirmationTimes,
-    /// Congested disks are waited for until then.
+    /// The write waits for congested disks until this time.
     patient_until_us: u64,
     /// When half of the client's own deadline has passed.
     half_time_us: u64,
@@ -69,7 +70,7 @@ struct Holder {
     node: NodeId,
     vote: Vote,
     asked_us: u64,
-    /// Its queue was full, so it is sent the fragment again.
+    /// The member's queue was full, so the fragment must be sent again.
     was_overloaded: bool,
 }
 
@@ -99,7 +100,7 @@ fn is_quorum(layout: &Layout, (k, w): (usize, usize), homes: &[NodeId], counted:
 }
 
 impl WriteStripeOp {
-    /// Begins to write a chunk that is coded. Any other is given back.
+    /// Starts the write if the chunk is to be erasure-coded. Otherwise it returns the request to the caller.
     pub(crate) fn spawn_if_coded(
         step: &mut ReplicaStep<'_>,
         origin: Origin,
@@ -136,8 +137,8 @@ impl WriteStripeOp {
             header,
             code,
             fragments: Vec::new(),
-            // The copies get at least half of the time.
-            resend_us: step.now().after_ms(RESEND_MS.min(u64::from(deadline_ms) / 2)),
+            // A fallback to copies must have at least half of the client's time left.
+            resend_us: step.now().after_ms(u64::from(deadline_ms) / 2),
             confirmations: ConfirmationTimes::default(),
             patient_until_us: step.now().after_ms(u64::from(deadline_ms) / 2),
             half_time_us: step.now().after_ms(u64::from(deadline_ms) / 2),
@@ -342,6 +343,8 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             return self.fall_back(step);
         };
         self.fragments = fragments;
+        // The homes' timeout begins only now. On a starved CPU the encoding would use it up, and copies cost even more CPU.
+        self.resend_us = self.resend_us.min(step.now().after_ms(RESEND_MS));
         self.send(step, |_| true);
         self.judge(step)
     }

@@ -47,7 +47,8 @@ const SLOW_FAILURE: Duration = Duration::from_secs(2);
 pub const DIAL_TURNS: usize = 4;
 /// A dial gives up its turn if the host is silent for this long, so that dead hosts do not keep the living waiting.
 const CONNECT_TURN: Duration = Duration::from_millis(250);
-/// The same for a frozen process, whose kernel still accepts. It is longer, because a busy one looks the same.
+/// A dial also gives up its turn if the handshake takes this long. The limit is higher than [`CONNECT_TURN`], because a busy
+/// process cannot be told from a frozen one, whose kernel still accepts connections.
 const HANDSHAKE_TURN: Duration = Duration::from_secs(2);
 /// Time for one write to a worker on this machine, and for a peer to read the rest of a connection that is closed.
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
@@ -63,6 +64,9 @@ const BULK_IDLE: Duration = Duration::from_secs(30);
 pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
     let (mut backoff, mut needs_turn) = (Backoff::default(), false);
     loop {
+        if needs_turn && shared.dial_turns.available_permits() == 0 {
+            peer.outbox.counters.dial_waits.fetch_add(1, Ordering::Relaxed);
+        }
         // `redial` skips the wait for a turn, because the peer has just connected to us or was found at a new address.
         let turn = tokio::select! {
             biased;
@@ -221,7 +225,7 @@ async fn carry(
     // The peer ends the connections for large messages with this one, so they drain first.
     let bulk_drained = async { while bulk.join_next().await.is_some() {} };
     let sending = async {
-        let unix = dial_unix(shared, session).await;
+        let unix = dial_unix(shared, peer, session).await;
         send_small_until(writer, unix, &peer.outbox, bulk_drained).await
     };
     tokio::select! {
@@ -238,16 +242,22 @@ async fn carry(
 
 /// Opens the Unix socket for a session's small messages. Returns `None` if the peer is not a worker on this machine, or
 /// if connecting fails or times out. The session then uses TLS.
-async fn dial_unix(shared: &Shared, session: Session) -> Option<UnixSender> {
+async fn dial_unix(shared: &Shared, peer: &Peer, session: Session) -> Option<UnixSender> {
     if !shared.config.is_worker {
         return None;
     }
     // The lane for small messages would begin a new session, and this one joins the present one.
     let ours = shared.hello(session.id, Lane::Bulk);
-    timeout(DIAL_WITHIN, UnixSender::dial(session.process, &ours))
-        .await
-        .ok()?
-        .ok()
+    unix_or_fallback(peer, UnixSender::dial(session.process, &ours)).await
+}
+
+/// Awaits a dial of the peer's Unix socket. If it fails or times out, this counts a fallback to TLS and returns `None`.
+async fn unix_or_fallback<T>(peer: &Peer, dial: impl Future<Output = Result<T, WireError>>) -> Option<T> {
+    let connection = timeout(DIAL_WITHIN, dial).await.ok().and_then(Result::ok);
+    if connection.is_none() {
+        peer.outbox.counters.tls_fallbacks.fetch_add(1, Ordering::Relaxed);
+    }
+    connection
 }
 
 /// Opens a TLS connection to the peer.
@@ -467,8 +477,8 @@ impl BulkConnection {
     async fn open(shared: &Shared, peer: &Peer, session: Session, gauge: &SendGauge) -> Result<Self, WireError> {
         let ours = shared.hello(session.id, Lane::Bulk);
         if shared.config.is_worker
-            && let Ok(Ok(connection)) =
-                timeout(DIAL_WITHIN, SlotSender::dial(&shared.slots, session.process, &ours)).await
+            && let Some(connection) =
+                unix_or_fallback(peer, SlotSender::dial(&shared.slots, session.process, &ours)).await
         {
             return Ok(Self::Unix(connection));
         }
@@ -477,10 +487,14 @@ impl BulkConnection {
         Ok(Self::Tls(halves))
     }
 
-    async fn write(&mut self, OutgoingMessage { head, payload, .. }: OutgoingMessage) -> Result<(), WireError> {
+    async fn write(
+        &mut self,
+        peer: &Peer,
+        OutgoingMessage { head, payload, .. }: OutgoingMessage,
+    ) -> Result<(), WireError> {
         match self {
             Self::Tls(halves) => write_in_time(&mut halves.1, FrameKind::Message, &head, &payload).await,
-            Self::Unix(connection) => in_time(connection.send(&head, &payload)).await,
+            Self::Unix(connection) => in_time(connection.send(&head, &payload, &peer.outbox.counters)).await,
         }
     }
 }
@@ -545,5 +559,5 @@ async fn transfer(
         Some(open) => open,
         None => connection.insert(BulkConnection::open(shared, peer, session, gauge).await?),
     };
-    connection.write(message).await
+    connection.write(peer, message).await
 }

@@ -213,6 +213,12 @@ pub struct PeerStatus {
     pub round_trip_us: u64,
     /// How often this node has connected to it.
     pub connects: u64,
+    /// Dials that had to wait, because too many others were being retried after a slow failure.
+    pub dial_waits: u64,
+    /// Connections for which this worker could not open a Unix socket. That is normal if the peer is on another machine.
+    pub tls_fallbacks: u64,
+    /// Large payloads that went through the Unix socket, because shared memory had no room for them.
+    pub unshared_payloads: u64,
 }
 
 /// One other member.
@@ -540,6 +546,9 @@ impl PeerConnections {
                 received_bytes: count.received_bytes.load(Ordering::Relaxed),
                 round_trip_us: count.round_trip_us.load(Ordering::Relaxed),
                 connects: count.connects.load(Ordering::Relaxed),
+                dial_waits: count.dial_waits.load(Ordering::Relaxed),
+                tls_fallbacks: count.tls_fallbacks.load(Ordering::Relaxed),
+                unshared_payloads: count.unshared_payloads.load(Ordering::Relaxed),
             }
         };
         peers.values().map(|(peer, _)| status(peer)).collect()

@@ -145,6 +145,9 @@ pub struct PeerCounters {
     pub received_bytes: AtomicU64,
     pub round_trip_us: AtomicU64,
     pub connects: AtomicU64,
+    pub dial_waits: AtomicU64,
+    pub tls_fallbacks: AtomicU64,
+    pub unshared_payloads: AtomicU64,
 }
 
 /// Runs after messages were taken from a queue and before they are sent. If it returns `false`, they are dropped.

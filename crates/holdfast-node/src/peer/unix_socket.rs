@@ -15,7 +15,7 @@ use super::Shared;
 use super::accept::{self, HANDSHAKE_WITHIN, Refused};
 use super::frame::{FrameHeader, FrameKind, HEADER_BYTES, Hello};
 use super::frame_io::{Frame, WireError};
-use super::outbox::OutgoingMessage;
+use super::outbox::{OutgoingMessage, PeerCounters};
 use super::payload_offset::page_offset;
 use crate::random::random_u128;
 use bytes::Bytes;
@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
@@ -38,9 +39,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// Stands in place of an offset in the memory file if the payload follows on the socket.
+/// A frame carries this value instead of an offset in shared memory if its payload follows on the socket.
 const NO_SLOT: u32 = 0;
-/// Spares a long payload most of its waits for the receiver.
+/// The socket's send buffer is this large, so that writing a long payload rarely blocks on the receiver.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
 /// One read takes a few messages with small objects.
 const READ_BUFFER_BYTES: usize = 16 << 10;
@@ -203,9 +204,17 @@ impl SlotSender {
     }
 
     /// If this future is dropped before it ends, the connection can only be closed.
-    pub(super) async fn send(&mut self, head: &[u8], payload: &Bytes) -> Result<(), WireError> {
+    pub(super) async fn send(
+        &mut self,
+        head: &[u8],
+        payload: &Bytes,
+        counters: &PeerCounters,
+    ) -> Result<(), WireError> {
         let slot = self.slots.lend(payload, page_offset(head, payload.len()).unwrap_or(0));
         self.may_leak |= slot.is_some();
+        if slot.is_none() && !payload.is_empty() {
+            counters.unshared_payloads.fetch_add(1, Ordering::Relaxed);
+        }
         let (mut frame, start) = (
             Vec::with_capacity(FRAME_OVERHEAD_BYTES + head.len()),
             slot.unwrap_or(NO_SLOT),
@@ -406,7 +415,10 @@ mod tests {
                 may_leak: false,
             };
             if has_lent {
-                sender.send(b"head", &"payload".into()).await.expect("sent");
+                sender
+                    .send(b"head", &"payload".into(), &PeerCounters::default())
+                    .await
+                    .expect("sent");
             }
             drop(sender);
             assert_eq!(files.own().expect("memory").0 != first, has_lent);

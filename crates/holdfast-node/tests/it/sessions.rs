@@ -280,4 +280,11 @@ async fn only_dials_after_a_slow_failure_take_turns() {
     // The fifth retry waits for a turn. If the first four kept theirs until their timeout, it would come after 10 s.
     let after_one_turn = Duration::from_millis(6_500)..Duration::from_millis(9_900);
     assert!(after_one_turn.contains(&times[MEMBERS + 4]), "{times:?}");
+    let waits = nodes[0]
+        .peers()
+        .status()
+        .iter()
+        .map(|peer| peer.dial_waits)
+        .sum::<u64>();
+    assert_eq!(waits, MEMBERS as u64 - 4, "all retries but the first four have waited");
 }

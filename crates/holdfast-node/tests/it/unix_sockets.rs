@@ -56,6 +56,19 @@ async fn only_two_workers_use_a_unix_socket_and_every_message_arrives() {
         }
         assert!(received == payloads, "a payload arrived damaged, or has changed since");
         assert_eq!(accepted_count(&hello) > 1, are_workers == [true, true]);
+        let counted = nodes[0].peers().status()[0];
+        // The small messages and at least one connection for large ones fall back.
+        assert_eq!(
+            counted.tls_fallbacks.min(2),
+            2 * u64::from(are_workers == [true, false])
+        );
+        // The smallest size class has 32 slots, so that many payloads are shared.
+        let unshared = if are_workers == [true, true] {
+            payloads.len() - 32
+        } else {
+            0
+        };
+        assert_eq!(counted.unshared_payloads, unshared as u64);
     }
 }
 

@@ -155,6 +155,8 @@ pub(crate) struct SmallCluster {
     pub(crate) failing_chunks: Vec<usize>,
     /// Whether the codec gets a bit wrong in all that it computes.
     pub(crate) has_faulty_codec: bool,
+    /// While this is `Some`, the codec's results are collected here instead of being delivered.
+    pub(crate) held_codings: Option<Vec<Input>>,
     /// The nodes that were sent a request to read a piece.
     pub(crate) asked_for_pieces: Vec<usize>,
     /// Whether all requests for a comparison are lost.
@@ -235,6 +237,7 @@ impl SmallCluster {
             stalled_chunks: None,
             failing_chunks: Vec::new(),
             has_faulty_codec: false,
+            held_codings: None,
             asked_for_pieces: Vec::new(),
             loses_comparisons: false,
             sent_bytes: None,
@@ -658,7 +661,10 @@ impl SmallCluster {
                     Effect::Code(op, job) => {
                         let mut fault = |bytes: &mut [u8]| bytes[0] ^= u8::from(self.has_faulty_codec);
                         let result = holdfast_erasure::run_with_fault(&job, &mut fault);
-                        inputs.push_back((at, Input::Coded(op, result)));
+                        match &mut self.held_codings {
+                            Some(held) => held.push(Input::Coded(op, result)),
+                            None => inputs.push_back((at, Input::Coded(op, result))),
+                        }
                         continue;
                     }
                     Effect::ReadOldRecords(cursor) => {

@@ -240,6 +240,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::RestoreUnfinished => "Objects that are not restored yet are only in the archive.",
         Kind::BackupOld => "Losing this cluster would lose all writes since the last backup.",
         Kind::DiskLow | Kind::GarbageBacklog => "Writes fail once the disks are full.",
+        Kind::DiskSizeUnknown => "If it fills up, the store there may stop, and then deletions cannot make room.",
         Kind::UnsafeNoSync => "Clients rely on writes that may not last.",
         Kind::VersionsDiffer => "New features wait until the upgrade is finished.",
         _ => return None,

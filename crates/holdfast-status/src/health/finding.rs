@@ -85,6 +85,7 @@ pub enum FindingKind {
     RestoreUnfinished,
     BackupOld,
     DiskLow,
+    DiskSizeUnknown,
     GarbageBacklog,
     CertificateExpiring,
     UnsafeNoSync,
@@ -139,6 +140,7 @@ impl FindingKind {
         Self::RestoreUnfinished,
         Self::BackupOld,
         Self::DiskLow,
+        Self::DiskSizeUnknown,
         Self::GarbageBacklog,
         Self::CertificateExpiring,
         Self::UnsafeNoSync,
@@ -188,6 +190,7 @@ impl FindingKind {
             Self::RestoreUnfinished => "restore_unfinished",
             Self::BackupOld => "backup_old",
             Self::DiskLow => "disk_low",
+            Self::DiskSizeUnknown => "disk_size_unknown",
             Self::GarbageBacklog => "garbage_backlog",
             Self::CertificateExpiring => "certificate_expiring",
             Self::UnsafeNoSync => "unsafe_no_sync",
@@ -254,6 +257,7 @@ impl FindingKind {
             Self::RestoreUnfinished => "A restore is unfinished.",
             Self::BackupOld => "A backup is overdue.",
             Self::DiskLow => "Disk space is low.",
+            Self::DiskSizeUnknown => "Free disk space is unknown.",
             Self::GarbageBacklog => "Deleted data is piling up.",
             Self::CertificateExpiring => "A certificate expires soon.",
             Self::UnsafeNoSync => "Writes are not synced.",
@@ -279,6 +283,7 @@ impl FindingKind {
                 | Self::PolicyUnenforced
                 | Self::Converting
                 | Self::DiskLow
+                | Self::DiskSizeUnknown
                 | Self::DiskUnused
                 | Self::GarbageBacklog
                 | Self::SpaceHeld
@@ -382,6 +387,7 @@ impl FindingKind {
             Self::RestoreUnfinished => "a restore has not ended",
             Self::BackupOld => "the last complete backup is too old",
             Self::DiskLow => "less than 10 % of a disk is free",
+            Self::DiskSizeUnknown => "a [file system](disks.md#file-systems) reports no size, so no reserve is kept",
             Self::GarbageBacklog => "the [cleanup](maintain.md#disk-space) is two hours late",
             Self::CertificateExpiring => {
                 "less than 14 days, and less than a quarter of the certificate's life, are left"
@@ -455,6 +461,10 @@ impl FindingKind {
             }
             Self::BackupOld => "run `holdfast backup create`, and check the log of the timer or job that should run it",
             Self::DiskLow => "enlarge the disk, or delete unneeded objects",
+            Self::DiskSizeUnknown => {
+                "stop the server, copy the directory to ext4, XFS or btrfs (`cp -a`), mount that at its path, and start \
+                 the server. Until then, watch the free space yourself"
+            }
             Self::GarbageBacklog => {
                 "keep everything running, with right clocks, and let a change of the layout finish; if \
                  `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or \

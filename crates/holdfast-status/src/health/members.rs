@@ -39,6 +39,7 @@ impl ClusterHealth<'_> {
             self.low_metadata(),
             self.full_disks(),
             self.low_disks(),
+            self.unknown_sizes(),
             self.no_sync(),
             self.versions(),
             self.repairing(),
@@ -268,6 +269,20 @@ impl ClusterHealth<'_> {
         let places = self.places(self.members_up().filter(|member| self.is_low(member)));
         let text = format!("Less than 10 % of the disk is free on {places}.");
         (!places.is_empty()).then_some(FindingKind::DiskLow.says(text))
+    }
+
+    /// Names the members whose file system reports no size, as ramfs and some FUSE file systems do.
+    fn unknown_sizes(&self) -> Option<HealthFinding> {
+        let unknown = self.reporting().filter(|(member, report)| {
+            // A report without a file system comes from a member that has no disk, or from an old release.
+            report.file_system.is_some() && report.disk_bytes.is_none()
+                || self.has_metadata_device(member) && self.metadata_space(member).is_none()
+        });
+        let places = self.places(unknown.map(|(member, _)| member));
+        let text = format!(
+            "The file system of the data or metadata reports no size on {places}, so no reserve is kept there."
+        );
+        (!places.is_empty()).then_some(FindingKind::DiskSizeUnknown.says(text))
     }
 
     /// Reports a member's wrong clock. Clocks are measured against this node's, so we subtract our own error, and every

@@ -209,6 +209,27 @@ fn a_node_that_others_cannot_reach_names_its_port_and_proposes_no_removal() {
     assert!(!found.risk.contains("All requests work") && found.plan.is_none() && found.others.is_empty());
 }
 
+/// A node on ramfs kept no reserve, and its status was green.
+#[test]
+fn a_file_system_without_a_size_is_named() {
+    let mut story = Story::of(3);
+    for number in 1..=3 {
+        let report = story.report(number);
+        (report.file_system, report.disk_bytes) = (Some(number as u32), Some((0, 1 << 40)));
+        report.metadata = Some((0, 1 << 30, false));
+    }
+    story.says(Good, Ok, WELL);
+    story.report(2).disk_bytes = None;
+    story.report(3).metadata = Some((0, 0, false));
+    story.mentions(
+        Warning,
+        Ok,
+        "reports no size on node-2 and node-3, so no reserve is kept",
+    );
+    let found = story.judge().diagnosis.unwrap();
+    assert!(found.kind == FindingKind::DiskSizeUnknown && found.action.contains("ext4"));
+}
+
 #[test]
 fn members_of_a_refused_release_are_to_be_upgraded_and_not_removed() {
     for (nodes, refused, problem) in [

@@ -3,6 +3,7 @@
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
 mod buckets;
+mod connections;
 mod disks;
 mod imports;
 mod layout;
@@ -112,6 +113,7 @@ async fn anonymous_page(
             late.map_or(0, |late| late.count),
         );
         layout::write(&mut page, node);
+        connections::write(&mut page, &node.peers(), &node.layout(), view.node);
         zones::write(&mut page, node, &view);
         pieces::write(&mut page, node, &health);
         imports::write(&mut page, backend);

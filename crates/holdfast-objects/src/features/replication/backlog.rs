@@ -135,7 +135,7 @@ impl ReplicationBacklog {
         self.retries.retain(|_, retry| now < retry.due + RETRY_KEPT_FOR);
         let mut problems = KeyList::default();
         for (key, retry) in &self.retries {
-            if retry.failures >= FAILURES_OF_PROBLEM || retry.error.is_refusal() {
+            if retry.failures >= FAILURES_OF_PROBLEM || matches!(retry.error, SendError::Refused { .. }) {
                 problems.add(key, &retry.error.to_string());
             }
         }
@@ -217,7 +217,7 @@ mod tests {
         let (mut backlog, now) = (ReplicationBacklog::default(), Instant::now());
         backlog.offer(entries(&[(1, "a")]), now);
         let work = backlog.take_batch(1).remove(0);
-        backlog.finish(work, Some(SendError::Refused("no".into())), now);
+        backlog.finish(work, Some(SendError::refused("no".into())), now);
         assert_eq!(backlog.problems(now).first, [("a".to_owned(), "no".to_owned())]);
         backlog.offer(entries(&[(1, "a")]), now);
         assert!(backlog.take_batch(1).is_empty());

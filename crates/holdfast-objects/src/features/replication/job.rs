@@ -14,6 +14,7 @@ use holdfast_core::types::bucket::{Bucket, BucketState};
 use holdfast_core::types::ids::BucketId;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
 use holdfast_s3::configuration::replication::REPLICATION;
+use metrics::counter;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -21,7 +22,7 @@ use super::announcements::Announcements;
 use super::late_requests::{ARRIVES_WITHIN, LEASE_SETTLES_WITHIN};
 use super::lease::LeaseEnd;
 use super::queue::ReplicationQueue;
-use super::run::{ReplicationRun, describe_metrics};
+use super::run::{ANNOUNCEMENTS_EXPIRED, ReplicationRun, describe_metrics};
 use super::state::{ReplicationOrders, ReplicationProgress};
 use crate::backend::Backend;
 use crate::error::BackendResult;
@@ -190,6 +191,7 @@ impl Replications {
         };
         match end {
             LeaseEnd::Expired => {
+                counter!(ANNOUNCEMENTS_EXPIRED).increment(1);
                 // Schedules a pass: the HTTP client may have sent a stale request when the frozen process resumed.
                 run.owe_pass(self.0.agreed_ms() + ARRIVES_WITHIN.as_millis() as u64);
             }
@@ -240,22 +242,24 @@ impl Replications {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_node::clock::unix_ms;
     use holdfast_node::cluster::CreateBucket;
 
     use super::*;
     use crate::backend::BackendConfig;
     use crate::features;
+    use crate::features::replication::REPLICATION_BEHIND;
+    use crate::features::replication::queue::QueueCount;
     use crate::server::MemoryNode;
     use crate::storage::hidden_buckets::HiddenBucket;
 
-    /// After an expired lease the owed pass was saved once. If that failed, the replica stayed wrong and *up to date*.
-    #[tokio::test]
-    async fn an_owed_pass_outlives_a_job_that_has_not_saved_it() {
+    /// Returns a backend, its bucket `box`, and the replication rules of that bucket. No job runs.
+    async fn replicated_bucket() -> (Arc<Backend>, Arc<Bucket>, Arc<str>) {
         let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
         let backend = Arc::new(backend);
         let created = backend.client.create_bucket("box", CreateBucket::default()).await;
         let bucket = created.unwrap().bucket;
-        let (id, after_ms) = (bucket.settings.id, backend.agreed_ms() + 100_000);
+        let id = bucket.settings.id;
         let rules = "<ReplicationConfiguration><Role>offsite</Role><Rule><Status>Enabled</Status>\
                      <Destination><Bucket>copy</Bucket></Destination></Rule></ReplicationConfiguration>";
         let rules: Arc<str> = Arc::from(&*REPLICATION.document_of(rules).unwrap());
@@ -264,7 +268,35 @@ mod tests {
         ReplicationOrders::change(&backend, id, orders).await.unwrap();
         let set = backend.set_configuration(&bucket, REPLICATION, Some(&rules));
         set.await.unwrap();
+        (backend, bucket, rules)
+    }
 
+    /// After a takeover, writes stayed in the queue for 20 s, and the status gave no reason.
+    #[tokio::test]
+    async fn the_status_says_that_writes_wait_for_another_job() {
+        let (backend, bucket, rules) = replicated_bucket().await;
+        let run = ReplicationRun::load(&backend, &bucket, &rules, 0).await.unwrap();
+        let cause = |waiting, lag_ms: u64| {
+            let mut count = QueueCount::default();
+            (count.waiting, count.oldest_ms) = (waiting, Some(unix_ms() - lag_ms));
+            run.publish(&count);
+            backend
+                .conditions
+                .all()
+                .remove(REPLICATION_BEHIND)
+                .map(|raised| raised.detail)
+        };
+        assert_eq!(cause(1, 15_000), None);
+        run.sender.late_requests.lock().note_other_job(Instant::now());
+        assert!(cause(1, 15_000).is_some_and(|cause| cause.contains("another node's job")));
+        assert_eq!((cause(1, 0), cause(0, 15_000)), (None, None));
+    }
+
+    /// After an expired lease the owed pass was saved once. If that failed, the replica stayed wrong and *up to date*.
+    #[tokio::test]
+    async fn an_owed_pass_outlives_a_job_that_has_not_saved_it() {
+        let (backend, bucket, rules) = replicated_bucket().await;
+        let (id, after_ms) = (bucket.settings.id, backend.agreed_ms() + 100_000);
         let load = async || ReplicationRun::load(&backend, &bucket, &rules, 0).await.unwrap();
         load().await.owe_pass(after_ms);
         let successor = load().await;

@@ -90,7 +90,7 @@ pub(super) fn is_null(version: &PortableVersion) -> bool {
 /// The refusal to overwrite a newer object at the target, which may be the only copy of a lost write (rule M12).
 pub(super) fn newer_at_target() -> SendError {
     let why = "the target has a newer object, which this cluster may have lost; copy it back, or write the key again";
-    SendError::Refused(why.into())
+    SendError::refused(why.into())
 }
 
 fn unsettled() -> SendError {

@@ -463,11 +463,10 @@ impl<'a> Comparison<'a> {
             for (work, outcome) in outcomes.into_iter().flatten() {
                 match outcome {
                     Ok(amount) => sent += amount,
-                    Err(SendError::PartlyRefused(why, amount)) => {
-                        sent += amount;
+                    Err(SendError::Refused { why, accepted }) => {
+                        sent += accepted.unwrap_or_default();
                         self.pass.problems.add(&work.key, &why);
                     }
-                    Err(SendError::Refused(why)) => self.pass.problems.add(&work.key, &why),
                     Err(error) if attempt == KEY_ATTEMPTS_MAX => self.pass.problems.add(&work.key, &error.to_string()),
                     Err(_) => works.push(work),
                 }

@@ -46,6 +46,10 @@ pub(super) const PAUSE_FACTOR: u32 = 5;
 /// A replication that fails for this long, or lags by `BEHIND_AFTER_MS`, is shown in the cluster's status.
 const FAILING_AFTER: Duration = Duration::from_secs(20);
 const BEHIND_AFTER_MS: u64 = 60_000;
+/// A lag that another node's job causes is shown from this length on, because it usually ends before [`BEHIND_AFTER_MS`].
+const BEHIND_OTHER_JOB_AFTER_MS: u64 = 10_000;
+
+pub(super) const ANNOUNCEMENTS_EXPIRED: &str = "holdfast_replication_announcements_expired_total";
 
 /// Which loop of a replication job has failed. If several have, the status shows the first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,7 +98,11 @@ pub(crate) fn describe_metrics() {
         FAILURES,
         "Attempts to reach a target or to send a key that failed and will be repeated."
     );
-    for name in [SENT_VERSIONS, SENT_BYTES, FAILURES] {
+    describe_counter!(
+        ANNOUNCEMENTS_EXPIRED,
+        "Restarts of a replication, because this node was frozen or could not renew its announcement in time."
+    );
+    for name in [SENT_VERSIONS, SENT_BYTES, FAILURES, ANNOUNCEMENTS_EXPIRED] {
         // Starts the counter at zero, because an alert on its growth needs a first value.
         counter!(name).increment(0);
     }
@@ -408,7 +416,7 @@ impl ReplicationRun {
         Ok(count)
     }
 
-    fn publish(&self, count: &QueueCount) {
+    pub(super) fn publish(&self, count: &QueueCount) {
         let failure = self.failures.lock().values().next().cloned();
         let mut progress = self.progress.lock();
         progress.failure = failure.clone().map(|(_, why)| why);
@@ -420,6 +428,7 @@ impl ReplicationRun {
         let lag_ms = progress.lag_ms(count);
         let differing = progress.differences(count).count() as u64;
         drop(progress);
+        let other_job_until = self.sender.late_requests.lock().other_job_until(Instant::now());
         let trouble = match failure {
             Some((since, why)) if since.elapsed() >= FAILING_AFTER => {
                 let held = if self.holds_expiry() { "expiry waits, and " } else { "" };
@@ -428,6 +437,9 @@ impl ReplicationRun {
             _ if problems == 1 => Some("1 key cannot be sent".to_owned()),
             _ if problems > 1 => Some(format!("{problems} keys cannot be sent")),
             _ if differing > 0 => Some("some keys differ at the target".to_owned()),
+            _ if other_job_until.is_some() && count.waiting > 0 && lag_ms >= BEHIND_OTHER_JOB_AFTER_MS => {
+                Some("writes wait until no request of another node's job can still reach the target".to_owned())
+            }
             _ => (lag_ms >= BEHIND_AFTER_MS).then(|| format!("the oldest write has waited for {} s", lag_ms / 1_000)),
         };
         let figures = ReplicationFigures {
@@ -448,7 +460,7 @@ impl ReplicationRun {
         registry.setting(&name).is_some() && self.orders().keeps_versions != Some(false)
     }
 
-    /// Shows the replication in this node's metrics and conditions. Without `figures`, removes it from them.
+    /// Updates the bucket's figures in this node's metrics and conditions. `None` removes them.
     fn show(&self, figures: Option<ReplicationFigures>) {
         let activity = &FeatureState::of(&self.backend).replication;
         let (bucket, mut running) = (&self.name, activity.running.lock());

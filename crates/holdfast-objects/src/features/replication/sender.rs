@@ -184,7 +184,11 @@ impl KeySender {
                 if outcome == Err(SendError::Alone) {
                     outcome = self.send_alone(slots, &work).boxed().await;
                 }
-                if let Ok(sent) | Err(SendError::PartlyRefused(_, sent)) = &outcome {
+                if let Ok(sent)
+                | Err(SendError::Refused {
+                    accepted: Some(sent), ..
+                }) = &outcome
+                {
                     counter!(SENT_VERSIONS).increment(sent.versions);
                     counter!(SENT_BYTES).increment(sent.bytes);
                 }
@@ -250,7 +254,8 @@ impl KeySender {
         let cause = ReconcileCause {
             follows_removal: work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal),
             stored_id: current.stored_id.as_deref().filter(|_| sent.is_current_queued),
-            follows_prune: !work.surplus.is_empty() && matches!(outcome, Err(SendError::PartlyRefused(..))),
+            follows_prune: !work.surplus.is_empty()
+                && matches!(outcome, Err(SendError::Refused { accepted: Some(_), .. })),
         };
         let may_be_hidden = sent.current_id.is_some() && sent.current_id != current.reported_id;
         if cause.follows_prune || outcome.is_ok() && (sent.may_differ || may_be_hidden) {

@@ -46,19 +46,21 @@ pub(crate) enum SendError {
     #[error("{0}")]
     Retry(String),
     /// The key is refused, and no retry will succeed until somebody acts.
-    #[error("{0}")]
-    Refused(String),
-    /// The target has refused one version of the key. The amount counts the versions and deletions that it accepted.
-    #[error("{0}")]
-    PartlyRefused(String, Amount),
+    #[error("{why}")]
+    Refused {
+        why: String,
+        /// If a replica has refused single versions of the key, this counts the versions and deletions that it accepted.
+        accepted: Option<Amount>,
+    },
     /// The key must be sent alone, because it is too large for a batch, or must be read again.
     #[error("the key changes while it is sent")]
     Alone,
 }
 
 impl SendError {
-    pub(super) const fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused(_) | Self::PartlyRefused(..))
+    /// Returns the refusal of a whole key.
+    pub(super) const fn refused(why: String) -> Self {
+        Self::Refused { why, accepted: None }
     }
 
     pub(super) const fn blames_target(&self) -> bool {
@@ -78,7 +80,7 @@ impl From<OperationError> for SendError {
 impl From<RemoteError> for SendError {
     fn from(error: RemoteError) -> Self {
         let refusal = match error {
-            RemoteError::Unsendable => return Self::Refused(error.to_string()),
+            RemoteError::Unsendable => return Self::refused(error.to_string()),
             RemoteError::NoAnswer { cause, .. } => {
                 return Self::Target(shortened(&format!("the target does not answer: {cause}")));
             }
@@ -94,7 +96,7 @@ impl From<RemoteError> for SendError {
             // Retries the key, because a multipart upload is gone if the answer to its completion was lost.
             _ if code == "NoSuchUpload" => Self::Retry(why),
             (FailureClass::Transient, _) | (_, 200) => Self::Retry(why),
-            _ => Self::Refused(why),
+            _ => Self::refused(why),
         }
     }
 }

@@ -196,7 +196,8 @@ impl KeyOffers {
     }
 
     fn outcome(self) -> SentKey {
-        let refusal = self.refusal.map(|why| SendError::PartlyRefused(why, self.sent));
+        let accepted = Some(self.sent);
+        let refusal = self.refusal.map(|why| SendError::Refused { why, accepted });
         (self.failure.or(refusal).map_or(Ok(self.sent), Err), self.current)
     }
 }
@@ -446,7 +447,9 @@ mod tests {
         answer(&mut key, vec![Present, Stored]);
         // A prune that met one locked version did not count the others of its key, and the status kept them as surplus.
         let sent = WINDOW_OFFERS as u64;
-        assert!(matches!(key.outcome().0, Err(SendError::PartlyRefused(_, amount)) if amount.versions == sent));
+        assert!(
+            matches!(key.outcome().0, Err(SendError::Refused { accepted: Some(amount), .. }) if amount.versions == sent)
+        );
     }
 
     #[test]

@@ -123,7 +123,7 @@ fn put_headers(version: &PortableVersion) -> SendResult<Vec<(String, String)>> {
     match version.encryption {
         Some(PortableEncryption::CustomerKey { .. }) => {
             let why = "it is encrypted by a customer's key (SSE-C), which only a Holdfast replica can take";
-            return Err(SendError::Refused(why.into()));
+            return Err(SendError::refused(why.into()));
         }
         Some(_) => sent.push((SSE_HEADER.into(), "AES256".into())),
         None => {}
@@ -137,7 +137,7 @@ impl StoreWrites<'_> {
         if version.is_some() && !self.is_kept_apart().await? {
             let why = "the target could take the key for another one, because of its dots, slashes or suffix; rename \
                        it, or replicate to a Holdfast replica";
-            return Err(SendError::Refused(why.into()));
+            return Err(SendError::refused(why.into()));
         }
         if version.is_none() && state.deletions.ids().is_empty() {
             return Ok(Amount::default());
@@ -210,7 +210,7 @@ impl StoreWrites<'_> {
         }
         let why = "it is encrypted here, and the target ignores the demand to encrypt it; delete any copy there, turn \
                    on the target's encryption, and run `holdfast replication sync`";
-        Err(SendError::Refused(why.into()))
+        Err(SendError::refused(why.into()))
     }
 
     fn call(&self, method: Method, query: Vec<(&'static str, String)>) -> TargetCall<'_> {
@@ -287,7 +287,7 @@ impl StoreWrites<'_> {
         {
             self.probes.forget();
             let why = "the target has stored it unencrypted; delete that copy, and turn on the target's encryption";
-            return Err(SendError::Refused(why.into()));
+            return Err(SendError::refused(why.into()));
         }
         Ok(Amount { versions: 1, bytes })
     }

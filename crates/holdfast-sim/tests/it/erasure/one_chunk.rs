@@ -131,14 +131,17 @@ pub(super) fn fragment(k: u8, m: u8, index: u8) -> PieceId {
 
 #[track_caller]
 pub(super) fn write_as(cluster: &mut SmallCluster, at: usize, id: ChunkId, body: Bytes) {
-    let write = WriteChunk {
+    assert_eq!(cluster.ask(at, write_request(id, body)), Answer::ChunkWritten);
+}
+
+pub(super) fn write_request(id: ChunkId, body: Bytes) -> Request {
+    Request::WriteChunk(WriteChunk {
         settings: settings(2),
         owner: key("k"),
         id,
         commit_deadline_ms: u64::MAX,
         body,
-    };
-    assert_eq!(cluster.ask(at, Request::WriteChunk(write)), Answer::ChunkWritten);
+    })
 }
 
 /// Writes the chunk. No object names it yet.

@@ -6,10 +6,11 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::request::Answer;
 
 use super::one_chunk::{
     BLOCK_BYTES, body, chunk, coded, copied, destroy, edit, holdings, is_in_place, is_make, is_read, on_hosts,
-    piece_request, pieces, survives, survives_loss_of, wait_for, wait_for_layout, write, write_as,
+    piece_request, pieces, survives, survives_loss_of, wait_for, wait_for_layout, write, write_as, write_request,
 };
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, must_hold, node_at};
@@ -28,6 +29,32 @@ fn a_write_gives_each_home_its_fragment_and_nothing_else() {
     assert_eq!(bytes, body().len() + 4 * BLOCK_BYTES as usize);
     let stats = cluster.nodes[outsider].0.piece_stats();
     assert_eq!((stats.coded_writes, stats.fallback_writes), (1, 0));
+}
+
+/// The homes' five seconds began before the encoding, so a starved CPU made writes fall back to copies.
+#[test]
+fn the_timeout_of_the_homes_begins_after_the_encoding_and_ends_by_half_of_the_deadline() {
+    for (encoding_ms, homes_ms, fallbacks) in [
+        (4_000, 2_000, 0),
+        (9_000, 0, 0),
+        (0, 5_500, 1),
+        (13_000, 2_500, 1),
+        (15_500, 0, 1),
+    ] {
+        let (mut cluster, [a, _, _, d]) = on_hosts::<2, 2, 4, 2>(None);
+        (cluster.deadline_ms, cluster.held_codings) = (30_000, Some(Vec::new()));
+        // On two hosts, the quorum needs every fragment.
+        cluster.delay(move |_, to, message| to == d && is_body(message));
+        cluster.begin(7, a, write_request(chunk(), body()));
+        cluster.pass_ms(encoding_ms);
+        let encoded = cluster.held_codings.take().unwrap().remove(0);
+        cluster.feed(a, encoded);
+        cluster.pass_ms(homes_ms);
+        cluster.end_delays();
+        assert_eq!(cluster.answer(), Answer::ChunkWritten);
+        let stats = cluster.nodes[a].0.piece_stats();
+        assert_eq!(stats.fallback_writes, fallbacks, "{encoding_ms} ms, then {homes_ms} ms");
+    }
 }
 
 #[test]
