@@ -45,7 +45,9 @@ pub(super) struct Absent {
 impl Absent {
     /// `None`: the rule does not apply.
     pub(super) fn now(step: &GcStep<'_>) -> Option<Self> {
-        can_free_without_all(step.layout(), step.membership()).then_some(())?;
+        if !can_free_without_all(step.layout(), step.membership()) {
+            return None;
+        }
         let members = step.layout().members().iter().map(|member| member.id);
         let down =
             members.filter(|node| step.membership().gossip.is_down(*node) && !step.membership().is_connected(*node));

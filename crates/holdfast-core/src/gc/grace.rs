@@ -1,15 +1,25 @@
 //! Shortens the time for which replaced bodies stay for their readers, as the disks run out of room (rule X2).
+//! Also estimates when space is freed next, which depends on that time.
 //!
 //! Room is compared with the garbage, and not with the size of the disk. A nearly full file system that is shared with other
 //! programs would otherwise break downloads for the sake of a few bytes.
 
-use crate::gc::GcStep;
+use crate::config::NodeConfig;
+use crate::gc::{GarbageCollection, GcStep, body_wait_ms, pass_every_ms};
+use crate::replica::garbage::index::GarbageIndex;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::storage::default_reserve_bytes;
 
 /// The wait is whole while the fullest disk has room for this multiple of the garbage. It is gone once the room is no larger than the garbage.
 const ROOM_PER_GARBAGE: u64 = 4;
+
+/// The room on the disks is checked at most this often, in milliseconds.
+const ROOM_CHECK_MS: u64 = 1_000;
+
+/// A pass that a full disk brings forward waits for this part of a gate, so that it takes all deletions of one command. The
+/// others would otherwise wait for two gates.
+const GATHERINGS_PER_GATE: u64 = 30;
 
 /// The part of the usual waits that the disks can afford, in thousandths.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,7 +28,7 @@ pub(super) struct Grace(u64);
 impl Grace {
     pub(super) const WHOLE: Self = Self(1_000);
 
-    pub(super) fn now(step: &GcStep<'_>) -> Self {
+    fn now(step: &GcStep<'_>) -> Self {
         // Garbage that waits for an absent member would go no sooner.
         let garbage_bytes = step.garbage().index().bytes().saturating_sub(step.gc.held_bytes);
         if garbage_bytes == 0 {
@@ -49,6 +59,63 @@ impl Grace {
 impl Default for Grace {
     fn default() -> Self {
         Self::WHOLE
+    }
+}
+
+impl GcStep<'_> {
+    /// Brings the next pass forward if the disks run out of room. This needs no timer, because a write or a deletion is an input.
+    pub(super) fn check_room(&mut self) {
+        let (now, config) = (self.now(), self.config());
+        if self.garbage().index().bytes() == 0 {
+            self.gc.grace = Grace::WHOLE;
+            return;
+        }
+        if now.mono_us < self.gc.room_check_us {
+            return;
+        }
+        let (grace, before) = (Grace::now(self), self.gc.grace);
+        (self.gc.grace, self.gc.room_check_us) = (grace, now.after_ms(ROOM_CHECK_MS));
+        if grace != Grace::WHOLE && !self.gc.must_pass_again {
+            let due_us = self
+                .gc
+                .pass
+                .began_us
+                .saturating_add(pass_every_ms(config, grace).saturating_mul(1_000));
+            let gathered_us = due_us.max(now.after_ms(config.gate_ms() / GATHERINGS_PER_GATE));
+            let planned_us = if before == Grace::WHOLE {
+                u64::MAX
+            } else {
+                self.gc.next_pass_us
+            };
+            self.gc.next_pass_us = planned_us.min(gathered_us);
+        }
+    }
+}
+
+impl GarbageCollection {
+    /// The estimated time until garbage collection next frees space, if no member blocks it. `None`: no body can be freed.
+    pub(super) fn freed_in_ms(&self, config: &NodeConfig, garbage: &GarbageIndex) -> Option<u64> {
+        if garbage.bytes() <= self.held_bytes {
+            return None;
+        }
+        let until_ms = |at_us: u64| at_us.saturating_sub(self.mono_us) / 1_000;
+        if let Some(opens_us) = self.pass.first_gate_us.filter(|_| self.pass.is_running()) {
+            return Some(until_ms(opens_us));
+        }
+        let wait_ms = if self.must_pass_again {
+            0
+        } else {
+            body_wait_ms(config, self.grace)
+        };
+        // Held bodies are older than the wait, and say nothing about the others.
+        let from_ms = if self.held_bytes > 0 {
+            self.wall_ms.saturating_sub(wait_ms)
+        } else {
+            0
+        };
+        let noted_ms = garbage.oldest_body_ms(from_ms).unwrap_or(0).min(self.wall_ms);
+        let due_ms = noted_ms.saturating_add(wait_ms).saturating_sub(self.wall_ms);
+        Some(due_ms.max(until_ms(self.next_pass_us)) + config.gate_ms())
     }
 }
 

@@ -47,13 +47,6 @@ const PASSES_PER_WAIT: u64 = 6;
 /// needs five.
 const OVERDUE_GATES: u64 = 10;
 
-/// The room on the disks is checked at most this often, in milliseconds.
-const ROOM_CHECK_MS: u64 = 1_000;
-
-/// A pass that a full disk brings forward waits for this part of a gate, so that it takes all deletions of one command. The
-/// others would otherwise wait for two gates.
-const GATHERINGS_PER_GATE: u64 = 30;
-
 /// How long a replaced body stays for its readers, in milliseconds.
 fn body_wait_ms(config: &NodeConfig, grace: Grace) -> u64 {
     grace.shorten(config.dead_wait_ms).max(config.dead_wait_min_ms)
@@ -139,29 +132,6 @@ impl GarbageCollection {
         }
     }
 
-    /// The estimated time until garbage collection next frees space, if no member blocks it. `None`: no body can be freed.
-    fn freed_in_ms(&self, config: &NodeConfig, garbage: &GarbageIndex) -> Option<u64> {
-        (garbage.bytes() > self.held_bytes).then_some(())?;
-        let until_ms = |at_us: u64| at_us.saturating_sub(self.mono_us) / 1_000;
-        if let Some(opens_us) = self.pass.first_gate_us.filter(|_| self.pass.is_running()) {
-            return Some(until_ms(opens_us));
-        }
-        let wait_ms = if self.must_pass_again {
-            0
-        } else {
-            body_wait_ms(config, self.grace)
-        };
-        // Held bodies are older than the wait, and say nothing about the others.
-        let from_ms = if self.held_bytes > 0 {
-            self.wall_ms.saturating_sub(wait_ms)
-        } else {
-            0
-        };
-        let noted_ms = garbage.oldest_body_ms(from_ms).unwrap_or(0).min(self.wall_ms);
-        let due_ms = noted_ms.saturating_add(wait_ms).saturating_sub(self.wall_ms);
-        Some(due_ms.max(until_ms(self.next_pass_us)) + config.gate_ms())
-    }
-
     /// Makes the bodies due that are garbage by now. Returns how many gates it takes until they are gone:
     /// a running pass comes first.
     pub(crate) fn free_space(&mut self, now_us: u64) -> u64 {
@@ -223,34 +193,6 @@ impl<'a> GcStep<'a> {
 
     fn retry_us(&self) -> u64 {
         self.now().after_ms(RETRY_MS.min(self.config().gate_ms()))
-    }
-
-    /// Brings the next pass forward if the disks run out of room. This needs no timer, because a write or a deletion is an input.
-    fn check_room(&mut self) {
-        let (now, config) = (self.now(), self.config());
-        if self.garbage().index().bytes() == 0 {
-            self.gc.grace = Grace::WHOLE;
-            return;
-        }
-        if now.mono_us < self.gc.room_check_us {
-            return;
-        }
-        let (grace, before) = (Grace::now(self), self.gc.grace);
-        (self.gc.grace, self.gc.room_check_us) = (grace, now.after_ms(ROOM_CHECK_MS));
-        if grace != Grace::WHOLE && !self.gc.must_pass_again {
-            let due_us = self
-                .gc
-                .pass
-                .began_us
-                .saturating_add(pass_every_ms(config, grace).saturating_mul(1_000));
-            let gathered_us = due_us.max(now.after_ms(config.gate_ms() / GATHERINGS_PER_GATE));
-            let planned_us = if before == Grace::WHOLE {
-                u64::MAX
-            } else {
-                self.gc.next_pass_us
-            };
-            self.gc.next_pass_us = planned_us.min(gathered_us);
-        }
     }
 
     /// The members that the present pass asks.

@@ -102,7 +102,7 @@ enum Stage {
 
 /// Garbage stays for an absent member or for hints. Hints are soon delivered, but an absence may last for weeks, and the
 /// member's return plans a pass.
-fn report_held(step: &mut GcStep<'_>, partition: Partition, bytes: u64) {
+fn count_held_garbage(step: &mut GcStep<'_>, partition: Partition, bytes: u64) {
     let Some((by, why)) = step.gc.pass.holder_of(partition) else {
         return;
     };
@@ -235,7 +235,7 @@ impl CollectOp {
                     self.cursor = next.map(|(next_page, next_partition)| next_page.max(next_partition));
                 }
                 if !self.has_left_gate {
-                    report_held(step, place.partition, body.bytes());
+                    count_held_garbage(step, place.partition, body.bytes());
                 }
                 continue;
             }
@@ -291,7 +291,7 @@ impl CollectOp {
     /// No home needs what is left of the batch. Before the gate that is only remembered.
     fn use_batch(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         for (partition, bytes) in self.batch.drop_objected(step) {
-            report_held(step, partition, bytes);
+            count_held_garbage(step, partition, bytes);
         }
         if self.has_left_gate {
             let unagreed = self.batch.first_unagreed();
