@@ -1,4 +1,4 @@
-"""The lease of the job that replicates a bucket (rule M12): it must stop a job that was frozen, but not one whose disks are full."""
+"""The announcement of the job that replicates a bucket (rule M12): it must stop a job that was frozen, but not one whose disks are full."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from fixtures.small_disk import small_disk
 from test_replication import is_sent, keys_of, wait_for
 
 pytestmark = pytest.mark.soak
-LEASE_S = 10
+ANNOUNCEMENT_S = 10
 RESTART = "a replication restarts"
 EXPIRED = "holdfast_replication_announcements_expired_total"
 # Another store gets an object of this size in parts.
@@ -88,7 +88,7 @@ def test_a_job_that_was_frozen_in_a_send_restarts_and_undoes_nothing(site, new_s
                 put(site.s3(), "photos", "deleted", size=LARGE)
                 until(has_stalled.is_set)
                 freeze.enter_context(frozen(site, sender))
-            lease_ends_at, restarts = time.monotonic() + LEASE_S, log.read_text().count(RESTART)
+            expires_at, restarts = time.monotonic() + ANNOUNCEMENT_S, log.read_text().count(RESTART)
             site.wait_until_deaths_are_noticed()
             s3 = site.s3()
             s3.delete_object(Bucket="photos", Key="deleted")
@@ -96,7 +96,7 @@ def test_a_job_that_was_frozen_in_a_send_restarts_and_undoes_nothing(site, new_s
             until(lambda: keys_of(target.s3(), "photos") == ["kept", "new", "overwritten"])
             wait_for(site, is_sent)
             assert_same(site, target, is_replica)
-            until(lambda: time.monotonic() > lease_ends_at)
+            until(lambda: time.monotonic() > expires_at)
 
         until(lambda: log.read_text().count(RESTART) > restarts)
         until(lambda: site.metrics(sender)[EXPIRED] > expired)
@@ -111,7 +111,7 @@ def test_a_job_that_was_frozen_in_a_send_restarts_and_undoes_nothing(site, new_s
 
 @every_target
 def test_an_origin_with_full_disks_sends_its_backlog(binary, work, new_site, is_replica, is_versioned):
-    """The origin's disks fill up while the target is away, so the job cannot store the announcement that begins its lease.
+    """The origin's disks fill up while the target is away, so the job cannot store its announcement.
 
     If it waited for room, the newest writes would have no second copy while an operator deletes objects to make some.
     """
@@ -129,8 +129,8 @@ def test_an_origin_with_full_disks_sends_its_backlog(binary, work, new_site, is_
             while True:
                 file.write(bytes(MIB))
         wait_for_status(origin.findings, lambda findings: "disk_full" in findings)
-        lease_ends_at = time.monotonic() + LEASE_S
-        until(lambda: time.monotonic() > lease_ends_at)
+        expires_at = time.monotonic() + ANNOUNCEMENT_S
+        until(lambda: time.monotonic() > expires_at)
         assert refusal(cluster.s3().put_object, Bucket="photos", Key="refused") == (503, "SlowDown")
         assert keys_of(target.s3(), "photos") == ["deleted", "kept", "overwritten"]
 

@@ -154,7 +154,7 @@ def test_replication_keeps_to_the_limit(new_store):
     began = time.monotonic()
     store.command(0, "bucket", "set", BUCKET, "--replicate-to", "far/copy")
     store.command(0, "replication", "sync", BUCKET)
-    # The transfer outlasts the lease of the job, which must not begin it again.
+    # The transfer outlasts the announcement of the job, which must not begin it again.
     assert 15 < time.monotonic() - began < 45
 
 

@@ -36,7 +36,7 @@ const RUST_TESTS: &[(&str, &[&str])] = &[
             "row::",
             "buffers::",
             "direct::",
-            "shared_slots::",
+            "shared_buffers::",
             "is_in_no_cache",
         ],
     ),

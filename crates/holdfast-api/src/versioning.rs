@@ -260,7 +260,7 @@ impl LockTarget<'_> {
         };
         let opened = access::open_object(self.backend, self.caller, self.bucket, wanted).await?;
         require_object_lock(opened.bucket())?;
-        let object = ObjectRef::of(&opened).by(self.caller);
+        let object = ObjectRef::of(&opened).with_caller(self.caller);
         let version = match asked.legal_hold {
             Some(is_on) => object.set_legal_hold(is_on).await?,
             None => object.set_retention(asked.retention, asked.asks_bypass).await?,

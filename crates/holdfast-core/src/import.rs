@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::types::content::{AmendedHeader, SiblingKind};
 use crate::types::ids::{Dot, Tick, VersionId};
-use crate::types::import::{LINE, tick_of_date};
+use crate::types::import::{IMPORT_BOUNDARY, tick_of_date};
 use crate::types::lock::LOCK_HEADER;
 use crate::types::record::Record;
 use crate::wire::format::encoded::EncodedRecord;
@@ -132,7 +132,10 @@ pub fn plan_copy(source: &[VersionFacts], held: &[HeldVersion]) -> Vec<CopyStep>
                 }
             }
         }
-        debug_assert!(tick < LINE, "rule M1: a copy ranks below all that clients write");
+        debug_assert!(
+            tick < IMPORT_BOUNDARY,
+            "rule M1: a copy ranks below all that clients write"
+        );
         previous = tick;
     }
     let surplus = unlisted.into_values().filter(|own| own.dot.is_imported());
@@ -146,7 +149,7 @@ pub fn plan_copy(source: &[VersionFacts], held: &[HeldVersion]) -> Vec<CopyStep>
 /// Checks a planned write against the version's record, which also shows the deletions that listings hide. Returns
 /// the tick to write with.
 pub fn admit_write(record: &Record, theirs: &VersionFacts, planned: Tick) -> Result<Tick, Unwritten> {
-    if record.tick_max() >= LINE {
+    if record.tick_max() >= IMPORT_BOUNDARY {
         return Err(Unwritten::ChangedHere);
     }
     if record.is_tombstone() && !theirs.version.is_null() {
@@ -169,7 +172,7 @@ pub fn authority(record: &Record, has_versions: bool) -> ReadAuthority {
     let current = if has_versions { record.shown() } else { record.newest() };
     match current {
         Some(sibling) if !sibling.dot.is_imported() => ReadAuthority::Cluster,
-        _ if record.tick_max() >= LINE => ReadAuthority::ClusterAfterCopy,
+        _ if record.tick_max() >= IMPORT_BOUNDARY => ReadAuthority::ClusterAfterCopy,
         _ => ReadAuthority::Source,
     }
 }
@@ -264,8 +267,8 @@ mod tests {
 
     #[test]
     fn only_imported_versions_are_removed() {
-        let mut of_client = held(2, 1, LINE.0);
-        of_client.dot.life = LINE;
+        let mut of_client = held(2, 1, IMPORT_BOUNDARY.0);
+        of_client.dot.life = IMPORT_BOUNDARY;
         let (version, tick) = (VersionId(1), Tick(4_097));
         assert_eq!(
             plan_copy(&[], &[held(1, 1, 4_096), of_client]),

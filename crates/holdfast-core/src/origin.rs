@@ -1,4 +1,4 @@
-//! Where a request came from, which is where its answer goes, and the lease of a forwarded write (rule D7).
+//! Where a request came from, which is where its answer goes, and the go-ahead of a forwarded write (rule D7).
 
 use crate::replica::step::{About, Step};
 use crate::types::ids::{NodeId, Tick};
@@ -17,13 +17,13 @@ pub(crate) enum Origin {
         by: NodeId,
         /// Its operation.
         op: OpId,
-        /// The lease ends at this monotonic time, in microseconds. Nothing may begin later, because
+        /// The go-ahead ends at this monotonic time, in microseconds. Nothing may begin later, because
         /// the node may try another home then.
         until_us: u64,
-        /// The highest tick that the lease allows. The next home covers attempts up to this tick.
+        /// The highest tick that the go-ahead allows. The next home covers attempts up to this tick.
         up_to: Tick,
         /// The highest tick that earlier homes may have given to this write. 0: none of them had a
-        /// lease.
+        /// go-ahead.
         granted_up_to: Tick,
         /// When the client asked that node, in Unix milliseconds of its clock. Every home is told the same time.
         received_ms: u64,
@@ -50,11 +50,11 @@ impl Origin {
         }
     }
 
-    /// Asks the forwarding node whether it still waits for this operation, and for a lease up to
+    /// Asks the forwarding node whether it still waits for this operation, and for a go-ahead up to
     /// this tick (rule D7).
-    pub(crate) fn request_lease<'a>(self, step: &mut impl Step<'a>, op: OpId, up_to: Tick) {
+    pub(crate) fn request_go_ahead<'a>(self, step: &mut impl Step<'a>, op: OpId, up_to: Tick) {
         if let Self::Forwarded { by, op: forward, .. } = self {
-            step.send(by, Message::LeaseRequest { op, forward, up_to }, About::default());
+            step.send(by, Message::GoAheadRequest { op, forward, up_to }, About::default());
         }
     }
 
@@ -63,20 +63,20 @@ impl Origin {
         matches!(self, Self::Forwarded { by, .. } if by == node)
     }
 
-    /// Sets the expiry and the highest tick of a forwarded request's lease. Other origins are unchanged.
-    pub(crate) const fn with_lease(mut self, end_us: u64, tick_max: Tick) -> Self {
+    /// Sets the expiry and the highest tick of a forwarded request's go-ahead. Other origins are unchanged.
+    pub(crate) const fn with_go_ahead(mut self, end_us: u64, tick_max: Tick) -> Self {
         if let Self::Forwarded { until_us, up_to, .. } = &mut self {
             (*until_us, *up_to) = (end_us, tick_max);
         }
         self
     }
 
-    /// Whether the lease allows a dot with this tick.
+    /// Whether the go-ahead allows a dot with this tick.
     pub(crate) fn allows(self, tick: Tick) -> bool {
         !matches!(self, Self::Forwarded { up_to, .. } if up_to < tick)
     }
 
-    /// Extends the lease to this tick, which the forwarding node has granted.
+    /// Extends the go-ahead to this tick, which the forwarding node has granted.
     pub(crate) fn allow(&mut self, tick: Tick) {
         if let Self::Forwarded { up_to, .. } = self {
             *up_to = tick.max(*up_to);
@@ -91,7 +91,7 @@ impl Origin {
         }
     }
 
-    /// Whether the lease has ended. Another home may be doing the same write then (rule D7).
+    /// Whether the go-ahead has ended. Another home may be doing the same write then (rule D7).
     pub(crate) const fn has_lapsed(self, now_us: u64) -> bool {
         matches!(self, Self::Forwarded { until_us, .. } if until_us < now_us)
     }

@@ -21,7 +21,7 @@ listed_enum! {
         ReadsAnswered,
         ReadsFailed,
         /// A blind put wrote a second time, above the siblings in the replies (rule D4).
-        SecondPass,
+        SecondFanOut,
         /// A node began a new life of a copy that had had one before (rule D2).
         LifeRenewed,
         /// A retry found that its request was already written (rule D7).

@@ -341,7 +341,7 @@ impl Monitor {
         let truth = self.truth.of(key);
         let earlier = self.truth.write(write).dots.last().map(|index| truth.dots[index.0].dot);
         if cause.request().is_none() && earlier.is_some_and(|earlier| earlier.actor == dot.actor) {
-            self.coverage.note(Situation::SecondPass);
+            self.coverage.note(Situation::SecondFanOut);
         }
         let of_write = self.truth.write(write);
         let acked_us = of_write.acked.as_ref().map(|acked| acked.at_us);

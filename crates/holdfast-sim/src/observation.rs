@@ -28,7 +28,7 @@ impl Cause {
             Input::Client(_, request) if is_write(request) => Self::Asked(request.request),
             Input::Peer(by, envelope) => match &envelope.message {
                 Message::Forward { request, .. } if is_write(request) => Self::Handed(request.request, *by),
-                Message::LeaseGrant { op, .. } if node.begins_when_granted(*op) => Self::Granted(*by),
+                Message::GoAheadGrant { op, .. } if node.begins_when_granted(*op) => Self::Granted(*by),
                 _ => Self::Other,
             },
             _ => Self::Other,

@@ -21,7 +21,7 @@ use crate::factors::{Factor, Forced};
 #[rustfmt::skip]
 const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::LivesLeftOut, &[Plain], &[PowerCut], 2),
-    (Planted::SecondPassLeftOut, &[Plain], &[Partition, Loss], 2),
+    (Planted::SecondFanOutLeftOut, &[Plain], &[Partition, Loss], 2),
     (Planted::AnswerBeforeOwnSync, &[Plain], &[SlowDisk], 0),
     (Planted::DotsWithoutContexts, &[Plain], &[Partition, Loss], 4),
     (Planted::RequestIdIgnored, &[Plain], &[LostAnswers], 0),

@@ -127,8 +127,8 @@ pub fn kind(message: &Message) -> u64 {
         Message::CompareReply { op, .. } => (20, *op),
         Message::GcRequest { op, .. } => (21, *op),
         Message::GcReply { op, .. } => (22, *op),
-        Message::LeaseRequest { op, .. } => (23, *op),
-        Message::LeaseGrant { op, .. } => (24, *op),
+        Message::GoAheadRequest { op, .. } => (23, *op),
+        Message::GoAheadGrant { op, .. } => (24, *op),
         Message::Announce { op, .. } => (25, *op),
         Message::Announced { op, .. } => (26, *op),
         Message::Find { op, .. } => (27, *op),
@@ -198,10 +198,10 @@ pub fn envelope(envelope: &Envelope) -> String {
                 tick(*granted_up_to)
             )
         }
-        Message::LeaseRequest { op, forward, up_to } => {
+        Message::GoAheadRequest { op, forward, up_to } => {
             format!("claim {:x} of {:x} up to {}", op.0, forward.0, tick(*up_to))
         }
-        Message::LeaseGrant { op, up_to } => format!("granted {:x} up to {}", op.0, tick(*up_to)),
+        Message::GoAheadGrant { op, up_to } => format!("granted {:x} up to {}", op.0, tick(*up_to)),
         Message::Round { op, ask } => format!("round {:x} {}", op.0, round(ask)),
         Message::Piece { op, ask } => format!("piece {:x} {}", op.0, piece_request(ask)),
         Message::PieceReply { op, reply } => format!("piece reply {:x} {}", op.0, piece_reply(reply)),

@@ -6,7 +6,7 @@
 //! was freed last. Its pages are still mapped and in the processor's cache, and its bytes are
 //! initialised, so a read or a cipher can fill it without zeroing it first.
 //!
-//! A worker takes its buffers from [`SharedSlots`] first, so that other workers can read them without a copy.
+//! A worker takes its buffers from [`SharedBuffers`] first, so that other workers can read them without a copy.
 //!
 //! **Invariants:** a body shows only bytes that were filled since its buffer left the pool. Each pool
 //! keeps a bounded number of buffers, and releases them when the node becomes idle.
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use holdfast_core::types::content::CHUNK_BYTES;
 use parking_lot::Mutex;
 
-use crate::shared_slots::{OwnSlot, SLACK_BYTES, SharedSlots};
+use crate::shared_buffers::{OwnBuffer, SLACK_BYTES, SharedBuffers};
 
 /// The alignment that direct I/O requires of addresses, offsets and lengths.
 pub const ALIGNMENT_BYTES: usize = 4096;
@@ -34,11 +34,11 @@ static POOLS: [Pool; 3] = [
     Pool::new(CHUNK_BYTES as usize, 8),
 ];
 
-static SHARED: Mutex<Weak<SharedSlots>> = Mutex::new(Weak::new());
+static SHARED: Mutex<Weak<SharedBuffers>> = Mutex::new(Weak::new());
 
-/// Makes this process prefer the shared buffers in `slots` to its own pools, for as long as they exist.
-pub fn prefer_slots(slots: &Arc<SharedSlots>) {
-    *SHARED.lock() = Arc::downgrade(slots);
+/// Makes this process prefer the shared buffers in `buffers` to its own pools, for as long as they exist.
+pub fn prefer_shared_buffers(buffers: &Arc<SharedBuffers>) {
+    *SHARED.lock() = Arc::downgrade(buffers);
 }
 
 /// A buffer that collects the bytes of a body. Like a vector, it grows beyond its initial capacity if needed.
@@ -48,7 +48,7 @@ pub struct BodyBuffer {
     /// bodies.
     memory: Vec<u8>,
     /// A buffer in shared memory. If present, it holds the bytes in place of `memory`.
-    slot: Option<OwnSlot>,
+    shared: Option<OwnBuffer>,
     filled: Range<usize>,
     pool: Option<&'static Pool>,
 }
@@ -62,19 +62,19 @@ impl BodyBuffer {
         let Some(pool) = POOLS.iter().find(fits) else {
             return Self::unpooled(bytes);
         };
-        let slots = SHARED.lock().upgrade();
-        let slot = slots.and_then(|slots| slots.take(pool.buffer_bytes));
-        slot.map_or_else(|| pool.take(), Self::in_slot).aligned(page_offset)
+        let buffers = SHARED.lock().upgrade();
+        let shared = buffers.and_then(|buffers| buffers.take(pool.buffer_bytes));
+        shared.map_or_else(|| pool.take(), Self::in_shared).aligned(page_offset)
     }
 
-    fn in_slot(slot: OwnSlot) -> Self {
+    fn in_shared(shared: OwnBuffer) -> Self {
         let mut buffer = Self::default();
-        buffer.slot = Some(slot);
+        buffer.shared = Some(shared);
         buffer
     }
 
     fn initialised(&self) -> &[u8] {
-        self.slot.as_ref().map_or(&self.memory, OwnSlot::bytes)
+        self.shared.as_ref().map_or(&self.memory, OwnBuffer::bytes)
     }
 
     /// An empty buffer from the allocator instead of a pool, for a long-lived body.
@@ -82,7 +82,7 @@ impl BodyBuffer {
     pub fn unpooled(bytes: usize) -> Self {
         Self {
             memory: Vec::with_capacity(bytes),
-            slot: None,
+            shared: None,
             filled: 0..0,
             pool: None,
         }
@@ -107,26 +107,29 @@ impl BodyBuffer {
     }
 
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
-        self.leave_slot_unless_fits(bytes.len());
+        self.leave_shared_unless_fits(bytes.len());
         let (over_old, rest) = bytes.split_at(bytes.len().min(self.initialised().len() - self.filled.end));
         self.spare(over_old.len()).copy_from_slice(over_old);
         self.memory.extend_from_slice(rest);
         self.filled.end += bytes.len();
     }
 
-    fn leave_slot_unless_fits(&mut self, bytes: usize) {
-        if let Some(slot) = self.slot.take_if(|slot| self.filled.end + bytes > slot.bytes().len()) {
-            self.memory = slot.bytes()[..self.filled.end].to_vec();
+    fn leave_shared_unless_fits(&mut self, bytes: usize) {
+        if let Some(shared) = self
+            .shared
+            .take_if(|shared| self.filled.end + bytes > shared.bytes().len())
+        {
+            self.memory = shared.bytes()[..self.filled.end].to_vec();
         }
     }
 
     /// The next `bytes` unfilled bytes of the buffer, with arbitrary contents. Fill them, and then call
     /// [`Self::advance`].
     pub fn spare(&mut self, bytes: usize) -> &mut [u8] {
-        self.leave_slot_unless_fits(bytes);
+        self.leave_shared_unless_fits(bytes);
         let end = self.filled.end + bytes;
-        if let Some(slot) = &mut self.slot {
-            return &mut slot.bytes_mut()[self.filled.end..end];
+        if let Some(shared) = &mut self.shared {
+            return &mut shared.bytes_mut()[self.filled.end..end];
         }
         if self.memory.len() < end {
             self.memory.resize(end, 0);
@@ -150,7 +153,7 @@ impl BodyBuffer {
     /// Turns the body into shared bytes. Its memory is reused once the last reference is dropped.
     #[must_use]
     pub fn into_bytes(mut self) -> Bytes {
-        if self.pool.is_none() && self.slot.is_none() {
+        if self.pool.is_none() && self.shared.is_none() {
             self.memory.truncate(self.filled.end);
             let mut bytes = Bytes::from(std::mem::take(&mut self.memory));
             bytes::Buf::advance(&mut bytes, self.filled.start);
@@ -216,7 +219,7 @@ impl Pool {
         let warm = self.kept.lock().pop();
         BodyBuffer {
             memory: warm.unwrap_or_else(|| Vec::with_capacity(self.buffer_bytes)),
-            slot: None,
+            shared: None,
             filled: 0..0,
             pool: Some(self),
         }
@@ -252,12 +255,12 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_outgrows_its_slot_keeps_its_bytes() {
-        let slots = Arc::new(SharedSlots::create().expect("memory"));
-        let mut buffer = BodyBuffer::in_slot(slots.take(1).expect("a slot")).aligned(611);
+    fn a_body_that_outgrows_its_shared_buffer_keeps_its_bytes() {
+        let buffers = Arc::new(SharedBuffers::create().expect("memory"));
+        let mut buffer = BodyBuffer::in_shared(buffers.take(1).expect("a buffer")).aligned(611);
         let body = Vec::from_iter((0..=buffer.room()).map(|at| (at % 251) as u8));
         buffer.extend_from_slice(&body[..body.len() - 1]);
-        assert!(buffer.slot.is_some() && buffer.as_ptr().addr() % 4096 == 611);
+        assert!(buffer.shared.is_some() && buffer.as_ptr().addr() % 4096 == 611);
         buffer.extend_from_slice(&body[body.len() - 1..]);
         assert!(buffer.into_bytes() == body);
     }

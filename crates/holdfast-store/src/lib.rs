@@ -24,7 +24,7 @@ mod piece;
 mod probe;
 mod read_pool;
 #[expect(unsafe_code, reason = "memory that processes share has no safe interface")]
-pub mod shared_slots;
+pub mod shared_buffers;
 mod watchdog;
 
 // Layer: the data directory.

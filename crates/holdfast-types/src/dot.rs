@@ -18,11 +18,11 @@ pub const ROUND_ACTOR: ActorId = ActorId(u64::MAX);
 
 /// The import boundary: imported versions have ticks below this one, which a clock showed in 1987. In a bucket with a
 /// source, clients' writes have ticks from here on (rule M1).
-pub const LINE: Tick = Tick(1 << 55);
+pub const IMPORT_BOUNDARY: Tick = Tick(1 << 55);
 
 /// The life that marks a dot as imported. A low tick alone would also match the writes of a node whose clock shows
 /// 1970.
-pub const IMPORTED_LIFE: Life = Tick(LINE.0 - 1);
+pub const IMPORTED_LIFE: Life = Tick(IMPORT_BOUNDARY.0 - 1);
 
 impl Tick {
     #[must_use]

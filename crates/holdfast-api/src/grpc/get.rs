@@ -36,7 +36,7 @@ pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObje
     let opened = access::open_object(backend, caller, &request.bucket, wanted)
         .await
         .map_err(status_of)?;
-    let object = ObjectRef::of(&opened).by(caller);
+    let object = ObjectRef::of(&opened).with_caller(caller);
     let (got, chosen) = object
         .get_sibling(sibling, copies(request.r)?, true)
         .await

@@ -162,7 +162,7 @@ impl GrpcApp {
         }
         let (fairness, limit) = (&self.verifier.backend().fairness, MessageLimit::default());
         if operation.is_open {
-            log_entry.note().take_open_slot(fairness, connection.remote.ip())?;
+            log_entry.note().take_open_permit(fairness, connection.remote.ip())?;
             // Methods without credentials need no limit of ours: their services limit each message, and reflection
             // reads any number of messages.
             limit.lift();
@@ -178,7 +178,7 @@ impl GrpcApp {
             log_entry
                 .note()
                 .identify(operation.name, Some(caller.principal().to_owned()));
-            log_entry.note().take_slot(fairness, &caller)?;
+            log_entry.note().take_permit(fairness, &caller)?;
             if caller.is_limited() && !operation.is_judged {
                 return Err(Problem::limited_key());
             }

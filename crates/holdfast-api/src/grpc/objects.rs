@@ -87,7 +87,7 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
     let bucket = access::open_bucket(backend, caller, &request.bucket, wanted).await?;
     let object = ObjectRef::new(backend, &bucket, &request.key)
         .named(version.as_ref())
-        .by(caller);
+        .with_caller(caller);
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {

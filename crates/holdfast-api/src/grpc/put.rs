@@ -54,7 +54,7 @@ pub(super) async fn put(
     let conditions = WriteConditions::on_etags(header.if_match.as_deref(), header.if_none_match.as_deref())?;
     let wanted = WantedAction::put_with(&header.key, &headers).with_conditions(&conditions);
     let bucket = access::open_bucket(backend, caller, &header.bucket, wanted).await?;
-    let object = ObjectRef::new(backend, &bucket, &header.key).by(caller);
+    let object = ObjectRef::new(backend, &bucket, &header.key).with_caller(caller);
     object.add_acl(caller, wanted, &mut kept).await?;
     // REST derives the same request id, so a retry may use either API.
     let id = header.request_id.as_deref().map(str::as_bytes);

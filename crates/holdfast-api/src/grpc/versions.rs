@@ -232,7 +232,7 @@ async fn restore(backend: &Backend, caller: &Caller, request: &v1::RestoreReques
         version,
     )
     .await?;
-    let object = ObjectRef::new(backend, &bucket, &request.key).by(caller);
+    let object = ObjectRef::new(backend, &bucket, &request.key).with_caller(caller);
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = object.write_options(caller.principal(), "restore", id);
     let restored = object.restore(caller, version, options).await?;

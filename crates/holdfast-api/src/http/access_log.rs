@@ -48,7 +48,7 @@ struct RequestInfoFields {
     key: OnceLock<Box<str>>,
     bytes_in: AtomicU64,
     close: AtomicBool,
-    slot: OnceLock<PoolShare>,
+    permit: OnceLock<PoolShare>,
     audit: OnceLock<Box<RequestAudit>>,
     /// The meter of the load, and for REST the method, which completes the name of the operation.
     meter: OnceLock<(Arc<LoadMeter>, Option<Method>)>,
@@ -104,8 +104,8 @@ impl RequestInfo {
     }
 
     /// Holds the tenant's request permit until the response has been sent.
-    pub(crate) fn hold(&self, slot: PoolShare) {
-        let _ = self.0.slot.set(slot);
+    pub(crate) fn hold(&self, permit: PoolShare) {
+        let _ = self.0.permit.set(permit);
     }
 
     pub(crate) fn closes(&self) -> bool {

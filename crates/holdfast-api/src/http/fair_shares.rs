@@ -16,24 +16,24 @@ use super::RequestInfo;
 
 impl RequestInfo {
     /// Acquires one of the tenant's request permits, and holds it until the response has been sent.
-    pub(crate) fn take_slot(&self, fairness: &Fairness, caller: &Caller) -> Result<(), ReadFault> {
+    pub(crate) fn take_permit(&self, fairness: &Fairness, caller: &Caller) -> Result<(), ReadFault> {
         // The client is audited here, because every front end calls this as soon as it knows the client.
         caller.source.audit_client(caller);
-        self.occupy(fairness.request_slot(caller.tenant()))
+        self.occupy(fairness.request_permit(caller.tenant()))
     }
 
     /// Acquires a permit for a request that has a body and needs no credentials. Its tenant is its address.
-    pub(crate) fn take_open_slot(&self, fairness: &Fairness, address: IpAddr) -> Result<(), ReadFault> {
-        self.occupy(fairness.open_request_slot(address))
+    pub(crate) fn take_open_permit(&self, fairness: &Fairness, address: IpAddr) -> Result<(), ReadFault> {
+        self.occupy(fairness.open_request_permit(address))
     }
 
-    fn occupy(&self, slot: Option<PoolShare>) -> Result<(), ReadFault> {
-        let Some(slot) = slot else {
+    fn occupy(&self, permit: Option<PoolShare>) -> Result<(), ReadFault> {
+        let Some(permit) = permit else {
             // Closes the connection too, because even an idle one holds a permit that other tenants need.
             self.close_after_response();
             return Err(ReadFault::Overloaded);
         };
-        self.hold(slot);
+        self.hold(permit);
         Ok(())
     }
 }

@@ -238,7 +238,7 @@ impl RestApp {
             log_entry
                 .note()
                 .identify("objects", Some(caller.principal().to_owned()));
-            log_entry.note().take_slot(fairness, &caller)?;
+            log_entry.note().take_permit(fairness, &caller)?;
             head.extensions.insert(caller);
             head.uri = read;
             return Ok(Request::from_parts(head, Body::empty()));
@@ -247,7 +247,7 @@ impl RestApp {
             log_entry.note().identify("console", None);
             head.extensions.insert(source.clone());
             if !empty {
-                log_entry.note().take_open_slot(fairness, connection.remote.ip())?;
+                log_entry.note().take_open_permit(fairness, connection.remote.ip())?;
             }
         }
         // `/metrics` needs no credentials. Wrong ones may be meant for a proxy, so they are no error.
@@ -271,7 +271,7 @@ impl RestApp {
             log_entry
                 .note()
                 .identify(operation(&head), Some(caller.principal().to_owned()));
-            log_entry.note().take_slot(fairness, &caller)?;
+            log_entry.note().take_permit(fairness, &caller)?;
             head.extensions.insert(caller);
             head.extensions.insert(grant);
             return Ok(Request::from_parts(head, Body::new(body)));
@@ -280,7 +280,7 @@ impl RestApp {
         log_entry
             .note()
             .identify(operation(&head), Some(caller.principal().to_owned()));
-        log_entry.note().take_slot(fairness, &caller)?;
+        log_entry.note().take_permit(fairness, &caller)?;
         head.extensions.insert(caller);
         let body = match payload {
             SignedPayload::Unsigned | SignedPayload::Chunked { .. } => Body::new(body),

@@ -157,8 +157,8 @@ impl S3App {
     }
 
     pub(super) async fn begin(&self, arrival: &Arrival<'_>, caller: &Caller, request: &S3Head) -> S3Result<()> {
-        let slot = arrival.note.take_slot(&self.backend.fairness, caller);
-        slot.map_err(OperationError::Read)?;
+        let permit = arrival.note.take_permit(&self.backend.fairness, caller);
+        permit.map_err(OperationError::Read)?;
         match arrival.host {
             Some(host) => Box::pin(self.check_host(host, caller, &request.bucket)).await,
             None => Ok(()),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_core::types::content::BodyForm;
 use holdfast_objects::error::OperationError;
 use holdfast_objects::features::lost_objects::LossCheck;
-use holdfast_objects::names::request_id::write_name;
+use holdfast_objects::names::request_id::public_write_id;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_s3::encoding::headers;
 use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER, CHECK_WRITE, WRITE_HEADER};
@@ -47,7 +47,7 @@ pub(super) async fn add_data_check_headers(
     response: &mut HeaderMap,
 ) {
     if asks_for(request, CHECK_WRITE) {
-        headers::set(response, WRITE_HEADER, write_name(found.sibling.request));
+        headers::set(response, WRITE_HEADER, public_write_id(found.sibling.request));
     }
     if !asks_for_data_check(request) {
         return;

@@ -108,7 +108,7 @@ impl Call {
 
     pub(super) fn object<'a>(&'a self, opened: &'a OpenObject<'_>) -> ObjectRef<'a> {
         ObjectRef::of(opened)
-            .by(&self.caller)
+            .with_caller(&self.caller)
             .with_encryption(self.encryption.as_ref())
     }
 

@@ -30,8 +30,8 @@ impl S3App {
         note: &RequestInfo,
     ) -> S3Result<Response<Body>> {
         let caller = Caller::anonymous(source);
-        let slot = note.take_slot(&self.backend.fairness, &caller);
-        slot.map_err(OperationError::Read)?;
+        let permit = note.take_permit(&self.backend.fairness, &caller);
+        permit.map_err(OperationError::Read)?;
         let request = PageRequest::parse(head, &self.endpoint)?;
         let site = self.backend.configuration::<Website>(bucket).await?;
         let site = site.ok_or_else(|| WEBSITE.missing_in(bucket))?;
@@ -94,7 +94,7 @@ impl SiteVisitor<'_> {
         check_key(key)?;
         let opened = access::open_object(self.backend, &self.caller, self.bucket, WantedAction::get(key)).await?;
         let found = ObjectRef::of(&opened).get(objects::wanted(with_body)).await?;
-        let found = ObjectRef::of(&opened).by(&self.caller).unlock(found).await?;
+        let found = ObjectRef::of(&opened).with_caller(&self.caller).unlock(found).await?;
         Ok((opened, found))
     }
 
@@ -102,7 +102,7 @@ impl SiteVisitor<'_> {
         let (opened, found) = self.find(key, options.with_body).await?;
         match website::object_redirect(&found.sibling.content.headers) {
             Some(redirect) => Ok(redirect.map(Body::from)),
-            None => objects::send(ObjectRef::of(&opened).by(&self.caller), &found, options).await,
+            None => objects::send(ObjectRef::of(&opened).with_caller(&self.caller), &found, options).await,
         }
     }
 }

@@ -17,7 +17,7 @@ fn with_two_teams(server: Server) -> Server {
 }
 
 #[test]
-fn one_user_gets_three_quarters_of_the_request_slots() {
+fn one_user_gets_three_quarters_of_the_request_permits() {
     let server = with_two_teams(Server::start_with(|config| config.limits.connections_max = 64));
     let put = |key| announce(server.s3, by(key, call("PUT", "/red/k").body("unsent")));
     let held: Vec<_> = (0..48).map(|_| put("red1")).collect();

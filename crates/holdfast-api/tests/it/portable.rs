@@ -516,7 +516,7 @@ fn a_moved_version_keeps_its_encrypted_parts() {
     assert_eq!(answer(get(), target), answer(get(), source));
 }
 
-/// Of two concurrent puts, the second pass of one lifted it above the other after both had been sent (rule V3).
+/// Of two concurrent puts, the second fan-out of one lifted it above the other after both had been sent (rule V3).
 #[test]
 fn a_locked_version_that_has_risen_at_its_origin_becomes_current() {
     let target = &cluster(Versioning::Locked, ImportState::Restoring);

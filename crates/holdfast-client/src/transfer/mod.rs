@@ -46,7 +46,7 @@ pub use upload::{ObjectMetadata, UploadedObject, Uploader};
 pub struct TransferClient {
     pub s3: Arc<S3Client>,
     /// The permits that limit concurrent requests, for all files together.
-    slots: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The most concurrent requests, for all files together.
     pub parallel: usize,
     /// The Content-Type to store. Without it, the type is guessed from the name of each file.
@@ -61,7 +61,7 @@ impl TransferClient {
         let parallel = parallel.max(1);
         Self {
             s3,
-            slots: Arc::new(Semaphore::new(parallel)),
+            permits: Arc::new(Semaphore::new(parallel)),
             parallel,
             content_type: None,
             direct: None,
@@ -80,7 +80,7 @@ impl TransferClient {
     pub fn uploader(&self, progress: &Progress) -> Uploader {
         Uploader {
             s3: Arc::clone(&self.s3),
-            slots: Arc::clone(&self.slots),
+            slots: Arc::clone(&self.permits),
             progress: progress.clone(),
         }
     }
@@ -182,13 +182,13 @@ impl TransferClient {
         };
         progress.expect(Some(wanted.size));
         if wanted.size >= DIRECT_BYTES_MIN {
-            let slots = (Arc::clone(&self.slots), self.parallel);
-            let done = direct::download::to_file(direct, slots, from, &wanted, to, check_target, progress).await?;
+            let permits = (Arc::clone(&self.permits), self.parallel);
+            let done = direct::download::to_file(direct, permits, from, &wanted, to, check_target, progress).await?;
             if let DirectOutcome::Done(moved) = done {
                 return Ok(moved);
             }
         }
-        let _slot = self.slots.acquire().await;
+        let _permit = self.permits.acquire().await;
         to_file(&self.s3, from, to, check_target, progress).await
     }
 

@@ -146,7 +146,7 @@ impl Uploader {
         to: &HfUri,
         about: CreationHeaders<'_>,
     ) -> Result<UploadedObject, Error> {
-        let slot = self.acquire_slot().await;
+        let permit = self.acquire_permit().await;
         let first = read_part(source, lengths.of_part(0))
             .await
             .map_err(|error| read_failed(&error))?;
@@ -154,7 +154,7 @@ impl Uploader {
         let uploaded = if fits_one_part {
             self.put_whole(first, to, about).await
         } else {
-            self.put_parts(first, source, lengths, to, about, slot).await
+            self.put_parts(first, source, lengths, to, about, permit).await
         }?;
         match lengths.size {
             // Reports an error if the length differs from the expected one: the object holds what was read, but may be
@@ -196,10 +196,10 @@ impl Uploader {
         lengths: &PartLengths,
         to: &HfUri,
         about: CreationHeaders<'_>,
-        slot: tokio::sync::OwnedSemaphorePermit,
+        permit: tokio::sync::OwnedSemaphorePermit,
     ) -> Result<UploadedObject, Error> {
         let id = self.create_upload(to, about, lengths.size).await?;
-        let done = self.send_parts(first, source, lengths, to, &id, slot).await;
+        let done = self.send_parts(first, source, lengths, to, &id, permit).await;
         let failure = match done {
             Ok((etags, bytes)) => match self.complete(to, &id, &etags, None).await {
                 Ok(etag) => return Ok(UploadedObject { bytes, etag }),
@@ -252,13 +252,13 @@ impl Uploader {
         lengths: &PartLengths,
         to: &HfUri,
         id: &str,
-        slot: tokio::sync::OwnedSemaphorePermit,
+        permit: tokio::sync::OwnedSemaphorePermit,
     ) -> Result<(Vec<String>, u64), Error> {
         let mut tasks = JoinSet::new();
         let mut etags: Vec<Option<String>> = Vec::new();
         let mut bytes = 0;
-        let mut next = Some((first, slot));
-        while let Some((body, slot)) = next.take() {
+        let mut next = Some((first, permit));
+        while let Some((body, permit)) = next.take() {
             bytes += body.len() as u64;
             let number = etags.len() as u64 + 1;
             if number > PARTS_MAX {
@@ -268,18 +268,18 @@ impl Uploader {
             let (uploader, to, id) = (self.clone(), to.clone(), id.to_owned());
             tasks.spawn(async move {
                 let etag = uploader.put_part(body, &to, &id, number).await;
-                drop(slot);
+                drop(permit);
                 etag.map(|etag| (number, etag))
             });
             while let Some(done) = tasks.try_join_next() {
                 record_part(&mut etags, done)?;
             }
-            let slot = self.acquire_slot().await;
+            let permit = self.acquire_permit().await;
             let body = read_part(source, lengths.of_part(number))
                 .await
                 .map_err(|error| read_failed(&error))?;
             if !body.is_empty() {
-                next = Some((body, slot));
+                next = Some((body, permit));
             }
         }
         while let Some(done) = tasks.join_next().await {
@@ -319,7 +319,7 @@ impl Uploader {
         Ok(etag.trim_matches('"').to_owned())
     }
 
-    async fn acquire_slot(&self) -> tokio::sync::OwnedSemaphorePermit {
+    async fn acquire_permit(&self) -> tokio::sync::OwnedSemaphorePermit {
         Arc::clone(&self.slots)
             .acquire_owned()
             .await

@@ -11,6 +11,7 @@ pub(crate) mod count;
 mod current;
 pub(crate) mod forward;
 pub(crate) mod get;
+pub(crate) mod go_ahead;
 mod half;
 pub(crate) mod hint_holders;
 mod leave_hints;
@@ -24,7 +25,6 @@ mod survey;
 pub(crate) mod upload;
 pub(crate) mod upload_list;
 mod whole_get;
-pub(crate) mod write_lease;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

@@ -13,6 +13,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
+use crate::coordinators::go_ahead::GoAheadOp;
 use crate::coordinators::half::refusal_by_half;
 use crate::coordinators::list::ListOp;
 use crate::coordinators::list::whole::OnGap;
@@ -22,7 +23,6 @@ use crate::coordinators::round::Intent;
 use crate::coordinators::upload::UploadOp;
 use crate::coordinators::upload_list::{UploadListOp, UploadPage};
 use crate::coordinators::whole_get::WholeGetOp;
-use crate::coordinators::write_lease::WriteLeaseOp;
 use crate::layout::{MemberRole, N_ALL};
 use crate::origin::Origin;
 use crate::replica::disk::clock::BoundNotDurable;
@@ -295,7 +295,7 @@ impl CoordinatorStep<'_> {
     }
 
     /// Begins to coordinate a write. If that is not possible yet, the write waits for its rows, its tick
-    /// bound or a lease, or another home gets it.
+    /// bound or a go-ahead, or another home gets it.
     pub(crate) fn begin_put(&mut self, incoming: IncomingPut) {
         if incoming.put.needs_round() {
             // Each step of a round loads its own rows.
@@ -328,7 +328,7 @@ impl CoordinatorStep<'_> {
             Ok(op) => self.spawned.push(op),
             Err(NotBegun::Answered) => {}
             Err(NotBegun::Bound(bound, seen)) => self.park(incoming, bound, seen),
-            Err(NotBegun::NoLease(tick)) => WriteLeaseOp::spawn_renewal(self, incoming, tick),
+            Err(NotBegun::NoGoAhead(tick)) => GoAheadOp::spawn_renewal(self, incoming, tick),
             Err(NotBegun::Damaged) => self.forward_damaged(incoming),
         }
     }

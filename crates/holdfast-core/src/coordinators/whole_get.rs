@@ -107,7 +107,7 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
         (self.id, self.is_last_stage) = (step.new_op(), is_last);
         let mut members = self.members_to_ask(step);
         // The homes are asked last, so that no handoff can slip between the two stages (rule M11).
- members.retain(|node| self.is_home(step, *node) == is_last && step.is_up(*node));
+        members.retain(|node| self.is_home(step, *node) == is_last && step.is_up(*node));
         self.roll.call(step, members.into_iter());
         self.ask(step)
     }

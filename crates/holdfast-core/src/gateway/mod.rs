@@ -4,7 +4,7 @@
 //!
 //! **Invariants**: a gateway stores nothing and decides nothing about data. It has no layout and
 //! does not know who is up, only connections to some nodes and recent routes. A home asks it for a
-//! lease before it writes, as it would ask a node. So a home that was frozen does not repeat what
+//! go-ahead before it writes, as it would ask a node. So a home that was frozen does not repeat what
 //! another one has done meanwhile.
 //!
 //! `docs/internals/decisions/0018-gateway.md` has the reasons.
@@ -111,18 +111,18 @@ impl Gateway {
 
     /// Handles an event, and appends what the runtime should do.
     pub fn handle(&mut self, now: Now, input: GatewayInput, effects: &mut Vec<GatewayEffect>) {
-        let mut turn = GatewayTurn {
+        let mut dispatch = GatewayDispatch {
             now,
             gateway: self,
             effects,
         };
         match input {
-            GatewayInput::Client(token, request) => turn.begin(token, request),
-            GatewayInput::Find(token, to) => turn.find(token, to),
-            GatewayInput::Peer(from, envelope) => turn.receive(from, envelope),
-            GatewayInput::PeerUp(node) => turn.peer_up(node),
-            GatewayInput::PeerDown(node) => turn.peer_down(node),
-            GatewayInput::Timer => turn.timer(),
+            GatewayInput::Client(token, request) => dispatch.begin(token, request),
+            GatewayInput::Find(token, to) => dispatch.find(token, to),
+            GatewayInput::Peer(from, envelope) => dispatch.receive(from, envelope),
+            GatewayInput::PeerUp(node) => dispatch.peer_up(node),
+            GatewayInput::PeerDown(node) => dispatch.peer_down(node),
+            GatewayInput::Timer => dispatch.timer(),
         }
         if let Some(list) = self.known_nodes.take_changed() {
             effects.push(GatewayEffect::Connect(list));
@@ -156,13 +156,13 @@ impl Gateway {
 }
 
 /// What a gateway may read and change while it handles one event.
-struct GatewayTurn<'a> {
+struct GatewayDispatch<'a> {
     now: Now,
     gateway: &'a mut Gateway,
     effects: &'a mut Vec<GatewayEffect>,
 }
 
-impl GatewayTurn<'_> {
+impl GatewayDispatch<'_> {
     fn new_op(&mut self) -> OpId {
         self.gateway.last_op += 1;
         OpId(self.gateway.last_op)
@@ -289,15 +289,15 @@ impl GatewayTurn<'_> {
             }
             return;
         };
-        let needs_lease = request.what.needs_lease();
-        if !needs_lease {
+        let needs_go_ahead = request.what.needs_go_ahead();
+        if !needs_go_ahead {
             attempt.wait_ms(self.now, answer_wait_ms(&request.what) << attempt.laps().min(4));
         }
         // A node that gets a request again must see a new id, or it would take the request for a
-        // message delivered twice. A write has a new id at each home. A request that needs no lease
+        // message delivered twice. A write has a new id at each home. A request that needs no go-ahead
         // keeps its id when it goes to another node, since all may be slow and the first answer
         // counts.
-        let is_again = pending.sent_to.contains(&node) || needs_lease && !pending.sent_to.is_empty();
+        let is_again = pending.sent_to.contains(&node) || needs_go_ahead && !pending.sent_to.is_empty();
         let op = if is_again { self.new_op() } else { op };
         if is_again {
             pending.sent_to.clear();
@@ -326,7 +326,7 @@ impl GatewayTurn<'_> {
         self.gateway.routes.note_stamp(&envelope.header);
         match envelope.message {
             Message::FindReply { op, route } => self.route_found(from, op, route),
-            Message::LeaseRequest { op, forward, up_to } => self.lease_requested(from, op, forward, up_to),
+            Message::GoAheadRequest { op, forward, up_to } => self.go_ahead_requested(from, op, forward, up_to),
             Message::ForwardReply { op, answer } => self.answered(from, op, answer),
             // Nodes send nothing else to gateways.
             _ => {}
@@ -346,7 +346,7 @@ impl GatewayTurn<'_> {
             return;
         };
         let RequestStage::Routing { lookup, asked } = &mut pending.stage else {
-            // The request was forwarded already. Its lease must not be forgotten.
+            // The request was forwarded already. Its go-ahead must not be forgotten.
             return self.store(op, pending);
         };
         if *asked == Some(from) {
@@ -355,16 +355,16 @@ impl GatewayTurn<'_> {
         self.route(op, pending);
     }
 
-    fn lease_requested(&mut self, from: NodeId, lease: OpId, op: OpId, up_to: Tick) {
+    fn go_ahead_requested(&mut self, from: NodeId, go_ahead: OpId, op: OpId, up_to: Tick) {
         let Some(mut pending) = self.take_request(op) else {
             return;
         };
         let mut until_us = pending.wake_us;
         if let RequestStage::Forwarding(attempt) = &mut pending.stage
-            && attempt.lease_requested(self.now, from, up_to)
+            && attempt.go_ahead_requested(self.now, from, up_to)
         {
             until_us = attempt.until_us();
-            self.send(from, Message::LeaseGrant { op: lease, up_to }, None);
+            self.send(from, Message::GoAheadGrant { op: go_ahead, up_to }, None);
         }
         self.store_until(op, pending, until_us);
     }

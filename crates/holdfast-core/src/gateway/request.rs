@@ -113,7 +113,7 @@ pub(crate) const fn homes_count(request: &Request) -> u8 {
 }
 
 /// How long to wait for a node before another one is asked, too, in milliseconds. Only for requests
-/// that need no lease ([`Request::needs_lease`]): running them twice does no harm, but costs work.
+/// that need no go-ahead ([`Request::needs_go_ahead`]): running them twice does no harm, but costs work.
 pub(crate) const fn answer_wait_ms(request: &Request) -> u64 {
     match request {
         Request::Get(_) | Request::ReadChunk(_) => 2_000,

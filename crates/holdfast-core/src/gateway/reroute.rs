@@ -3,7 +3,7 @@
 
 use crate::chord::Lookup;
 use crate::gateway::request::{PendingRequest, RequestStage};
-use crate::gateway::{CONNECT_WAIT_MS, GatewayEffect, GatewayTurn};
+use crate::gateway::{CONNECT_WAIT_MS, GatewayDispatch, GatewayEffect};
 use crate::types::ids::Position;
 use crate::wire::message::OpId;
 use crate::wire::request::{Answer, WriteError, WriteFault};
@@ -11,7 +11,7 @@ use crate::wire::request::{Answer, WriteError, WriteFault};
 /// The first new route may come from a node that is behind itself.
 const REROUTES_MAX: u8 = 2;
 
-impl GatewayTurn<'_> {
+impl GatewayDispatch<'_> {
     /// Forgets the route of a request. Returns the request if it must fail.
     pub(super) fn reroute(&mut self, mut pending: PendingRequest, may_have_moved: bool) -> Option<PendingRequest> {
         if let Some(to) = pending.position {

@@ -215,23 +215,23 @@ fn a_lookup_connects_to_new_nodes_and_bypasses_silent_ones() {
 }
 
 #[test]
-fn a_home_with_a_lease_is_waited_for_and_the_next_one_learns_its_highest_tick() {
+fn a_home_with_a_go_ahead_is_waited_for_and_the_next_one_learns_its_highest_tick() {
     let mut test = TestGateway::new(&[1, 2, 3]);
     test.input(GatewayInput::Client(ClientToken(1), put()));
     test.answer_route(&[1, 2, 3]);
     let (first, op, granted_up_to) = test.sent_forward();
     assert_eq!(granted_up_to, Tick(0));
-    let lease = OpId(77);
+    let go_ahead = OpId(77);
     let (forward, up_to) = (op, Tick(500));
     test.receive(
         first,
-        Message::LeaseRequest {
-            op: lease,
+        Message::GoAheadRequest {
+            op: go_ahead,
             forward,
             up_to,
         },
     );
-    assert_eq!(test.sent(), (first, Message::LeaseGrant { op: lease, up_to }));
+    assert_eq!(test.sent(), (first, Message::GoAheadGrant { op: go_ahead, up_to }));
     test.input(GatewayInput::PeerDown(NodeId(first)));
     assert!(test.effects.is_empty(), "the first home may be writing");
     test.pass_time();
@@ -240,8 +240,8 @@ fn a_home_with_a_lease_is_waited_for_and_the_next_one_learns_its_highest_tick() 
     assert_eq!(granted_up_to, Tick(500));
     test.receive(
         first,
-        Message::LeaseRequest {
-            op: lease,
+        Message::GoAheadRequest {
+            op: go_ahead,
             forward,
             up_to,
         },
@@ -263,7 +263,7 @@ fn a_home_with_a_lease_is_waited_for_and_the_next_one_learns_its_highest_tick() 
 }
 
 #[test]
-fn a_home_that_requests_no_lease_is_passed_over_soon() {
+fn a_home_that_requests_no_go_ahead_is_passed_over_soon() {
     let mut test = TestGateway::new(&[1, 2, 3]);
     test.input(GatewayInput::Client(ClientToken(1), put()));
     test.answer_route(&[1, 2, 3]);

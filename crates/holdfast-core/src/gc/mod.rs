@@ -24,7 +24,7 @@ use crate::bodies::placement::possible_holders;
 use crate::config::NodeConfig;
 use crate::gc::grace::Grace;
 use crate::gc::owed::{OwedRemovals, OwedRemovalsOp};
-use crate::gc::pass::Pass;
+use crate::gc::pass::CollectorPass;
 use crate::gc::unswept::Unswept;
 use crate::replica::garbage::index::GarbageIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -67,7 +67,7 @@ impl Layer for GcLayer {
 #[derive(Default)]
 pub(crate) struct GarbageCollection {
     /// The present or the last pass.
-    pass: Pass,
+    pass: CollectorPass,
     /// When the next pass begins, in monotonic microseconds.
     next_pass_us: u64,
     /// The time of the last input, in Unix milliseconds.
@@ -210,7 +210,7 @@ impl<'a> GcStep<'a> {
             return None;
         }
         if !self.gc.pass.is_running() {
-            self.gc.pass = Pass::new(now.mono_us);
+            self.gc.pass = CollectorPass::new(now.mono_us);
             self.gc.must_pass_again = false;
             OwedRemovalsOp::spawn_with_pass(self);
         }

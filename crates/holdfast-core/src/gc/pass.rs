@@ -19,7 +19,7 @@ const COLLECTIONS_MAX: usize = 512;
 const REMOVING_MAX: usize = 8;
 
 /// What the collections of one pass share.
-pub(super) struct Pass {
+pub(super) struct CollectorPass {
     /// In monotonic microseconds.
     pub(super) began_us: u64,
     /// Where the next collection begins. `None` while one still selects its garbage, and at the end.
@@ -44,7 +44,7 @@ pub(super) struct Pass {
     pub(super) first_gate_us: Option<u64>,
 }
 
-impl Pass {
+impl CollectorPass {
     pub(super) const fn new(now_us: u64) -> Self {
         Self {
             began_us: now_us,
@@ -84,7 +84,7 @@ impl Pass {
     }
 }
 
-impl Default for Pass {
+impl Default for CollectorPass {
     /// A pass that has ended.
     fn default() -> Self {
         Self {

@@ -113,7 +113,7 @@ impl ChordNode {
 }
 
 /// What Chord may read and change while it handles one event.
-struct ChordTurn<'a> {
+struct ChordDispatch<'a> {
     now: Now,
     chord: &'a mut ChordNode,
     gossip: &'a Gossip,
@@ -121,8 +121,8 @@ struct ChordTurn<'a> {
 }
 
 impl Membership {
-    fn chord_turn<'a>(&'a mut self, now: Now, effects: &'a mut Vec<Effect>) -> ChordTurn<'a> {
-        ChordTurn {
+    fn chord_dispatch<'a>(&'a mut self, now: Now, effects: &'a mut Vec<Effect>) -> ChordDispatch<'a> {
+        ChordDispatch {
             now,
             chord: &mut self.chord,
             gossip: &self.gossip,
@@ -140,32 +140,37 @@ impl Membership {
             };
             return effects.push(Effect::Found(token, found));
         }
-        self.chord_turn(now, effects)
+        self.chord_dispatch(now, effects)
             .start_lookup(LookupReason::Client(token), to);
     }
 
     pub(crate) fn chord_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.chord_turn(now, effects).timer();
+        self.chord_dispatch(now, effects).timer();
     }
 
     pub(crate) fn chord_datagram(&mut self, now: Now, effects: &mut Vec<Effect>, from: NodeId, bytes: &[u8]) {
         if let Ok(message) = chord::decode(from, bytes) {
-            self.chord_turn(now, effects).receive(ChordPeer::of(from), message);
+            self.chord_dispatch(now, effects).receive(ChordPeer::of(from), message);
         }
     }
 
     /// Notes that gossip holds a member down, or no longer does.
     pub(crate) fn chord_peer_changed(&mut self, now: Now, effects: &mut Vec<Effect>, node: NodeId, is_down: bool) {
-        let mut turn = self.chord_turn(now, effects);
+        let mut dispatch = self.chord_dispatch(now, effects);
         let peer = ChordPeer::of(node);
         if is_down {
-            turn.chord.stabilizer.table_mut().remove(peer);
-            for question in turn.chord.questions.values_mut().filter(|question| question.to == peer) {
-                (question.tries, question.retry_us) = (TRIES_MAX, turn.now.mono_us);
+            dispatch.chord.stabilizer.table_mut().remove(peer);
+            for question in dispatch
+                .chord
+                .questions
+                .values_mut()
+                .filter(|question| question.to == peer)
+            {
+                (question.tries, question.retry_us) = (TRIES_MAX, dispatch.now.mono_us);
             }
         } else {
-            let question = turn.chord.stabilizer.arrived(peer);
-            turn.send_stabilizer_message(question);
+            let question = dispatch.chord.stabilizer.arrived(peer);
+            dispatch.send_stabilizer_message(question);
         }
     }
 
@@ -198,7 +203,7 @@ impl Membership {
     }
 }
 
-impl ChordTurn<'_> {
+impl ChordDispatch<'_> {
     fn timer(&mut self) {
         let now_us = self.now.mono_us;
         let due: Vec<u64> = self

@@ -1,6 +1,6 @@
 //! Passes the runtime's reports on links to the operations that they concern, also on other members (rule Z1).
 
-use super::{Node, Turn};
+use super::{Node, NodeDispatch};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::wire::LEVEL_OF_0_5;
@@ -17,7 +17,7 @@ impl Node {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     pub(super) fn take_link_report(&mut self, node: NodeId, report: LinkReport) {
         let io = self.step.io_mut();
         for transfer in io.membership.links.take_report(node, report, io.now.mono_us) {

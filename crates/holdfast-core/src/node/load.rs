@@ -9,7 +9,7 @@
 //! [`BUSY_FROM`] operations this module has no effect.
 
 use super::operations::AnyOperation;
-use super::{Node, Turn};
+use super::{Node, NodeDispatch};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -66,7 +66,7 @@ impl Node {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     /// Begins a request of a client or of a forwarding node, or refuses it if the node is
     /// overloaded.
     pub(super) fn begin_unless_overloaded(&mut self, origin: Origin, request: ClientRequest) {
@@ -94,7 +94,7 @@ impl Turn<'_> {
 
     /// When to wake an operation that asked for a time: later for background work on a busy node.
     pub(super) fn wake_time_us(&self, op: &AnyOperation, wanted_us: u64) -> u64 {
-        // A time in the past would be due again in this very turn, without end.
+        // A time in the past would be due again in this very dispatch, without end.
         let now_us = self.step.now().mono_us;
         let wanted_us = wanted_us.max(now_us + 1);
         if !op.is_background() || self.operations.in_flight() < BUSY_FROM {

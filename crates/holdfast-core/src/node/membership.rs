@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::gossip::{MemberView, PeerVerdict};
-use crate::node::{Node, Turn};
+use crate::node::{Node, NodeDispatch};
 use crate::replica::disk::announce::AnnounceOp;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -107,7 +107,7 @@ impl Node {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     pub(super) fn peer_up(&mut self, node: NodeId) {
         if node == self.step.me() {
             return;

@@ -4,14 +4,14 @@
 use alloc::boxed::Box;
 use bytes::Bytes;
 
-use super::Turn;
+use super::NodeDispatch;
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::answer::{load_for_answer, serve_compare};
 use crate::bodies::handover::hand_over_if_stray;
 use crate::bodies::remove::{load_for_removal, serve_removal};
 use crate::bodies::serve::{load_for_piece, serve_piece};
 use crate::bodies::write::serve_chunk_write;
-use crate::coordinators::write_lease::WriteLeaseOp;
+use crate::coordinators::go_ahead::GoAheadOp;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::disk::sync_queue::SyncWaiter;
@@ -34,7 +34,7 @@ use crate::wire::request::ClientRequest;
 /// The answer to a read does not say which of these it was.
 const READS: &[DiskWork] = &[DiskWork::ChunkRead, DiskWork::BackgroundRead];
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     pub(super) fn peer_message(&mut self, from: NodeId, envelope: Envelope) {
         if envelope.header.cluster != self.step.config().cluster {
             return;
@@ -73,7 +73,7 @@ impl Turn<'_> {
     /// by then, and the layout may have changed.
     pub(super) fn take_message(&mut self, from: NodeId, envelope: Envelope) {
         let class = DiskClass::of_request(envelope.header.request);
-        self.in_class(class, |turn| turn.handle_message(from, envelope));
+        self.in_class(class, |dispatch| dispatch.handle_message(from, envelope));
     }
 
     fn handle_message(&mut self, from: NodeId, envelope: Envelope) {
@@ -111,16 +111,23 @@ impl Turn<'_> {
                         granted_up_to,
                         received_ms: envelope.header.content_ms,
                     };
-                    self.request_lease(origin, request);
+                    self.request_go_ahead(origin, request);
                 }
             }
-            Message::LeaseRequest {
-                op: lease,
+            Message::GoAheadRequest {
+                op: go_ahead,
                 forward,
                 up_to,
             } => {
                 let by = from;
-                self.wake(forward, OperationEvent::LeaseRequest { by, op: lease, up_to });
+                self.wake(
+                    forward,
+                    OperationEvent::GoAheadRequest {
+                        by,
+                        op: go_ahead,
+                        up_to,
+                    },
+                );
             }
             Message::WriteReply { op, .. }
             | Message::ReadReply { op, .. }
@@ -132,7 +139,7 @@ impl Turn<'_> {
             | Message::ReadMultipartReply { op, .. }
             | Message::CountReply { op, .. }
             | Message::CompareReply { op, .. }
-            | Message::LeaseGrant { op, .. }
+            | Message::GoAheadGrant { op, .. }
             | Message::Announced { op, .. }
             | Message::RoundReply { op, .. }
             | Message::LayoutReply { op, .. }
@@ -214,14 +221,14 @@ impl Turn<'_> {
     /// Asks the forwarding node whether its write is still wanted, and begins the write once it
     /// says so (rule D7). An overloaded node refuses instead, so the forwarding node tries another
     /// home.
-    fn request_lease(&mut self, origin: Origin, request: ClientRequest) {
-        if !request.what.needs_lease() {
-            return self.begin_unless_overloaded(origin.with_lease(u64::MAX, Tick(u64::MAX)), request);
+    fn request_go_ahead(&mut self, origin: Origin, request: ClientRequest) {
+        if !request.what.needs_go_ahead() {
+            return self.begin_unless_overloaded(origin.with_go_ahead(u64::MAX, Tick(u64::MAX)), request);
         }
         if self.is_overloaded() {
             return self.refuse(origin, &request);
         }
-        WriteLeaseOp::spawn(self.step.coordinators_mut(), origin, request);
+        GoAheadOp::spawn(self.step.coordinators_mut(), origin, request);
     }
 
     /// Rule G2: a message with records expires. A late one could bring back a key that all homes
@@ -280,8 +287,8 @@ impl Turn<'_> {
     fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
         let range = self.step.chunks_mut().take_read(token)?;
         if self.step.chunks_mut().pieces_mut().note_read(&range, error) {
-            self.in_class(DiskClass::Background, |turn| {
-                ChunkRepairOp::retry_damaged(turn.step.anti_entropy_mut())
+            self.in_class(DiskClass::Background, |dispatch| {
+                ChunkRepairOp::retry_damaged(dispatch.step.anti_entropy_mut())
             });
         }
         match error {

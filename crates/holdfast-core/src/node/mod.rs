@@ -140,7 +140,7 @@ pub struct Node {
 }
 
 /// One input being handled.
-struct Turn<'a> {
+struct NodeDispatch<'a> {
     step: LayoutStep<'a>,
     other_stamps: &'a mut stamps::OtherStamps,
     operations: &'a mut Operations,
@@ -149,20 +149,20 @@ struct Turn<'a> {
 impl Node {
     /// Handles one input, and appends the effects that the runtime must carry out.
     pub fn handle(&mut self, clock: Now, input: Input, storage: &mut dyn Storage, effects: &mut Vec<Effect>) {
-        self.take_turn(clock, storage, effects, |turn| turn.handle(input));
-        // Between two turns, so that each turn has one layout.
+        self.dispatch(clock, storage, effects, |dispatch| dispatch.handle(input));
+        // Between two dispatches, so that each has one layout.
         if let Some(layout) = self.replica.take_synced_layout() {
             let before = core::mem::replace(&mut self.config.layout, layout);
-            self.take_turn(clock, storage, effects, |turn| turn.layout_adopted(&before));
+            self.dispatch(clock, storage, effects, |dispatch| dispatch.layout_adopted(&before));
         }
     }
 
-    fn take_turn(
+    fn dispatch(
         &mut self,
         clock: Now,
         storage: &mut dyn Storage,
         effects: &mut Vec<Effect>,
-        act: impl FnOnce(&mut Turn<'_>),
+        act: impl FnOnce(&mut NodeDispatch<'_>),
     ) {
         let step = ReplicaStep::new(
             clock,
@@ -173,7 +173,7 @@ impl Node {
             effects,
         );
         let step = AntiEntropyStep::new(GcStep::new(step, &mut self.gc), &mut self.anti_entropy);
-        let mut turn = Turn {
+        let mut dispatch = NodeDispatch {
             step: LayoutStep::new(
                 CoordinatorStep::new(step, &mut self.coordinators),
                 &mut self.layout_work,
@@ -181,14 +181,14 @@ impl Node {
             other_stamps: &mut self.other_stamps,
             operations: &mut self.operations,
         };
-        act(&mut turn);
-        turn.step.disk_mut().judge_trust();
-        turn.step.disk_mut().judge_lives();
-        turn.begin_due_work();
-        turn.step.disk_mut().judge_refill();
-        track_piece_refill(turn.step.replica_mut());
-        turn.step.anti_entropy_mut().judge_damage();
-        drop(turn);
+        act(&mut dispatch);
+        dispatch.step.disk_mut().judge_trust();
+        dispatch.step.disk_mut().judge_lives();
+        dispatch.begin_due_work();
+        dispatch.step.disk_mut().judge_refill();
+        track_piece_refill(dispatch.step.replica_mut());
+        dispatch.step.anti_entropy_mut().judge_damage();
+        drop(dispatch);
         let facts = self.replica.chunks().pieces().facts(self.anti_entropy.is_damaged());
         self.membership.gossip_piece_facts(&self.config.layout, facts);
         self.operations.collections = self.gc.collections();
@@ -202,7 +202,7 @@ impl Node {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     /// Gives this class to the loads, chunk operations and messages that `act` begins.
     fn in_class(&mut self, class: DiskClass, act: impl FnOnce(&mut Self)) {
         let outer = core::mem::replace(&mut self.step.io_mut().class, class);
@@ -236,8 +236,12 @@ impl Turn<'_> {
             Input::Synced(seq) => self.synced(seq),
             Input::Loaded(token, result) => self.loaded(token, result),
             Input::ChunkWritten(token, result) => self.chunk_written(token, result),
-            Input::ChunkRead(token, result) => self.in_class(token.class(), |turn| turn.chunk_read(token, result)),
-            Input::PieceRead(token, result) => self.in_class(token.class(), |turn| turn.piece_read(token, result)),
+            Input::ChunkRead(token, result) => {
+                self.in_class(token.class(), |dispatch| dispatch.chunk_read(token, result))
+            }
+            Input::PieceRead(token, result) => {
+                self.in_class(token.class(), |dispatch| dispatch.piece_read(token, result))
+            }
             Input::ReadOnlyReply(to, op, reply) => self.step.reply_about_piece(to, op, *reply),
             Input::Coded(op, result) => self.wake(op, OperationEvent::Coded(result)),
             Input::ChunksRemoved(token, result) => self.chunks_removed(token, result),

@@ -6,7 +6,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::Turn;
+use super::NodeDispatch;
 use super::stragglers::Stragglers;
 use crate::anti_entropy::AntiEntropyLayer;
 use crate::anti_entropy::damaged_uploads::UploadRepairOp;
@@ -42,7 +42,7 @@ pub(super) enum AnyOperation {
 }
 
 /// Evaluates one expression for an operation of any layer. The second form also binds that layer's step.
-macro_rules! dispatch {
+macro_rules! delegate {
     ($any:expr, $op:ident => $what:expr) => {
         match $any {
             AnyOperation::Replica($op) => $what,
@@ -81,27 +81,27 @@ macro_rules! dispatch {
 
 impl AnyOperation {
     fn id(&self) -> OpId {
-        dispatch!(self, op => op.id())
+        delegate!(self, op => op.id())
     }
 
     fn straggling_bytes(&self) -> Option<usize> {
-        dispatch!(self, op => op.straggling_bytes())
+        delegate!(self, op => op.straggling_bytes())
     }
 
     fn begins_when_granted(&self) -> bool {
-        dispatch!(self, op => op.begins_when_granted())
+        delegate!(self, op => op.begins_when_granted())
     }
 
     pub(super) fn is_background(&self) -> bool {
-        dispatch!(self, op => op.is_background())
+        delegate!(self, op => op.is_background())
     }
 
     fn load(&self, step: &mut LayoutStep<'_>, event: &OperationEvent) -> Load {
-        dispatch!(self, step, (op, step) => op.load(step, event))
+        delegate!(self, step, (op, step) => op.load(step, event))
     }
 
     fn handle(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Option<Progress> {
-        dispatch!(self, step, (op, step) => op.handle(step, event))
+        delegate!(self, step, (op, step) => op.handle(step, event))
     }
 }
 
@@ -165,7 +165,7 @@ impl Operations {
         self.timers.first().map(|(wake_us, _)| *wake_us)
     }
 
-    /// Whether this operation is a write that begins once its lease is granted.
+    /// Whether this operation is a write that begins once its go-ahead is granted.
     pub(super) fn begins_when_granted(&self, id: OpId) -> bool {
         let running = self.running.get(&id);
         running.is_some_and(|running| running.op.begins_when_granted())
@@ -186,7 +186,7 @@ impl Operations {
 
     fn insert(&mut self, running: Running) {
         let (id, straggling_bytes) = (running.op.id(), running.op.straggling_bytes());
-        let sends_chunk = dispatch!(&running.op, op => op.sends_chunk());
+        let sends_chunk = delegate!(&running.op, op => op.sends_chunk());
         self.timers.extend(running.timer_us().map(|timer_us| (timer_us, id)));
         self.running.insert(id, running);
         if let Some(bytes) = straggling_bytes {
@@ -195,14 +195,14 @@ impl Operations {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     /// Gives an event to an operation, which then continues, perhaps under a new id, or ends.
     pub(super) fn wake(&mut self, id: OpId, event: OperationEvent) {
         let Some(running) = self.operations.running.get_mut(&id) else {
             return;
         };
         let (waiting, content_ms) = (&mut running.waiting, self.step.io().content_ms);
-        let must_wait = |_: &_| !dispatch!(&running.op, op => op.is_ended_by(&event));
+        let must_wait = |_: &_| !delegate!(&running.op, op => op.is_ended_by(&event));
         match (waiting.front().filter(must_wait), event) {
             (None, event) => {
                 if let Some(running) = self.operations.take(id) {
@@ -220,8 +220,8 @@ impl Turn<'_> {
 
     /// Lets an operation handle this event and then those that wait, as far as their rows are in memory.
     fn run(&mut self, running: Running, first: OperationEvent) {
-        let class = dispatch!(&running.op, op => op.disk_class());
-        self.in_class(class, |turn| turn.handle_events(running, first));
+        let class = delegate!(&running.op, op => op.disk_class());
+        self.in_class(class, |dispatch| dispatch.handle_events(running, first));
     }
 
     fn handle_events(&mut self, mut running: Running, first: OperationEvent) {
@@ -287,7 +287,7 @@ impl Turn<'_> {
 
     /// Ends the write of a chunk whose client has left. Its retry would otherwise wait behind these bytes.
     pub(super) fn abandon(&mut self, token: ClientToken) {
-        let is_meant = |running: &Running| dispatch!(&running.op, op => op.waiting_writer()) == Some(token);
+        let is_meant = |running: &Running| delegate!(&running.op, op => op.waiting_writer()) == Some(token);
         let found = self.operations.running.iter().find(|(_, running)| is_meant(running));
         if let Some(id) = found.map(|(id, _)| *id) {
             self.operations.take(id);

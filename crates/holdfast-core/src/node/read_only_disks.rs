@@ -8,7 +8,7 @@
 use alloc::boxed::Box;
 
 use crate::bodies::serve::held_pieces;
-use crate::node::{Node, Turn};
+use crate::node::{Node, NodeDispatch};
 use crate::replica::disk::guarantor::Guarantor;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -50,7 +50,7 @@ impl Node {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     /// Passes a member's request on to the runtime if read-only disks may answer it, and returns whether it did.
     pub(super) fn ask_read_only_disks(&mut self, from: NodeId, op: OpId, id: RequestId, ask: &PieceRequest) -> bool {
         if id != LAST_RESORT_READ || !self.step.membership().has_read_only_disks {

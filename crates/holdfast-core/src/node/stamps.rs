@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use crate::layout::{Budget, CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp, Losses};
 use crate::layout_change::{MoveStats, plan};
 use crate::membership::code_facts::code_facts;
-use crate::node::{Input, Node, Turn};
+use crate::node::{Input, Node, NodeDispatch};
 use crate::replica::disk::announce::AnnounceOp;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
@@ -101,7 +101,7 @@ impl Node {
     }
 }
 
-impl Turn<'_> {
+impl NodeDispatch<'_> {
     /// Returns a message if this node can handle it in its present layout.
     pub(super) fn check_stamp(&mut self, from: NodeId, envelope: Envelope) -> Option<Envelope> {
         let stamp = LayoutStamp {

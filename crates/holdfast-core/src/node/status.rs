@@ -189,11 +189,11 @@ impl Node {
         self.operations.count()
     }
 
-    /// Whether the operation behind this lease begins its write with it, for the simulator. Other
-    /// leases let a write continue that began earlier.
+    /// Whether the operation behind this go-ahead begins its write with it, for the simulator. Other
+    /// go-aheads let a write continue that began earlier.
     #[must_use]
-    pub fn begins_when_granted(&self, lease: OpId) -> bool {
-        self.operations.begins_when_granted(lease)
+    pub fn begins_when_granted(&self, go_ahead: OpId) -> bool {
+        self.operations.begins_when_granted(go_ahead)
     }
 
     /// Garbage that this node has noted, and the member that keeps it from being collected.

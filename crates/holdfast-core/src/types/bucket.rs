@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use crate::types::ids::{BucketId, Tick};
-use crate::types::import::{ImportState, LINE};
+use crate::types::import::{IMPORT_BOUNDARY, ImportState};
 use crate::types::lock::DefaultRetention;
 
 pub use holdfast_types::limits::is_valid_key_id;
@@ -115,7 +115,7 @@ impl BucketSettings {
 
     /// A client's write takes a tick above this one, even on a node whose clock shows 1970 (rule M1).
     pub(crate) const fn client_tick_floor(&self) -> Tick {
-        if self.has_source() { LINE } else { Tick(0) }
+        if self.has_source() { IMPORT_BOUNDARY } else { Tick(0) }
     }
 }
 

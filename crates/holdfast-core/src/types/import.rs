@@ -7,20 +7,20 @@ use alloc::vec::Vec;
 use crate::types::content::StoredBody;
 use crate::types::ids::{ActorId, Dot, RequestId, Tick, VersionId};
 
+pub use holdfast_types::dot::IMPORT_BOUNDARY;
 use holdfast_types::dot::IMPORTED_LIFE;
-pub use holdfast_types::dot::LINE;
 
 /// Each millisecond of Last-Modified at the source maps to this many ticks, so versions with equal dates can be ordered.
 const TICKS_PER_MS: u64 = 4_096;
 
 /// The latest date that has ticks of its own, in the year 2109. It leaves half of the ticks for raised ones.
-const DATE_MS_MAX: u64 = LINE.0 / TICKS_PER_MS / 2;
+const DATE_MS_MAX: u64 = IMPORT_BOUNDARY.0 / TICKS_PER_MS / 2;
 
 /// Added to a context to say that a client has changed the key, where no dot of that change remains (rules M3, M6).
 pub const CLIENT_MARK: Dot = Dot {
     actor: ActorId(0),
     life: Tick(0),
-    tick: LINE,
+    tick: IMPORT_BOUNDARY,
 };
 
 /// Holds the id that a version had at its source, unless that is the text of its [`VersionId`] (rule M5).
@@ -47,7 +47,7 @@ pub enum ImportState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImportedVersion {
     pub version: VersionId,
-    /// Below [`LINE`], except in a demoted bucket (rule M14).
+    /// Below [`IMPORT_BOUNDARY`], except in a demoted bucket (rule M14).
     pub tick: Tick,
     /// Last-Modified at the source, in Unix milliseconds.
     pub date_ms: u64,

@@ -35,9 +35,9 @@ pub enum Planted {
     AutopilotWaitsWhileJoint,
     /// D2: An actor never begins a new life, even if its disk has lost writes.
     LivesLeftOut,
-    /// D4: A write without a context skips its second pass, so it does not supersede the siblings that the homes
+    /// D4: A write without a context skips its second fan-out, so it does not supersede the siblings that the homes
     /// reported.
-    SecondPassLeftOut,
+    SecondFanOutLeftOut,
     /// Q1 and D2: A write is acknowledged before the coordinator has synced it, and a start after a crash begins no new
     /// life.
     AnswerBeforeOwnSync,
@@ -45,7 +45,7 @@ pub enum Planted {
     DotsWithoutContexts,
     /// D7: A retry is treated as a new write.
     RequestIdIgnored,
-    /// D7: A home executes a forwarded write without asking the forwarding node for a lease.
+    /// D7: A home executes a forwarded write without asking the forwarding node for a go-ahead.
     ClaimLeftOut,
     /// H3: A home's confirmation of an older hint removes a newer hint.
     HintStruckOffUnseen,
@@ -113,7 +113,7 @@ pub enum Planted {
     RemountTakenForKill,
     /// V1: The id of a version depends on the request id alone.
     VersionIdIgnoresContent,
-    /// V3: A put skips its second pass, so it may rank below an older version that has a higher tick.
+    /// V3: A put skips its second fan-out, so it may rank below an older version that has a higher tick.
     VersionNotLifted,
     /// V4: A write is accepted although the bucket's versioning has changed since the write read the settings.
     StaleSettingsAccepted,
@@ -257,8 +257,8 @@ pub enum Planted {
     SloppyQuorumIsEvidence,
     /// D7: A node does not remember which writes were replaced, so a retry overwrites a later write.
     ReplacedWritesForgotten,
-    /// D7: A delayed write without a context makes its second pass, and overwrites the write that has replaced it.
-    SecondPassAfterReplacement,
+    /// D7: A delayed write without a context makes its second fan-out, and overwrites the write that has replaced it.
+    SecondFanOutAfterReplacement,
     /// D7: A write supersedes an earlier attempt by its dot, and thereby all earlier siblings of that life.
     AttemptCoveredByDot,
     /// D7: A merge drops a client's retry as an attempt of an earlier forwarding, together with the write that it

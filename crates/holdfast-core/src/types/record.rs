@@ -378,7 +378,7 @@ mod tests {
     use super::*;
     use crate::types::content::AmendedHeader;
     use crate::types::ids::ActorId;
-    use crate::types::import::{LINE, imported_dot};
+    use crate::types::import::{IMPORT_BOUNDARY, imported_dot};
 
     const COPIES: usize = 4;
 
@@ -444,7 +444,7 @@ mod tests {
                     if let Some((request, above)) = again {
                         context.cover_attempts(request, above);
                     }
-                    let tick = copies[copy].tick_max().max(context.tick_max()).max(LINE).0 + 1;
+                    let tick = copies[copy].tick_max().max(context.tick_max()).max(IMPORT_BOUNDARY).0 + 1;
                     writes += 1;
                     let request = again.map_or(RequestId(writes), |(request, _)| request);
                     copies[copy].put(
@@ -490,7 +490,7 @@ mod tests {
             let [mut fenced, old, other, _] = history(&actions);
             fenced.add_lock_fence();
             let mut removed = fenced.clone();
-            removed.put(fenced.context(), sibling(COPIES, 2 * LINE.0));
+            removed.put(fenced.context(), sibling(COPIES, 2 * IMPORT_BOUNDARY.0));
             prop_assert_eq!(&merged(&old, &fenced).siblings, &fenced.siblings);
             prop_assert_eq!(&merged(&merged(&old, &fenced), &removed).siblings, &removed.siblings);
             let copies = [fenced, removed, old, other];

@@ -47,8 +47,8 @@ impl<K, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (index, slot) = self.find(key);
-        slot.ok().map(|slot| &self.pages[index][slot].1)
+        let (index, position) = self.find(key);
+        position.ok().map(|position| &self.pages[index][position].1)
     }
 
     /// The values from this key on, in the order of their keys.
@@ -56,9 +56,9 @@ impl<K, V> SharedMap<K, V> {
     where
         K: Borrow<str>,
     {
-        let (index, Ok(slot) | Err(slot)) = self.find(key);
+        let (index, Ok(position) | Err(position)) = self.find(key);
         let entries = self.pages.iter().skip(index).flat_map(|page| page.iter());
-        entries.skip(slot).map(|(_, value)| value)
+        entries.skip(position).map(|(_, value)| value)
     }
 
     pub(crate) fn contains_key(&self, key: &K) -> bool
@@ -71,14 +71,14 @@ impl<K, V> SharedMap<K, V> {
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (index, slot) = self.find(&key);
+        let (index, position) = self.find(&key);
         if self.pages.is_empty() {
             self.pages.push(Arc::default());
         }
         let page = Arc::make_mut(&mut self.pages[index]);
-        match slot {
-            Ok(slot) => return Some(core::mem::replace(&mut page[slot].1, value)),
-            Err(slot) => page.insert(slot, (key, value)),
+        match position {
+            Ok(position) => return Some(core::mem::replace(&mut page[position].1, value)),
+            Err(position) => page.insert(position, (key, value)),
         }
         if page.len() > PAGE_ENTRIES_MAX {
             let second_half = page.split_off(PAGE_ENTRIES_MAX / 2);
@@ -92,9 +92,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (index, slot) = self.find(key);
-        let slot = slot.ok()?;
-        let (_, value) = Arc::make_mut(&mut self.pages[index]).remove(slot);
+        let (index, position) = self.find(key);
+        let position = position.ok()?;
+        let (_, value) = Arc::make_mut(&mut self.pages[index]).remove(position);
         if self.pages[index].is_empty() {
             self.pages.remove(index);
         }

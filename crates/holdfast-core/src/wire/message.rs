@@ -124,7 +124,7 @@ pub enum Message {
     Forward {
         op: OpId,
         /// Other homes may have done the write already, with ticks up to this one. Zero: no other
-        /// home had a lease.
+        /// home had a go-ahead.
         granted_up_to: Tick,
         request: ClientRequest,
     },
@@ -216,8 +216,8 @@ pub enum Message {
         result: Result<Comparison, Refusal>,
     },
     /// May I do the write that you forwarded to me? (rule D7)
-    LeaseRequest {
-        /// The operation of the node that asks for the lease.
+    GoAheadRequest {
+        /// The operation of the node that asks for the go-ahead.
         op: OpId,
         /// The operation that forwarded the write.
         forward: OpId,
@@ -225,8 +225,8 @@ pub enum Message {
         up_to: Tick,
     },
     /// Yes, for a while. A node that no longer waits for the write sends nothing.
-    LeaseGrant {
-        /// The operation that asked for the lease.
+    GoAheadGrant {
+        /// The operation that asked for the go-ahead.
         op: OpId,
         /// The highest tick that may be issued.
         up_to: Tick,
@@ -298,7 +298,7 @@ impl Message {
     }
 
     /// Whether the message carries records or rows that its receiver may write. Such a message
-    /// expires (rule G2). A forwarded write does not, because the receiver asks for a lease first
+    /// expires (rule G2). A forwarded write does not, because the receiver asks for a go-ahead first
     /// (rule D7).
     #[must_use]
     pub(crate) fn carries_records(&self) -> bool {

@@ -49,8 +49,8 @@ pub(crate) enum OperationEvent {
     ReplyExpired(NodeId),
     /// The time that it named is reached.
     Timer,
-    /// A node to which it handed a write asks for a lease before it begins (rule D7).
-    LeaseRequest {
+    /// A node to which it handed a write asks for a go-ahead before it begins (rule D7).
+    GoAheadRequest {
         /// Which node.
         by: NodeId,
         /// That node's operation.
@@ -107,8 +107,8 @@ pub(crate) trait Operation<L: Layer>: Send {
     /// See [`OperationEvent::Timer`].
     fn timer(&mut self, step: &mut L::Step<'_>) -> Progress;
 
-    /// See [`OperationEvent::LeaseRequest`].
-    fn lease_requested(&mut self, step: &mut L::Step<'_>, by: NodeId, op: OpId, up_to: Tick) -> Progress {
+    /// See [`OperationEvent::GoAheadRequest`].
+    fn go_ahead_requested(&mut self, step: &mut L::Step<'_>, by: NodeId, op: OpId, up_to: Tick) -> Progress {
         let _ = (by, op, up_to);
         self.timer(step)
     }
@@ -186,7 +186,7 @@ pub(crate) trait Operation<L: Layer>: Send {
         None
     }
 
-    /// Whether it is a write that begins once the lease for it is granted.
+    /// Whether it is a write that begins once the go-ahead for it is granted.
     fn begins_when_granted(&self) -> bool {
         false
     }
@@ -214,7 +214,7 @@ pub(crate) trait Operation<L: Layer>: Send {
             OperationEvent::Start => self.start(step),
             OperationEvent::Reply(from, message) => self.reply(step, from, message),
             OperationEvent::Timer => self.timer(step),
-            OperationEvent::LeaseRequest { by, op, up_to } => self.lease_requested(step, by, op, up_to),
+            OperationEvent::GoAheadRequest { by, op, up_to } => self.go_ahead_requested(step, by, op, up_to),
             OperationEvent::PeerDown(node) => self.peer_down(step, node),
             OperationEvent::OwnSynced => self.own_synced(step),
             OperationEvent::OwnChunkWritten(result) => self.own_chunk_written(step, result),

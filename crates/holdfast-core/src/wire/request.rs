@@ -73,10 +73,10 @@ impl Request {
         }
     }
 
-    /// Whether a node must ask for a lease before it does this request for another node (rule D7).
+    /// Whether a node must ask for a go-ahead before it does this request for another node (rule D7).
     /// A late write would undo what came after it. A chunk is the same whenever it is written.
     #[must_use]
-    pub const fn needs_lease(&self) -> bool {
+    pub const fn needs_go_ahead(&self) -> bool {
         !self.is_read() && !matches!(self, Self::WriteChunk(_))
     }
 }
@@ -165,7 +165,7 @@ pub enum PutValue {
     Removal {
         version: VersionId,
         bypasses_governance: bool,
-        /// The bucket's source no longer has the version. Such a removal leaves no tick above the line (rule M1).
+        /// The bucket's source no longer has the version. Such a removal leaves no tick above the import boundary (rule M1).
         by_import: bool,
     },
     /// What a copy from the bucket's source writes (rule M1).
@@ -425,7 +425,7 @@ pub struct PutOutcome {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GetOutcome {
     /// The merged record of the version that was asked for. It has no siblings if there is none. In a bucket with a
-    /// source, the context of the current version reaches the line if a client has changed any version (rule M6).
+    /// source, the context of the current version reaches the import boundary if a client has changed any version (rule M6).
     pub record: Record,
     pub bodies: Vec<(Dot, Bytes)>,
     pub coordinator: NodeId,

@@ -293,8 +293,8 @@ fn gc_message() -> BoxedStrategy<Message> {
     ];
     prop_oneof![
         (op(), ask).prop_map(|(op, ask)| Message::GcRequest { op, ask }),
-        (op(), op(), tick()).prop_map(|(op, forward, up_to)| Message::LeaseRequest { op, forward, up_to }),
-        (op(), tick()).prop_map(|(op, up_to)| Message::LeaseGrant { op, up_to }),
+        (op(), op(), tick()).prop_map(|(op, forward, up_to)| Message::GoAheadRequest { op, forward, up_to }),
+        (op(), tick()).prop_map(|(op, up_to)| Message::GoAheadGrant { op, up_to }),
         (op(), announcement()).prop_map(|(op, said)| Message::Announce { op, said }),
         (
             op(),

@@ -693,7 +693,7 @@ fn member_messages() -> Vec<(&'static str, Message)> {
     vec![
         (
             "claim",
-            Message::LeaseRequest {
+            Message::GoAheadRequest {
                 op: OP,
                 forward: OpId(77),
                 up_to: Tick(0x0192_0000_0000_0005),
@@ -701,7 +701,7 @@ fn member_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "claim-reply",
-            Message::LeaseGrant {
+            Message::GoAheadGrant {
                 op: OP,
                 up_to: Tick(0x0192_0000_0000_0004),
             },

@@ -1,6 +1,6 @@
 //! One replaced body, which a home frees while members are absent (rule X1).
 //!
-//! Two siblings name the body: the one that the collector has dropped, and a *twin* from a retry, a second pass
+//! Two siblings name the body: the one that the collector has dropped, and a *twin* from a retry, a second fan-out
 //! or another completion. The twin may lie only on an absent member, and must not return without its body.
 //! There are three homes and a stand-in, and R is 2. Members leave and return at any step, and any number of writes
 //! replace either sibling anywhere. The model frees as early as the rule allows, and deletes on all members at once.
@@ -35,7 +35,7 @@ pub const FREED_AFTER_LOSS: &str = "a body was freed during an absence, after a 
 /// Where the twin comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TwinSource {
-    /// A plain put is retried, or makes a second pass, within its commit span (rules D4, D7).
+    /// A plain put is retried, or makes a second fan-out, within its commit span (rules D4, D7).
     Retry,
     /// An upload is completed once more, at any time.
     Completion,

@@ -34,9 +34,9 @@ pub struct LateRemovals([Option<Tombstone>; 2]);
 
 impl LateRemovals {
     fn add(&mut self, tombstone: Tombstone) {
-        let is_free = |slot: &&mut Option<Tombstone>| slot.is_none_or(|held| held == tombstone);
-        let slot = self.0.iter_mut().find(is_free);
-        *slot.expect("a script deletes at most twice") = Some(tombstone);
+        let is_free = |cell: &&mut Option<Tombstone>| cell.is_none_or(|held| held == tombstone);
+        let cell = self.0.iter_mut().find(is_free);
+        *cell.expect("a script deletes at most twice") = Some(tombstone);
     }
 }
 

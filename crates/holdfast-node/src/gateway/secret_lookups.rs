@@ -28,11 +28,11 @@ const QUESTIONS_MAX: usize = 64;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Empty while a node is asked. Further requests for the same key wait for that answer.
-type DayKeySlot = Arc<OnceCell<SecretAnswer>>;
+type DayKeyCell = Arc<OnceCell<SecretAnswer>>;
 
 pub(super) struct SecretLookups {
     /// By fingerprint and day, so a replaced secret finds no key of the old one.
-    day_keys: RwLock<HashMap<(String, u32), DayKeySlot>>,
+    day_keys: RwLock<HashMap<(String, u32), DayKeyCell>>,
     day_key_turns: Semaphore,
     signature_turns: Semaphore,
     source_turns: Semaphore,
@@ -65,10 +65,10 @@ impl SecretLookups {
             ))
             .await;
         };
-        let Some(slot) = self.slot((key.secret.clone(), day)) else {
+        let Some(cell) = self.cell((key.secret.clone(), day)) else {
             return Ok(SecretAnswer::No);
         };
-        if let Some(known) = slot.get() {
+        if let Some(known) = cell.get() {
             return Ok(known.clone());
         }
         let ask = || async {
@@ -82,7 +82,7 @@ impl SecretLookups {
                 not_remembered => Err(not_remembered),
             }
         };
-        in_time(async { slot.get_or_try_init(ask).await.cloned().or_else(|other| other) }).await
+        in_time(async { cell.get_or_try_init(ask).await.cloned().or_else(|other| other) }).await
     }
 
     pub(super) async fn ask_for_signature(
@@ -99,9 +99,9 @@ impl SecretLookups {
     }
 
     /// `None`: no node would give out this key.
-    fn slot(&self, name: (String, u32)) -> Option<DayKeySlot> {
-        if let Some(slot) = self.day_keys.read().get(&name) {
-            return Some(slot.clone());
+    fn cell(&self, name: (String, u32)) -> Option<DayKeyCell> {
+        if let Some(cell) = self.day_keys.read().get(&name) {
+            return Some(cell.clone());
         }
         if !is_recent_day(name.1, unix_s()) {
             return None;

@@ -21,7 +21,7 @@ use super::link_reports::report_on_link;
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
 use super::pings::detect_loss;
 use super::transit::SendGauge;
-use super::unix_socket::{SlotSender, UnixSender};
+use super::unix_socket::{SharedBufferSender, UnixSender};
 use super::{Peer, Shared, member_lists, random_u128};
 use crate::identity::keyring::COPY_KEYS;
 use crate::tls::{MemberTls, any_member_name, server_name};
@@ -469,7 +469,7 @@ pub(super) async fn write_in_time(
 /// A connection for large messages.
 enum BulkConnection {
     Tls(Box<(FrameReader, FrameWriter, Hello)>),
-    Unix(SlotSender),
+    Unix(SharedBufferSender),
 }
 
 impl BulkConnection {
@@ -477,8 +477,11 @@ impl BulkConnection {
     async fn open(shared: &Shared, peer: &Peer, session: Session, gauge: &SendGauge) -> Result<Self, WireError> {
         let ours = shared.hello(session.id, Lane::Bulk);
         if shared.config.is_worker
-            && let Some(connection) =
-                unix_or_fallback(peer, SlotSender::dial(&shared.slots, session.process, &ours)).await
+            && let Some(connection) = unix_or_fallback(
+                peer,
+                SharedBufferSender::dial(&shared.buffer_files, session.process, &ours),
+            )
+            .await
         {
             return Ok(Self::Unix(connection));
         }

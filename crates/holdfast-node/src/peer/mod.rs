@@ -253,7 +253,7 @@ struct Shared {
     accepted: accept::AcceptedSessions,
     gateways: gateway_sessions::GatewaySessions,
     log_limiter: LogLimiter,
-    slots: Arc<unix_socket::SlotFiles>,
+    buffer_files: Arc<unix_socket::BufferFiles>,
 }
 
 impl Shared {
@@ -402,7 +402,7 @@ impl PeerConnections {
             accepted: accept::AcceptedSessions::default(),
             gateways: gateway_sessions::GatewaySessions::default(),
             log_limiter: LogLimiter::default(),
-            slots: Arc::default(),
+            buffer_files: Arc::default(),
         });
         // Members first: a member that is already waiting to connect would otherwise be refused as
         // unknown.

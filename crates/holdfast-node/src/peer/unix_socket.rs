@@ -3,7 +3,7 @@
 //! The bytes never leave the machine, and both processes belong to the user who can read the nodes' keys. A session
 //! still begins and ends with its TLS connection, which carries only its pings.
 //!
-//! The payload of a large message stays in one of the sender's [`SharedSlots`]. If no slot is free, it follows its
+//! The payload of a large message stays in one of the sender's [`SharedBuffers`]. If no shared buffer is free, it follows its
 //! head on the socket, as that of a small message does.
 //!
 //! **Invariants:** each side checks that the other runs as the same user. The dialling side names a session, whose
@@ -19,8 +19,8 @@ use super::outbox::{OutgoingMessage, PeerCounters};
 use super::payload_offset::page_offset;
 use crate::random::random_u128;
 use bytes::Bytes;
-use holdfast_store::buffers::{BodyBuffer, prefer_slots};
-use holdfast_store::shared_slots::SharedSlots;
+use holdfast_store::buffers::{BodyBuffer, prefer_shared_buffers};
+use holdfast_store::shared_buffers::SharedBuffers;
 use parking_lot::Mutex;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
@@ -40,7 +40,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 /// A frame carries this value instead of an offset in shared memory if its payload follows on the socket.
-const NO_SLOT: u32 = 0;
+const NOT_SHARED: u32 = 0;
 /// The socket's send buffer is this large, so that writing a long payload rarely blocks on the receiver.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
 /// One read takes a few messages with small objects.
@@ -68,36 +68,36 @@ async fn connect(process: u128) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// The files of slots that connections use, each under a random id. A file is freed with its last connection and body.
+/// The files of shared buffers that connections use, each under a random id. A file is freed with its last connection and body.
 #[derive(Default)]
-pub(super) struct SlotFiles {
+pub(super) struct BufferFiles {
     /// The file for new connections of this process.
-    own: Mutex<(u128, Weak<SharedSlots>)>,
-    borrowed: Mutex<BTreeMap<u128, Weak<SharedSlots>>>,
+    own: Mutex<(u128, Weak<SharedBuffers>)>,
+    borrowed: Mutex<BTreeMap<u128, Weak<SharedBuffers>>>,
 }
 
-impl SlotFiles {
-    fn own(&self) -> io::Result<(u128, Arc<SharedSlots>)> {
+impl BufferFiles {
+    fn own(&self) -> io::Result<(u128, Arc<SharedBuffers>)> {
         let mut own = self.own.lock();
-        if let Some(slots) = own.1.upgrade() {
-            return Ok((own.0, slots));
+        if let Some(buffers) = own.1.upgrade() {
+            return Ok((own.0, buffers));
         }
-        let slots = Arc::new(SharedSlots::create()?);
-        prefer_slots(&slots);
-        *own = (random_u128(), Arc::downgrade(&slots));
-        Ok((own.0, slots))
+        let buffers = Arc::new(SharedBuffers::create()?);
+        prefer_shared_buffers(&buffers);
+        *own = (random_u128(), Arc::downgrade(&buffers));
+        Ok((own.0, buffers))
     }
 
     /// Maps each file once, or its pages would count several times in the resident size of this process.
-    fn map(&self, id: u128, file: OwnedFd) -> io::Result<Arc<SharedSlots>> {
+    fn map(&self, id: u128, file: OwnedFd) -> io::Result<Arc<SharedBuffers>> {
         let mut borrowed = self.borrowed.lock();
-        borrowed.retain(|_, slots| slots.strong_count() > 0);
-        if let Some(slots) = borrowed.get(&id).and_then(Weak::upgrade) {
-            return Ok(slots);
+        borrowed.retain(|_, buffers| buffers.strong_count() > 0);
+        if let Some(buffers) = borrowed.get(&id).and_then(Weak::upgrade) {
+            return Ok(buffers);
         }
-        let slots = Arc::new(SharedSlots::map(file)?);
-        borrowed.insert(id, Arc::downgrade(&slots));
-        Ok(slots)
+        let buffers = Arc::new(SharedBuffers::map(file)?);
+        borrowed.insert(id, Arc::downgrade(&buffers));
+        Ok(buffers)
     }
 }
 
@@ -119,7 +119,7 @@ impl UnixSender {
 
     async fn greet(mut stream: UnixStream, ours: &Hello) -> Result<Self, WireError> {
         let mut hello = Vec::new();
-        put_frame_start(&mut hello, FrameKind::Hello, &ours.encode(), 0, NO_SLOT);
+        put_frame_start(&mut hello, FrameKind::Hello, &ours.encode(), 0, NOT_SHARED);
         stream.write_all(&hello).await?;
         // The receiver's only byte says that the session is known.
         stream.read_u8().await?;
@@ -132,7 +132,7 @@ impl UnixSender {
         let frame_bytes = |message: &OutgoingMessage| FRAME_OVERHEAD_BYTES + message.head.len() + message.payload.len();
         let mut frames = Vec::with_capacity(messages.iter().map(frame_bytes).sum());
         for OutgoingMessage { head, payload, .. } in messages {
-            put_frame_start(&mut frames, FrameKind::Message, head, payload.len(), NO_SLOT);
+            put_frame_start(&mut frames, FrameKind::Message, head, payload.len(), NOT_SHARED);
             frames.extend_from_slice(payload);
         }
         self.write_all(&frames).await
@@ -166,7 +166,7 @@ impl UnixSender {
     }
 }
 
-/// Appends a frame's header, its head, and `start`: the payload's offset in shared memory, or [`NO_SLOT`].
+/// Appends a frame's header, its head, and `start`: the payload's offset in shared memory, or [`NOT_SHARED`].
 fn put_frame_start(frames: &mut Vec<u8>, kind: FrameKind, head: &[u8], payload_bytes: usize, start: u32) {
     frames.extend_from_slice(&FrameHeader::new(kind, head.len(), payload_bytes).encode());
     frames.extend_from_slice(head);
@@ -174,33 +174,33 @@ fn put_frame_start(frames: &mut Vec<u8>, kind: FrameKind, head: &[u8], payload_b
 }
 
 /// Sends large messages to another worker, with their payloads in shared memory.
-pub(super) struct SlotSender {
+pub(super) struct SharedBufferSender {
     sender: UnixSender,
-    files: Arc<SlotFiles>,
-    slots: Arc<SharedSlots>,
-    /// The receiver may not have heard of a slot, or may have died with it.
+    files: Arc<BufferFiles>,
+    buffers: Arc<SharedBuffers>,
+    /// The receiver may not have heard of a shared buffer, or may have died with it.
     may_leak: bool,
 }
 
-impl SlotSender {
-    pub(super) async fn dial(files: &Arc<SlotFiles>, process: u128, ours: &Hello) -> Result<Self, WireError> {
+impl SharedBufferSender {
+    pub(super) async fn dial(files: &Arc<BufferFiles>, process: u128, ours: &Hello) -> Result<Self, WireError> {
         let mut stream = connect(process).await?;
-        let (id, slots) = files.own()?;
+        let (id, buffers) = files.own()?;
         stream
-            .async_io(Interest::WRITABLE, || send_file(&stream, &slots))
+            .async_io(Interest::WRITABLE, || send_file(&stream, &buffers))
             .await?;
         stream.write_u128_le(id).await?;
         Ok(Self {
             sender: UnixSender::greet(stream, ours).await?,
             files: Arc::clone(files),
-            slots,
+            buffers,
             may_leak: false,
         })
     }
 
     /// Whether new bodies lie in another file, so that this connection would have to copy them.
     pub(super) fn has_retired_file(&self) -> bool {
-        !std::ptr::eq(self.files.own.lock().1.as_ptr(), Arc::as_ptr(&self.slots))
+        !std::ptr::eq(self.files.own.lock().1.as_ptr(), Arc::as_ptr(&self.buffers))
     }
 
     /// If this future is dropped before it ends, the connection can only be closed.
@@ -210,18 +210,20 @@ impl SlotSender {
         payload: &Bytes,
         counters: &PeerCounters,
     ) -> Result<(), WireError> {
-        let slot = self.slots.lend(payload, page_offset(head, payload.len()).unwrap_or(0));
-        self.may_leak |= slot.is_some();
-        if slot.is_none() && !payload.is_empty() {
+        let lent = self
+            .buffers
+            .lend(payload, page_offset(head, payload.len()).unwrap_or(0));
+        self.may_leak |= lent.is_some();
+        if lent.is_none() && !payload.is_empty() {
             counters.unshared_payloads.fetch_add(1, Ordering::Relaxed);
         }
         let (mut frame, start) = (
             Vec::with_capacity(FRAME_OVERHEAD_BYTES + head.len()),
-            slot.unwrap_or(NO_SLOT),
+            lent.unwrap_or(NOT_SHARED),
         );
         put_frame_start(&mut frame, FrameKind::Message, head, payload.len(), start);
         self.sender.write_all(&frame).await?;
-        self.sender.write_all(if slot.is_some() { &[] } else { payload }).await
+        self.sender.write_all(if lent.is_some() { &[] } else { payload }).await
     }
 
     /// Waits until the other side has read everything.
@@ -232,20 +234,20 @@ impl SlotSender {
     }
 }
 
-/// A leaked slot is never reused, so later connections get a new file.
-impl Drop for SlotSender {
+/// A leaked shared buffer is never reused, so later connections get a new file.
+impl Drop for SharedBufferSender {
     fn drop(&mut self) {
         let mut own = self.files.own.lock();
-        if self.may_leak && std::ptr::eq(own.1.as_ptr(), Arc::as_ptr(&self.slots)) {
+        if self.may_leak && std::ptr::eq(own.1.as_ptr(), Arc::as_ptr(&self.buffers)) {
             own.1 = Weak::new();
         }
     }
 }
 
 /// Sends the descriptor with one byte of its own.
-fn send_file(stream: &UnixStream, slots: &SharedSlots) -> io::Result<()> {
+fn send_file(stream: &UnixStream, buffers: &SharedBuffers) -> io::Result<()> {
     let (files, mut space) = (
-        [slots.file()],
+        [buffers.file()],
         [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))],
     );
     let mut control = SendAncillaryBuffer::new(&mut space);
@@ -273,7 +275,7 @@ fn receive_file(stream: &UnixStream) -> io::Result<Option<OwnedFd>> {
 /// The accepting side of a connection.
 struct UnixReceiver {
     stream: BufReader<UnixStream>,
-    slots: Option<Arc<SharedSlots>>,
+    buffers: Option<Arc<SharedBuffers>>,
 }
 
 impl UnixReceiver {
@@ -296,13 +298,13 @@ impl UnixReceiver {
         let (mut head, bytes) = (vec![0; header.head_bytes], header.payload_bytes);
         self.stream.read_exact(&mut head).await?;
         let start = self.stream.read_u32_le().await?;
-        let payload = if start == NO_SLOT {
+        let payload = if start == NOT_SHARED {
             let mut payload = BodyBuffer::new(bytes, page_offset(&head, bytes).unwrap_or(0));
             self.stream.read_exact(payload.spare(bytes)).await?;
             payload.advance(bytes);
             payload.into_bytes()
         } else {
-            let lent = self.slots.as_ref().and_then(|slots| slots.borrow(start, bytes));
+            let lent = self.buffers.as_ref().and_then(|buffers| buffers.borrow(start, bytes));
             lent.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))?
         };
         let head = head.into();
@@ -348,12 +350,12 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: UnixListener) {
 
 async fn welcome(shared: Arc<Shared>, mut stream: UnixStream) -> Result<(), WireError> {
     let file = stream.async_io(Interest::READABLE, || receive_file(&stream)).await?;
-    let slots = match file {
-        Some(file) => Some(shared.slots.map(stream.read_u128_le().await?, file)?),
+    let buffers = match file {
+        Some(file) => Some(shared.buffer_files.map(stream.read_u128_le().await?, file)?),
         None => None,
     };
     let stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
-    let mut receiver = UnixReceiver { stream, slots };
+    let mut receiver = UnixReceiver { stream, buffers };
     let hello = Hello::decode(&receiver.expect(FrameKind::Hello).await?.head)?;
     let refused = |Refused(_, why)| WireError::Refused(why);
     let peer = shared
@@ -363,7 +365,7 @@ async fn welcome(shared: Arc<Shared>, mut stream: UnixStream) -> Result<(), Wire
     let receiving = async move {
         let mut guard = SessionGuard {
             shared: &sharing,
-            hello: receiver.slots.is_none().then_some(hello),
+            hello: receiver.buffers.is_none().then_some(hello),
         };
         let result = receiver.receive(|frame| accept::deliver(&sharing, &peer, frame)).await;
         guard.hello.take_if(|_| result.is_ok());
@@ -384,7 +386,7 @@ mod tests {
         };
         let mut receiver = UnixReceiver {
             stream: BufReader::new(far),
-            slots: None,
+            buffers: None,
         };
         let batch = Vec::from_iter((0..40).map(|number| OutgoingMessage {
             ticket: None,
@@ -404,14 +406,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_breaks_with_a_loan_leaves_later_ones_a_new_file() {
-        let files = Arc::new(SlotFiles::default());
+        let files = Arc::new(BufferFiles::default());
         let (first, _in_use) = files.own().expect("memory");
         for has_lent in [false, true] {
             let (stream, _unread) = std::os::unix::net::UnixStream::pair().expect("sockets");
-            let mut sender = SlotSender {
+            let mut sender = SharedBufferSender {
                 sender: UnixSender { stream },
                 files: Arc::clone(&files),
-                slots: files.own().expect("memory").1,
+                buffers: files.own().expect("memory").1,
                 may_leak: false,
             };
             if has_lent {

@@ -4,7 +4,7 @@ use crate::cluster::{Event, TestDirectory, TestNode, founded};
 use crate::sessions::body;
 use holdfast_node::peer::frame::{FrameHeader, FrameKind, Lane, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
 use holdfast_node::peer::{Hello, PeerLimits};
-use holdfast_store::shared_slots::SharedSlots;
+use holdfast_store::shared_buffers::SharedBuffers;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use std::io::IoSlice;
 use std::mem::MaybeUninit;
@@ -40,7 +40,7 @@ async fn only_two_workers_use_a_unix_socket_and_every_message_arrives() {
     for are_workers in [[true, true], [true, false], [false, true]] {
         let scratch = TestDirectory::new();
         let (mut nodes, hello) = pair(&scratch, are_workers).await;
-        // More payloads are kept than there are slots, and one is too long for a slot.
+        // More payloads are kept than there are shared buffers, and one is too long for a shared buffer.
         let sizes = Vec::from_iter(
             (0..70)
                 .map(|more| SMALL_BYTES_MAX + more)
@@ -108,9 +108,9 @@ async fn a_connection_that_names_no_session_is_closed() {
     .encode();
     let name = format!("\0holdfast/{:032x}", theirs.process);
     let mut stream = UnixStream::connect(name).await.expect("a worker listens");
-    let slots = SharedSlots::create().expect("memory");
+    let buffers = SharedBuffers::create().expect("memory");
     let (files, mut space) = (
-        [slots.file()],
+        [buffers.file()],
         [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))],
     );
     let mut control = SendAncillaryBuffer::new(&mut space);

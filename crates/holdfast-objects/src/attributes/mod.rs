@@ -1,8 +1,8 @@
 //! What Holdfast stores with an object besides the client's own headers: tags, ACL, lock and encryption. They are typed
-//! values everywhere else, and strings only here and in `encryption.rs`, `lock.rs` and `side_lines.rs`.
+//! values everywhere else, and strings only here and in `encryption.rs`, `lock.rs` and `side_entries.rs`.
 //!
 //! An attribute is encoded as one `holdfast-*` pair among the stored headers. A later value of a [`MutableAttribute`]
-//! is an amendment of that pair (rule V6), or a line in a side record while the bucket still has those.
+//! is an amendment of that pair (rule V6), or an entry in a side record while the bucket still has those.
 //! docs/internals/format.md has the bytes.
 //!
 //! **Invariant**: [`Attributes`] decodes only what it is asked for, so a request pays for no feature that
@@ -10,14 +10,14 @@
 
 mod encryption;
 mod lock;
-mod side_lines;
+mod side_entries;
 #[cfg(test)]
 mod tests;
 
 pub use encryption::shown_encryption;
 pub(crate) use encryption::{KeyRecipe, KeySource, Seal, is_of_encryption};
 pub use lock::{lock_of, retention_of, s3_lock};
-pub(crate) use side_lines::SideLines;
+pub(crate) use side_entries::SideEntries;
 
 use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::record::Sibling;

@@ -8,7 +8,7 @@ use holdfast_s3::model::acl::{Acl, Grantee};
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::tags::Tags;
 
-use super::{Attributes, KeyRecipe, KeySource, MutableAttribute, SideLines, StoredHeaders, add};
+use super::{Attributes, KeyRecipe, KeySource, MutableAttribute, SideEntries, StoredHeaders, add};
 
 fn pairs(pairs: &[(&str, &str)]) -> StoredHeaders {
     pairs
@@ -98,7 +98,7 @@ fn a_side_record_has_a_line_for_each_changed_sibling() {
     const SECOND: &str = "00000000000000000000000000000002/etag2 000000000000000a-0000000000000001-0000000000000002 \n";
     assert_eq!([Tags::FIELD, Acl::FIELD], ["tags", "acl"]);
     let [first, second, third] = [1, 2, 3].map(|number| sibling(number, pairs(&[("holdfast-tags", "a=1")])));
-    let lines = SideLines::decode([SECOND, FIRST].concat().as_bytes()).unwrap();
-    let values = [&first, &second, &third].map(|sibling| lines.value_of::<Tags>(sibling));
+    let entries = SideEntries::decode([SECOND, FIRST].concat().as_bytes()).unwrap();
+    let values = [&first, &second, &third].map(|sibling| entries.value_of::<Tags>(sibling));
     assert_eq!(values, [tags(&[("a", "3")]), Tags::default(), tags(&[("a", "1")])]);
 }

@@ -1,15 +1,14 @@
 //! Migrates the changed tags and ACLs of a bucket from side records in `_beside` into the objects' own records
-//! (rule V6). A *line* is the entry of one sibling in a side record.
+//! (rule V6). An *entry* is what a side record holds for one sibling.
 //!
-//! Only buckets that a release up to 0.4.0 has created need this. The bucket's row says how far the move is
-//! ([`AttributeStore`]). The first amendment or versioning begins the move, and this job begins it for the other buckets
-//! that may have lines.
+//! The bucket's row says how far the move is ([`AttributeStore`]). A bucket begins it with its first amendment or with
+//! versioning. This job begins it for the other buckets that may have entries.
 //!
-//! **Invariant**: readers stop reading lines only after a walk that met no failure, while all members were up and held
+//! **Invariant**: readers stop reading entries only after a walk that met no failure, while all members were up and held
 //! no hints. The walk fills only headers that no client has amended, so it never undoes a change. All listings and
 //! deletions rest on confirmed reads (rule J1).
 //!
-//! **Weak**: a walk keeps eight bytes for each key with a line in memory.
+//! **Weak**: a walk keeps eight bytes for each key with an entry in memory.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -59,7 +58,7 @@ pub(crate) struct AttributeMove {
 }
 
 /// One pass of the attribute move, which advances one bucket to its next state.
-pub(crate) struct Pass {
+pub(crate) struct AttributeMovePass {
     name: String,
     from: AttributeStore,
     at_ms: u64,
@@ -85,7 +84,7 @@ impl Job for AttributeMove {
     const NAME: &'static str = "attribute-move";
     const PAUSE_FACTOR: u32 = 3;
     type Plan = AttributeStore;
-    type Checkpoint = Pass;
+    type Checkpoint = AttributeMovePass;
 
     fn units(&self) -> Vec<(String, AttributeStore)> {
         let registry = self.backend.client.registry();
@@ -101,8 +100,8 @@ impl Job for AttributeMove {
         Duration::from_millis(POLL_MS.min(self.backend.lifecycle_day_ms / 10))
     }
 
-    fn begin(&self, name: &str, plan: &AttributeStore, at_ms: u64) -> Pass {
-        Pass {
+    fn begin(&self, name: &str, plan: &AttributeStore, at_ms: u64) -> AttributeMovePass {
+        AttributeMovePass {
             name: name.to_owned(),
             from: *plan,
             at_ms,
@@ -114,14 +113,14 @@ impl Job for AttributeMove {
         }
     }
 
-    async fn step(&self, pass: &mut Pass) -> ControlFlow<()> {
+    async fn step(&self, pass: &mut AttributeMovePass) -> ControlFlow<()> {
         self.advance(pass).await.unwrap_or_else(|error| {
             pass.failure = Some(error);
             ControlFlow::Break(())
         })
     }
 
-    async fn finish(&self, pass: Pass) -> u64 {
+    async fn finish(&self, pass: AttributeMovePass) -> u64 {
         if let Some(error) = pass.failure {
             warn!(
                 bucket = pass.name,
@@ -134,7 +133,7 @@ impl Job for AttributeMove {
 }
 
 impl AttributeMove {
-    async fn advance(&self, pass: &mut Pass) -> BackendResult<ControlFlow<()>> {
+    async fn advance(&self, pass: &mut AttributeMovePass) -> BackendResult<ControlFlow<()>> {
         let backend = &*self.backend;
         let bucket = backend.client.bucket(&pass.name).await?;
         let Some(mut bucket) = bucket.filter(|bucket| bucket.versions.attributes == pass.from) else {
@@ -151,15 +150,15 @@ impl AttributeMove {
         *settings = settings.on_all_homes();
         let prefix = format!("{}/", bucket.settings.id);
         match (&pass.stage, pass.keys.pop()) {
-            (Stage::Delete, Some(line)) => {
-                let line = RecordRef::new(backend, &side, &line);
-                let read = line.read_confirmed(WantedBodies::None).await?;
-                line.remove_confirmed(&read).await?;
+            (Stage::Delete, Some(entry)) => {
+                let entry = RecordRef::new(backend, &side, &entry);
+                let read = entry.read_confirmed(WantedBodies::None).await?;
+                entry.remove_confirmed(&read).await?;
             }
             (_, Some(key)) => move_key(RecordRef::new(backend, &bucket, &key)).await?,
             (Stage::Collect(after), None) => {
                 let page = confirmed_page_of_keys(&backend.client, &side, &prefix, after).await?;
-                let hashes = visible_in(&page).filter_map(|line| short_hash(line.key.strip_prefix(&prefix)?));
+                let hashes = visible_in(&page).filter_map(|entry| short_hash(entry.key.strip_prefix(&prefix)?));
                 pass.hashes.extend(hashes);
                 pass.stage = match page.next.clone() {
                     Some(after) => Stage::Collect(after),
@@ -176,7 +175,7 @@ impl AttributeMove {
             }
             (Stage::Begin | Stage::Delete, None) => {
                 let page = confirmed_page_of_keys(&backend.client, &side, &prefix, "").await?;
-                pass.keys.extend(visible_in(&page).map(|line| line.key.to_owned()));
+                pass.keys.extend(visible_in(&page).map(|entry| entry.key.to_owned()));
                 if pass.keys.is_empty() {
                     return pass.enter(backend, &bucket, DONE).await;
                 }
@@ -185,7 +184,7 @@ impl AttributeMove {
         Ok(ControlFlow::Continue(()))
     }
 
-    async fn begin_if_due(&self, pass: &mut Pass, bucket: &Bucket) -> BackendResult<ControlFlow<()>> {
+    async fn begin_if_due(&self, pass: &mut AttributeMovePass, bucket: &Bucket) -> BackendResult<ControlFlow<()>> {
         let backend = &*self.backend;
         let (due_ms, stage) = match pass.from {
             AttributeStore::Beside => (0, None),
@@ -208,7 +207,7 @@ impl AttributeMove {
     }
 }
 
-impl Pass {
+impl AttributeMovePass {
     /// Finds the next page's keys that may have side records. Only null versions have any, and may be noncurrent.
     async fn list_keys(&mut self, backend: &Backend, bucket: &Bucket, after: VersionPosition) -> BackendResult<()> {
         let query = VersionQuery {
@@ -221,12 +220,12 @@ impl Pass {
         let mut bucket = bucket.clone();
         bucket.settings.w = 1;
         let page = confirmed_page_of_versions(&backend.client, &bucket, query).await?;
-        let has_line = |key: &str| {
+        let has_entry = |key: &str| {
             short_hash(&blake3::hash(key.as_bytes()).to_hex()).is_some_and(|hash| self.hashes.contains(&hash))
         };
         let found = page
             .versions()
-            .filter(|listed| listed.version.is_null() && has_line(listed.key));
+            .filter(|listed| listed.version.is_null() && has_entry(listed.key));
         self.keys = found.map(|listed| listed.key.to_owned()).collect();
         self.stage = Stage::Walk(page.next);
         Ok(())

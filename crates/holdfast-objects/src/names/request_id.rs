@@ -54,7 +54,7 @@ pub(crate) fn for_body(request: RequestId, sha256: &[u8; 32]) -> RequestId {
 
 /// The public id of a write: a hash of its request id, so that it reveals nothing that the writer has sent.
 #[must_use]
-pub fn write_name(request: RequestId) -> String {
+pub fn public_write_id(request: RequestId) -> String {
     blake3::hash(&request.identity().to_le_bytes()).to_hex()[..32].to_owned()
 }
 

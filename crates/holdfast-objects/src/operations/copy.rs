@@ -194,7 +194,7 @@ impl<'a> SourceObject<'a> {
         with_tags: bool,
     ) -> BackendResult<(Self, Option<Tags>)> {
         let opened = access::open_object(backend, caller, name, wanted).await?;
-        let object = ObjectRef::of(&opened).by(caller).with_encryption(encryption);
+        let object = ObjectRef::of(&opened).with_caller(caller).with_encryption(encryption);
         let changed = if with_tags {
             Some(object.changed_tags().await?)
         } else {

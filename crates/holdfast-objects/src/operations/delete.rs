@@ -139,7 +139,7 @@ pub(super) async fn delete_each(
         backend.fairness.costly.charge_writes(caller.tenant(), writes);
         let object = ObjectRef::unchecked(backend, bucket, &key)
             .named(version.as_ref())
-            .by(caller);
+            .with_caller(caller);
         let audited = AuditedKey::deletion(bucket, &key, version.as_ref());
         let deleted = object.delete(options).await;
         deleted.inspect_err(|error| audited.record(backend, caller, Err(error)))

@@ -336,7 +336,7 @@ impl<'a> VersionHistory<'a> {
                     let bucket =
                         operations::open_bucket_for_restore(backend, caller, bucket, WantedAction::put(key), &version)
                             .await?;
-                    let object = ObjectRef::new(backend, &bucket, key).by(caller);
+                    let object = ObjectRef::new(backend, &bucket, key).with_caller(caller);
                     let options = object.write_options(&caller.principal, "restore", None);
                     undeleted.version = own_name(object.restore(caller, &version, options).await?.outcome.version);
                     undeleted.is_copy = true;
@@ -344,7 +344,7 @@ impl<'a> VersionHistory<'a> {
                 }
                 judged => judged?,
             };
-            let object = ObjectRef::new(backend, &bucket, key).named(marker).by(caller);
+            let object = ObjectRef::new(backend, &bucket, key).named(marker).with_caller(caller);
             object
                 .delete(object.write_options(&caller.principal, "delete", None))
                 .await?;

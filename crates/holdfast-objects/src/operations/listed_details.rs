@@ -11,7 +11,7 @@ use http::StatusCode;
 use super::ObjectRef;
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{Attributes, KeySource};
-use crate::backend::records::side_records::has_tag_lines;
+use crate::backend::records::side_records::has_tag_entries;
 use crate::error::{BackendResult, OperationError};
 
 impl ObjectRef<'_> {
@@ -40,7 +40,7 @@ impl ObjectRef<'_> {
         };
         let tags = async {
             let opened = open("GetObjectTagging").await?;
-            if needs_read(ObjectRef::of(&opened)) || has_tag_lines(self.bucket) {
+            if needs_read(ObjectRef::of(&opened)) || has_tag_entries(self.bucket) {
                 return Ok(ObjectRef::of(&opened).tags().await?.1);
             }
             Ok(Attributes::listed(listed).get())

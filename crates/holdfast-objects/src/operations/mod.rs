@@ -123,7 +123,7 @@ impl<'a> ObjectRef<'a> {
     }
 
     #[must_use]
-    pub const fn by(self, caller: &'a Caller) -> Self {
+    pub const fn with_caller(self, caller: &'a Caller) -> Self {
         Self {
             caller: Some(caller),
             ..self

@@ -21,7 +21,7 @@ use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::names::request_id::write_name;
+use crate::names::request_id::public_write_id;
 
 /// One object to move. The front end has validated the keys.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<
     let request = encryption_request(&content.headers);
     let put = WantedAction::put_with(wanted.to_key, &request).with_conditions(&free);
     let to_bucket = access::open_bucket(backend, caller, wanted.to_bucket, put).await?;
-    let target = ObjectRef::new(backend, &to_bucket, wanted.to_key).by(caller);
+    let target = ObjectRef::new(backend, &to_bucket, wanted.to_key).with_caller(caller);
     // Read the target only to save a useless copy. That is safe: a move has no request id, so is no retry (rule C8).
     if !wanted.replaces && target.has_value().await? {
         return Err(MoveError::TargetExists);
@@ -83,10 +83,10 @@ pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<
         Err(error) if unmet(&error) == Some(Unmet::OtherObject) => return Err(MoveError::TargetExists),
         copied => copied?,
     };
-    let moved = ObjectRef::new(backend, &from_bucket, wanted.key).by(caller);
+    let moved = ObjectRef::new(backend, &from_bucket, wanted.key).with_caller(caller);
     let options = WriteOptions {
         if_write: (!backend.client.is_planted(Planted::MoveDeletesByEtag))
-            .then(|| write_name(source.found.sibling.request).into()),
+            .then(|| public_write_id(source.found.sibling.request).into()),
         ..moved.conditional_options(caller, "DeleteObject", unchanged)
     };
     let Err(error) = moved.delete(options).await else {
@@ -203,7 +203,7 @@ mod tests {
                 let found = object.get(WantedBodies::None).await.unwrap();
                 deletions.push(WriteOptions {
                     condition: Some(Box::new(WriteCondition::matching("same".into()))),
-                    if_write: Some(write_name(found.sibling.request).into()),
+                    if_write: Some(public_write_id(found.sibling.request).into()),
                     ..WriteOptions::default()
                 });
             }

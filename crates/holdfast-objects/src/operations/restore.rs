@@ -90,7 +90,7 @@ impl ObjectRef<'_> {
     ) -> BackendResult<CommittedObject> {
         let old = &source.found.sibling.content.headers;
         let encryption = Attributes::new(old).encryption();
-        let target = (self.at(None).by(caller)).with_encryption(encryption.as_ref().or(self.encryption));
+        let target = (self.at(None).with_caller(caller)).with_encryption(encryption.as_ref().or(self.encryption));
         let mut headers = Vec::from_iter(old.iter().filter(|(name, _)| name == WEBSITE_REDIRECT).cloned());
         target.add_acl(caller, wanted, &mut headers).await?;
         target.inherit_tags(caller, wanted, &tags, &mut headers).await?;

@@ -24,7 +24,7 @@ use super::ObjectRef;
 use crate::attributes::Attribute;
 use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::names::request_id::write_name;
+use crate::names::request_id::public_write_id;
 use crate::names::versions::sibling_name;
 
 /// The error for a change that lost to concurrent changes in every attempt.
@@ -98,7 +98,10 @@ impl ObjectRef<'_> {
             ..self
         };
         let record = object.unjudged().read(None, WantedBodies::None).await?.record;
-        let Some(sibling) = record.visible().filter(|sibling| write_name(sibling.request) == write) else {
+        let Some(sibling) = record
+            .visible()
+            .filter(|sibling| public_write_id(sibling.request) == write)
+        else {
             return Ok(Context::new());
         };
         let mut context = record.context().clone();

@@ -16,8 +16,8 @@ use super::lossy_stream;
 /// Most request samples that are buffered for a slow watcher in the console.
 const BUFFERED_MAX: usize = 64;
 /// Most requests that are sampled in one window of a quarter of a second.
-const PER_SLOT: u64 = 5;
-const SLOT_MS: u64 = 250;
+const PER_WINDOW: u64 = 5;
+const WINDOW_MS: u64 = 250;
 
 /// A stream of samples of the answered requests.
 pub type RequestSampleStream = BoxStream<'static, RequestSample>;
@@ -56,7 +56,7 @@ pub struct RequestSamples {
     sender: broadcast::Sender<RequestSample>,
     started: Instant,
     /// The number of the current sampling window.
-    slot: AtomicU64,
+    window: AtomicU64,
     /// The number of samples taken in the current window.
     taken: AtomicUsize,
 }
@@ -66,7 +66,7 @@ impl RequestSamples {
         Self {
             sender: broadcast::Sender::new(BUFFERED_MAX),
             started: Instant::now(),
-            slot: AtomicU64::new(0),
+            window: AtomicU64::new(0),
             taken: AtomicUsize::new(0),
         }
     }
@@ -76,11 +76,11 @@ impl RequestSamples {
         if self.sender.receiver_count() == 0 {
             return None;
         }
-        let slot = self.started.elapsed().as_millis() as u64 / SLOT_MS;
-        if self.slot.swap(slot, Ordering::Relaxed) != slot {
+        let window = self.started.elapsed().as_millis() as u64 / WINDOW_MS;
+        if self.window.swap(window, Ordering::Relaxed) != window {
             self.taken.store(0, Ordering::Relaxed);
         }
-        let is_taken = (self.taken.fetch_add(1, Ordering::Relaxed) as u64) < PER_SLOT;
+        let is_taken = (self.taken.fetch_add(1, Ordering::Relaxed) as u64) < PER_WINDOW;
         is_taken.then(Instant::now)
     }
 
@@ -138,7 +138,7 @@ fn position((bucket, key): (&Bucket, &str)) -> Position {
 
 #[cfg(test)]
 mod tests {
-    use super::{PER_SLOT, RequestSamples};
+    use super::{PER_WINDOW, RequestSamples};
 
     #[test]
     fn nothing_is_looked_at_when_nobody_watches_and_little_when_somebody_does() {
@@ -146,6 +146,6 @@ mod tests {
         assert!(samples.begin().is_none());
         let _watching = samples.stream();
         let looked_at = (0..10_000).filter(|_| samples.begin().is_some()).count() as u64;
-        assert!((PER_SLOT..=4 * PER_SLOT).contains(&looked_at), "{looked_at}");
+        assert!((PER_WINDOW..=4 * PER_WINDOW).contains(&looked_at), "{looked_at}");
     }
 }

@@ -40,13 +40,13 @@ pub fn signing_key(secret: &str, scope: &str) -> [u8; 32] {
     let inputs = Sha256::new_with_prefix((secret.len() as u64).to_le_bytes());
     let inputs: [u8; 32] = inputs.chain_update(secret).chain_update(scope).finalize().into();
     CACHE.with(|cache| {
-        let slot = &cache[usize::from(inputs[0]) % CACHED_COUNT];
-        if let Some(cached) = slot.get().filter(|cached| cached.inputs == inputs) {
+        let cell = &cache[usize::from(inputs[0]) % CACHED_COUNT];
+        if let Some(cached) = cell.get().filter(|cached| cached.inputs == inputs) {
             return cached.key;
         }
         let day = scope.split_once('/').map_or(scope, |(day, _)| day);
         let key = signing_key_of_day(day_key(secret, day), scope);
-        slot.set(Some(CachedKey { inputs, key }));
+        cell.set(Some(CachedKey { inputs, key }));
         key
     })
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, join_all};
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::types::import::LINE;
+use holdfast_core::types::import::IMPORT_BOUNDARY;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
@@ -216,7 +216,7 @@ impl BucketImport {
             }),
             [Some(erased), None] if change.space == Space::Rows && erased.is_tombstone() => {
                 self.sim.cover("collected a tombstone");
-                let may_be_collected = erased.tick_max() < LINE || self.stage() > Stage::Running;
+                let may_be_collected = erased.tick_max() < IMPORT_BOUNDARY || self.stage() > Stage::Running;
                 self.check(key, |_| {
                     require(may_be_collected, "DeletionsStay", || {
                         format!("a client's tombstone is collected: {erased:?}")

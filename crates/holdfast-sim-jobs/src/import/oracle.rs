@@ -1,7 +1,7 @@
 //! Checks responses and stored rows against the history of their key (rules M1 to M7, V8).
 
 use holdfast_core::types::ids::VersionId;
-use holdfast_core::types::import::LINE;
+use holdfast_core::types::import::IMPORT_BOUNDARY;
 use holdfast_core::types::record::Record;
 use holdfast_s3::model::tags::Tags;
 
@@ -84,8 +84,9 @@ impl KeyHistory {
                 format!("{copy:?} matches no state of version {version} at the source")
             })?;
         }
-        let is_removed_by_copy =
-            record.is_tombstone() && record.tick_max() < LINE && self.writes_replacing(version).next().is_none();
+        let is_removed_by_copy = record.is_tombstone()
+            && record.tick_max() < IMPORT_BOUNDARY
+            && self.writes_replacing(version).next().is_none();
         require(
             !is_removed_by_copy || self.source_has_deleted(version),
             "AbsenceProved",

@@ -44,7 +44,9 @@ impl ClientRequest {
     /// Returns the version id, if the request created a version.
     async fn send(self, backend: Arc<Backend>) -> BackendResult<Option<VersionId>> {
         let (caller, bucket) = (root(), bucket(&backend, BUCKET).await?);
-        let object = ObjectRef::new(&backend, &bucket, self.key).at(self.version).by(&caller);
+        let object = ObjectRef::new(&backend, &bucket, self.key)
+            .at(self.version)
+            .with_caller(&caller);
         let options = WriteOptions {
             asks_bypass: self.asks_bypass,
             ..WriteOptions::default()

@@ -2,7 +2,7 @@
 //!
 //! The checker uses only what the node itself believes of the clocks at that moment, so it is never
 //! wrong about correct nodes. A write that began while no other home could begin it continues: the
-//! node's first dot of an attempt that it took over comes with the second pass, and is not a
+//! node's first dot of an attempt that it took over comes with the second fan-out, and is not a
 //! beginning. If a node begins one all the same, the next home that does the write covers it (rule
 //! D7), so no read would show it.
 

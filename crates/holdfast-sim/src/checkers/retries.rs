@@ -1,6 +1,6 @@
 //! *One client write makes one sibling* (rule D7). A coordinator whose own record has a live
 //! sibling of the request continues it instead of writing it again under a new dot. Only the second
-//! pass of rule D4, which follows replies, may give it another dot.
+//! fan-out of rule D4, which follows replies, may give it another dot.
 
 use holdfast_core::types::record::{Record, Sibling};
 
@@ -20,7 +20,7 @@ pub fn check_issue(
     let before = before?;
     let earlier = before.find_request(sibling.request)?;
     if before.siblings().len() > 1 {
-        // If the node is a quorum by itself, a sibling demands the second pass within the same
+        // If the node is a quorum by itself, a sibling demands the second fan-out within the same
         // step.
         return None;
     }

@@ -175,7 +175,7 @@ fn check_condition(history: &KeyHistory, write: &VersionWrite, span: Span) -> Ve
         other.request != write.request && other.expected == write.expected && other.acked_us().is_some() && stays(other)
     };
     match history.0.iter().find(is_rival) {
-        // The null version is exempt, because the second pass of a plain put may supersede a round that has matched it.
+        // The null version is exempt, because the second fan-out of a plain put may supersede a round that has matched it.
         Some(rival) if stays(write) && !found.is_null() => broken(Promise::Linearizable, rival, "has won, too"),
         _ => Ok(()),
     }
@@ -318,7 +318,7 @@ pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, 
     let is_open = |write: &VersionWrite| {
         write.may_have_happened(span.ended_us) && write.settled_us().is_none_or(|at_us| at_us >= span.begun_us)
     };
-    // A put that is under way may still have the rank of its first pass (rule V3).
+    // A put that is under way may still have the rank of its first fan-out (rule V3).
     let is_rising = |version: &VersionWrite| version.ranks.len() > 1 && is_open(version);
     let may_move = |version: &VersionWrite| {
         let may_find_it = |write: &VersionWrite| write.is_round && !version.precedes(write) && is_open(write);

@@ -65,8 +65,8 @@ impl TrafficKind {
             | Message::WriteReply { .. }
             | Message::Forward { .. }
             | Message::ForwardReply { .. }
-            | Message::LeaseRequest { .. }
-            | Message::LeaseGrant { .. } => Self::Writes,
+            | Message::GoAheadRequest { .. }
+            | Message::GoAheadGrant { .. } => Self::Writes,
             Message::Read { .. } | Message::ReadReply { .. } => Self::Gets,
             Message::WriteChunk { .. }
             | Message::WriteChunkReply { .. }

@@ -122,7 +122,7 @@ impl World {
             let excuse = excuse.or(of.disk.reads.has_met_damage().then_some(Exemption::DamagedDiskRead));
             monitor.report_unless(self.now_us, Promise::LoadedFirst, found, excuse);
         }
-        // Once a request has sent its write, its further loads are for replies, which may demand a second pass (rule D4).
+        // Once a request has sent its write, its further loads are for replies, which may demand a second fan-out (rule D4).
         let sends_write = |effect: &Effect| matches!(effect, Effect::Send(_, Envelope { header, message: Message::Write(_) }) if cause.request() == Some(header.request));
         let has_begun = is_loaded && effects.iter().any(sends_write);
         let mut for_replies = Vec::new();

@@ -1,7 +1,7 @@
 //! Events in the order of their time, and at the same time in the order of planning. This total
 //! order makes runs repeatable.
 //!
-//! The heap holds small keys only. The events are in slots that are reused.
+//! The heap holds small keys only. The events are in cells that are reused.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,7 +9,7 @@ use std::collections::BinaryHeap;
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {
     heap: BinaryHeap<Reverse<(u64, u64, u32)>>,
-    slots: Vec<Option<T>>,
+    cells: Vec<Option<T>>,
     free: Vec<u32>,
     planned: u64,
 }
@@ -18,25 +18,25 @@ impl<T> EventQueue<T> {
     pub(crate) const fn new() -> Self {
         Self {
             heap: BinaryHeap::new(),
-            slots: Vec::new(),
+            cells: Vec::new(),
             free: Vec::new(),
             planned: 0,
         }
     }
 
     pub(crate) fn push(&mut self, at_us: u64, event: T) {
-        let slot = match self.free.pop() {
-            Some(slot) => {
-                self.slots[slot as usize] = Some(event);
-                slot
+        let cell = match self.free.pop() {
+            Some(cell) => {
+                self.cells[cell as usize] = Some(event);
+                cell
             }
             None => {
-                self.slots.push(Some(event));
-                (self.slots.len() - 1) as u32
+                self.cells.push(Some(event));
+                (self.cells.len() - 1) as u32
             }
         };
         self.planned += 1;
-        self.heap.push(Reverse((at_us, self.planned, slot)));
+        self.heap.push(Reverse((at_us, self.planned, cell)));
     }
 
     pub(crate) fn next_at_us(&self) -> Option<u64> {
@@ -45,14 +45,14 @@ impl<T> EventQueue<T> {
 
     /// All events, in no particular order.
     pub(crate) fn events(&self) -> impl Iterator<Item = &T> {
-        self.slots.iter().flatten()
+        self.cells.iter().flatten()
     }
 
     /// Removes the next event, and returns it with its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
-        let Reverse((at, _, slot)) = self.heap.pop()?;
-        self.free.push(slot);
-        let event = self.slots[slot as usize].take()?;
+        let Reverse((at, _, cell)) = self.heap.pop()?;
+        self.free.push(cell);
+        let event = self.cells[cell as usize].take()?;
         Some((at, event))
     }
 }

@@ -365,7 +365,7 @@ impl World {
     /// Whether any disk has held a deletion or a marker since then that can hide a write. `stored` is the record of its
     /// version on all disks together.
     fn may_be_deleted(&self, write: &AckedWrite, stored: &Record, since_us: u64) -> bool {
-        // No retry or second pass lifts a version that a round has locked or found (rules V2, V7; "What is not promised").
+        // No retry or second fan-out lifts a version that a round has locked or found (rules V2, V7; "What is not promised").
         let is_held_by_round =
             |own: &Sibling| own.content.is_amended(AmendedHeader::Lock) || own.content.revision.is_found;
         let kept = stored

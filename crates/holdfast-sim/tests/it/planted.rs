@@ -74,8 +74,8 @@ fn lives_left_out_is_noticed() {
 }
 
 #[test]
-fn the_second_pass_left_out_is_noticed() {
-    must_be_caught(Planted::SecondPassLeftOut);
+fn the_second_fan_out_left_out_is_noticed() {
+    must_be_caught(Planted::SecondFanOutLeftOut);
 }
 
 #[test]

@@ -66,8 +66,8 @@ impl IdleLists {
     fn receive(&mut self, part: IdleListPart) {
         if let Some(list) = self.0.get_mut(&part.hash) {
             list.parts.resize(part.count.into(), None);
-            if let Some(slot) = list.parts.get_mut(usize::from(part.index)) {
-                *slot = Some(bounded(&part.disk));
+            if let Some(cell) = list.parts.get_mut(usize::from(part.index)) {
+                *cell = Some(bounded(&part.disk));
             }
         }
     }

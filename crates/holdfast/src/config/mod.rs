@@ -41,7 +41,7 @@ pub use provisioning::{BucketDirectories, DirectoryImport, ImportReceipt, Provis
 pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, DEFAULT_ZONE, NODE_PORT, SECRET_BYTES_MIN, resolve};
 pub use served_ports::ServedPorts;
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
-pub use worker::{DiskSlot, name_with_suffix};
+pub use worker::{DiskPosition, name_with_suffix};
 
 use crate::config::data_list::data_directories;
 use crate::config::resolve::resolve_in;
@@ -71,7 +71,7 @@ pub struct ServerConfig {
     /// The setting `--metadata`: where the stores of all data directories keep their rows (rule K7).
     pub metadata: Option<MetadataPlace>,
     /// This worker's position among its launcher's disks. `None` unless a launcher has started this node.
-    pub worker: Option<DiskSlot>,
+    pub worker: Option<DiskPosition>,
     /// Whether several data directories may share a disk, which rule K1 forbids by default.
     pub allow_shared_disk: bool,
     /// How long a disk operation or a worker may hang (rule K3).

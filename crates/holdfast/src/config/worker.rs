@@ -17,7 +17,7 @@ const PORTS_PER_DISK: usize = 2;
 
 /// A worker's place among the directories of its launcher.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DiskSlot {
+pub struct DiskPosition {
     /// The position of the worker's directory in `--data`, from 0.
     pub index: usize,
     /// The number of directories, idle ones included.
@@ -66,7 +66,7 @@ impl ServerConfig {
             node_bind: SocketAddr::new(self.node_bind.ip(), shifted(self.node_bind.port(), 0)),
             node_advertise: format!("{node_host}:{}", shifted(node_port, 0)),
             tls: own_certificate.or_else(|| self.tls.clone()),
-            worker: Some(DiskSlot {
+            worker: Some(DiskPosition {
                 index,
                 count: self.directories.len(),
                 rest_bind: SocketAddr::new(self.rest_bind.ip(), rest_port),

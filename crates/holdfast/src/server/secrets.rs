@@ -56,7 +56,7 @@ pub fn keep_files_current(
     let mut update = move || {
         let current = current(config, node);
         // Only the first worker warns of unused secrets, because all workers of a machine have the same settings.
-        if last.as_ref() != Some(&current) && config.worker.as_ref().is_none_or(|slot| slot.index == 0) {
+        if last.as_ref() != Some(&current) && config.worker.as_ref().is_none_or(|position| position.index == 0) {
             warn_of_unused(config, &current.0, &current.1);
         }
         let (root, token) = last.insert(current);

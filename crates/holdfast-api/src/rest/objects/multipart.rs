@@ -302,7 +302,7 @@ pub(crate) async fn put_part(
     let number = number
         .ok_or_else(|| Problem::bad_request("part must be a number from 1 to 10000", "use for example &part=1"))?;
     let bucket = access::open_bucket(&app.backend, &caller, &bucket, WantedAction::put_part(&key, upload)).await?;
-    let object = ObjectRef::new(&app.backend, &bucket, &key).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &key).with_caller(&caller);
     object
         .require_own_upload(&caller, WantedAction::put_part(&key, upload), upload)
         .await?;
@@ -403,7 +403,7 @@ async fn complete(
 ) -> ApiResult {
     let action = WantedAction::complete_upload(&target.key, id).with_conditions(&conditions);
     let bucket = access::open_bucket(&app.backend, caller, &target.bucket, action).await?;
-    let object = ObjectRef::new(&app.backend, &bucket, &target.key).by(caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &target.key).with_caller(caller);
     object.require_own_upload(caller, action, id).await?;
     chosen.parts.sort_by_key(|part| part.number);
     let part = |ChosenPart { number, etag }| CompletedPart {

@@ -177,7 +177,7 @@ async fn look(
         WantedAction::get(&key).at(version.as_ref()),
     )
     .await?;
-    let object = ObjectRef::of(&opened).by(&caller);
+    let object = ObjectRef::of(&opened).with_caller(&caller);
     let sibling = sibling_of(options.sibling.as_deref())?;
     let with_body = with_body && options.meta.is_none();
     let (got, chosen) = object.get_sibling(sibling, options.r, with_body).await?;
@@ -307,7 +307,7 @@ pub(crate) async fn delete(
     let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     let object = ObjectRef::new(&app.backend, &bucket, &key)
         .named(wanted.version)
-        .by(&caller);
+        .with_caller(&caller);
     let mut options = options.of(object, &caller, "delete", &headers).await?;
     options.asks_bypass = bypass.bypass_governance;
     Ok(written(StatusCode::OK, object, &object.delete(options).await?.outcome))

@@ -186,7 +186,7 @@ pub(crate) async fn put(
         let request = Request::from_parts(head, body);
         return put_form(&app.backend, &bucket.name, Some(key), &caller, &options, request).await;
     }
-    let object = ObjectRef::new(&app.backend, &bucket, &key).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &key).with_caller(&caller);
     let options = options.of(object, &caller, "put", &head.headers).await?;
     let mut kept = object_headers::from_request(&head.headers)?;
     object.add_acl(&caller, wanted, &mut kept).await?;
@@ -286,7 +286,7 @@ async fn put_form(
     if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
         headers.insert(header::CONTENT_TYPE, kind);
     }
-    let object = ObjectRef::new(backend, &bucket, &key).by(caller);
+    let object = ObjectRef::new(backend, &bucket, &key).with_caller(caller);
     let options = query.of(object, caller, "put", &headers).await?;
     let mut kept = object_headers::from_request(&headers)?;
     object

@@ -75,6 +75,9 @@ pub(crate) async fn replace(
         ..WantedAction::on_object("PutObjectTagging", &key).at(version.as_ref())
     };
     let opened = access::open_object(&app.backend, &caller, &bucket, wanted).await?;
-    let version = ObjectRef::of(&opened).by(&caller).set_tags(Some(tags.clone())).await?;
+    let version = ObjectRef::of(&opened)
+        .with_caller(&caller)
+        .set_tags(Some(tags.clone()))
+        .await?;
     Ok(answer(ObjectRef::of(&opened), version, tags.clone()))
 }

@@ -150,7 +150,7 @@ pub(crate) async fn restore(
     let version = &named_version(&query.version_id)?;
     let wanted = WantedAction::put_with(&key, &headers);
     let bucket = operations::open_bucket_for_restore(&app.backend, &caller, &bucket, wanted, version).await?;
-    let object = ObjectRef::new(&app.backend, &bucket, &key).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &key).with_caller(&caller);
     let options = WriteQuery::default().of(object, &caller, "restore", &headers).await?;
     let restored = object.restore(&caller, version, options).await?;
     Ok(written(StatusCode::CREATED, object, &restored.outcome))

@@ -77,8 +77,8 @@ impl S3App {
         let signature = iam::signature(head, &body, unix_ms() / 1000)?;
         let (caller, _) = self.authenticator.signer(&signature, Some(name), source).await?;
         log.note().identify(name, Some(caller.principal().to_owned()));
-        let slot = log.note().take_slot(&self.backend.fairness, &caller);
-        slot.map_err(OperationError::Read)?;
+        let permit = log.note().take_permit(&self.backend.fairness, &caller);
+        permit.map_err(OperationError::Read)?;
         let operator = caller
             .require_operator()
             .map_err(|_| AccessDenied.because(NOT_OPERATOR))?;

@@ -55,7 +55,7 @@ struct FetchedPiece {
 
 struct Download {
     direct: Arc<DirectTransfer>,
-    slots: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     parallel: usize,
     from: HfUri,
     progress: Progress,
@@ -74,7 +74,7 @@ struct Download {
 /// replaced.
 pub async fn to_file(
     direct: Arc<DirectTransfer>,
-    (slots, parallel): (Arc<Semaphore>, usize),
+    (permits, parallel): (Arc<Semaphore>, usize),
     from: &HfUri,
     expected: &ExpectedObject,
     path: &Path,
@@ -96,7 +96,7 @@ pub async fn to_file(
     let journal = tokio::task::spawn_blocking(move || DownloadJournal::open(&target, &name, &dot, size)).await;
     let mut download = Download {
         direct,
-        slots,
+        permits,
         parallel,
         from: from.clone(),
         progress: progress.clone(),
@@ -230,7 +230,7 @@ impl Download {
                 self.turn += 1;
                 let fetch = PieceFetch {
                     direct: Arc::clone(&self.direct),
-                    slots: Arc::clone(&self.slots),
+                    permits: Arc::clone(&self.permits),
                     plan: Arc::clone(&shared),
                     file: self.journal.file()?,
                     piece,
@@ -300,7 +300,7 @@ impl Download {
 
 struct PieceFetch {
     direct: Arc<DirectTransfer>,
-    slots: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     plan: Arc<TransferPlan>,
     file: File,
     piece: PlannedRange,
@@ -310,7 +310,7 @@ struct PieceFetch {
 impl PieceFetch {
     async fn run(self) -> Result<FetchedPiece, (PlannedRange, PartError)> {
         let piece = self.piece;
-        let _slot = self.slots.acquire().await;
+        let _permit = self.permits.acquire().await;
         let (bytes, from) = self.fetch().await.map_err(|error| (piece, error))?;
         let file = self.file;
         let written = tokio::task::spawn_blocking(move || {

@@ -223,7 +223,7 @@ impl Upload<'_> {
                 let (offset, length) = self.range(index);
                 let part = PartUpload {
                     direct: Arc::clone(&self.direct),
-                    slots: Arc::clone(&self.uploader.slots),
+                    permits: Arc::clone(&self.uploader.slots),
                     grant: grants.swap_remove(at),
                     to: self.to.clone(),
                     upload: self.id.clone(),
@@ -300,7 +300,7 @@ impl Upload<'_> {
 
 struct PartUpload {
     direct: Arc<DirectTransfer>,
-    slots: Arc<tokio::sync::Semaphore>,
+    permits: Arc<tokio::sync::Semaphore>,
     grant: UploadGrant,
     to: HfUri,
     upload: String,
@@ -312,8 +312,8 @@ struct PartUpload {
 
 impl PartUpload {
     async fn send(mut self) -> Result<(AcceptedPart, u64), PartError> {
-        let slots = Arc::clone(&self.slots);
-        let _slot = slots.acquire().await;
+        let permits = Arc::clone(&self.permits);
+        let _permit = permits.acquire().await;
         let (mut renewals, mut damaged) = (0, 0);
         loop {
             let (source, crc) = self.source().await?;

@@ -2,7 +2,7 @@
 //! homes may have used (rules Q1, D7). This is bookkeeping only. Members use it for keys of which
 //! they are no home, gateways for every write.
 //!
-//! A home asks for a lease before it begins. The next home is told the highest tick that was
+//! A home asks for a go-ahead before it begins. The next home is told the highest tick that was
 //! granted so far, so that its sibling covers what earlier homes may have written. Otherwise such a
 //! sibling would stay beside whatever replaces the write later, and perhaps above it.
 
@@ -11,19 +11,19 @@ use alloc::collections::VecDeque;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::time::Now;
 
-/// A home that has not asked for a lease after this long is passed over, in milliseconds. It has
+/// A home that has not asked for a go-ahead after this long is passed over, in milliseconds. It has
 /// not begun, so trying another one costs no second coordinator. The time is doubled in each lap
 /// through all homes.
-const LEASE_WAIT_MS: u64 = 300;
+const GO_AHEAD_WAIT_MS: u64 = 300;
 
-/// A home with a lease that has not answered after this long counts as stuck, and the next one is
-/// tried, in milliseconds. A write may need two passes on slow disks, and trying another home early
+/// A home with a go-ahead that has not answered after this long counts as stuck, and the next one is
+/// tried, in milliseconds. A write may need two fan-outs on slow disks, and trying another home early
 /// costs a second coordinator.
 pub(crate) const NEXT_HOME_MS: u64 = 2_000;
 
-/// A home that keeps renewing its lease is given up after this long, in microseconds: another one
+/// A home that keeps renewing its go-ahead is given up after this long, in microseconds: another one
 /// may reach nodes that it cannot reach.
-const LEASED_WAIT_US_MAX: u64 = 6_000_000;
+const RENEWED_WAIT_US_MAX: u64 = 6_000_000;
 
 /// Which home has the write, and which ones are left.
 #[derive(Debug)]
@@ -44,9 +44,9 @@ pub(crate) struct ForwardAttempt {
     granted_up_to: Tick,
     /// The same without the current home.
     granted_before: Tick,
-    /// The lease of the current home ends at this monotonic time, in microseconds. No other home is
+    /// The go-ahead of the current home ends at this monotonic time, in microseconds. No other home is
     /// tried before. 0: it has none.
-    lease_until_us: u64,
+    go_ahead_until_us: u64,
     /// When the current home was asked.
     asked_us: u64,
     /// When the next home is tried.
@@ -66,7 +66,7 @@ impl ForwardAttempt {
             deadline_us,
             granted_up_to: Tick(0),
             granted_before: Tick(0),
-            lease_until_us: 0,
+            go_ahead_until_us: 0,
             asked_us: 0,
             until_us: 0,
         }
@@ -95,7 +95,7 @@ impl ForwardAttempt {
         self.was_refused = false;
         let home = self.candidates.remove(at)?;
         self.current = Some(home);
-        self.lease_until_us = 0;
+        self.go_ahead_until_us = 0;
         self.granted_before = self.granted_up_to;
         self.asked_us = now.mono_us;
         self.asked += 1;
@@ -104,7 +104,7 @@ impl ForwardAttempt {
             self.untried = self.candidates.len() + 1;
         }
         self.untried -= 1;
-        let wait_ms = (LEASE_WAIT_MS << self.laps.min(8)).min(NEXT_HOME_MS);
+        let wait_ms = (GO_AHEAD_WAIT_MS << self.laps.min(8)).min(NEXT_HOME_MS);
         self.wait_until(now.after_ms(wait_ms));
         Some(home)
     }
@@ -118,20 +118,20 @@ impl ForwardAttempt {
         self.until_us = until_us.min(self.deadline_us);
     }
 
-    /// Waits this long for the current home, because its request needs no lease.
+    /// Waits this long for the current home, because its request needs no go-ahead.
     pub(crate) fn wait_ms(&mut self, now: Now, ms: u64) {
         self.wait_until(now.after_ms(ms));
     }
 
-    /// Decides on a request for a lease up to this tick. Only the current home gets one, counted
-    /// from now. While it renews its lease it is not stuck, and a second coordinator would cost a
+    /// Decides on a request for a go-ahead up to this tick. Only the current home gets one, counted
+    /// from now. While it renews its go-ahead it is not stuck, and a second coordinator would cost a
     /// second sibling.
-    pub(crate) fn lease_requested(&mut self, now: Now, by: NodeId, up_to: Tick) -> bool {
-        let is_granted = self.current == Some(by) && now.mono_us < self.asked_us.saturating_add(LEASED_WAIT_US_MAX);
+    pub(crate) fn go_ahead_requested(&mut self, now: Now, by: NodeId, up_to: Tick) -> bool {
+        let is_granted = self.current == Some(by) && now.mono_us < self.asked_us.saturating_add(RENEWED_WAIT_US_MAX);
         if is_granted {
-            self.lease_until_us = now.after_ms(NEXT_HOME_MS);
+            self.go_ahead_until_us = now.after_ms(NEXT_HOME_MS);
             self.granted_up_to = self.granted_up_to.max(up_to);
-            self.wait_until(self.lease_until_us);
+            self.wait_until(self.go_ahead_until_us);
         }
         is_granted
     }
@@ -146,9 +146,9 @@ impl ForwardAttempt {
     }
 
     /// Whether the next home must be tried because the connection to this member is lost. Not while
-    /// the member has a lease: it may be writing, though it can no longer say so.
+    /// the member has a go-ahead: it may be writing, though it can no longer say so.
     pub(crate) fn has_lost_home(&self, now: Now, node: NodeId) -> bool {
-        self.current == Some(node) && self.lease_until_us <= now.mono_us
+        self.current == Some(node) && self.go_ahead_until_us <= now.mono_us
     }
 
     /// The home that has the write.
@@ -156,9 +156,9 @@ impl ForwardAttempt {
         self.current
     }
 
-    /// The home that has the write, if it has not asked for a lease.
+    /// The home that has the write, if it has not asked for a go-ahead.
     pub(crate) fn unleased(&self) -> Option<NodeId> {
-        self.current.filter(|_| self.lease_until_us == 0)
+        self.current.filter(|_| self.go_ahead_until_us == 0)
     }
 
     /// All other homes, tried ones included.

@@ -123,7 +123,7 @@ impl ForwardOp {
     /// Routes the write anew if its homes may have changed, and none of them can have begun it (rule L4).
     fn begins_again(&self, step: &mut CoordinatorStep<'_>) -> bool {
         let is_due = step.layout().stamp() != self.stamp
-            && self.request.what.needs_lease()
+            && self.request.what.needs_go_ahead()
             && self.attempt.granted_up_to() == Tick(0);
         if is_due {
             let request = ClientRequest {
@@ -232,9 +232,15 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         self.fail(step, may_have_begun, fault)
     }
 
-    fn lease_requested(&mut self, step: &mut CoordinatorStep<'_>, by: NodeId, lease: OpId, up_to: Tick) -> Progress {
-        if self.attempt.lease_requested(step.now(), by, up_to) {
-            step.send(by, Message::LeaseGrant { op: lease, up_to }, About::default());
+    fn go_ahead_requested(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        by: NodeId,
+        go_ahead: OpId,
+        up_to: Tick,
+    ) -> Progress {
+        if self.attempt.go_ahead_requested(step.now(), by, up_to) {
+            step.send(by, Message::GoAheadGrant { op: go_ahead, up_to }, About::default());
         }
         self.wait()
     }

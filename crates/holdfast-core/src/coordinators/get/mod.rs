@@ -35,7 +35,7 @@ use crate::types::bucket::BucketSettings;
 use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId};
-use crate::types::import::LINE;
+use crate::types::import::IMPORT_BOUNDARY;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
@@ -404,7 +404,10 @@ impl GetOp {
         holders_unheard.extend((self.loading == Some(OwnRead::Hint)).then(|| step.me()));
         if let Some(asked) = &self.versions {
             self.bodies.retain(|(dot, _)| merged.find(*dot).is_some());
-            if self.settings.has_source() && asked.highest >= LINE && !step.is_planted(Planted::RemovalUntold) {
+            if self.settings.has_source()
+                && asked.highest >= IMPORT_BOUNDARY
+                && !step.is_planted(Planted::RemovalUntold)
+            {
                 merged.add_client_mark();
             }
         }

@@ -30,13 +30,16 @@ impl PutOp {
     pub(super) fn answer_done(&mut self, step: &mut CoordinatorStep<'_>) {
         invariant!(
             step,
-            step.layout()
-                .confirms_quorum(&self.pass.tally, self.place.partition, self.request.settings.copies()),
+            step.layout().confirms_quorum(
+                &self.fan_out.tally,
+                self.place.partition,
+                self.request.settings.copies()
+            ),
             "rules Q1, L3, L4: a write is acknowledged by W nodes for the homes of the present layout"
         );
         invariant!(
             step,
-            step.disk().is_synced(self.pass.dot_written_in),
+            step.disk().is_synced(self.fan_out.dot_written_in),
             "rule Q1: the coordinator syncs its dot before it acknowledges"
         );
         let outcome = PutOutcome {
@@ -46,11 +49,11 @@ impl PutOp {
             etag: self.sibling.content.etag.clone(),
             siblings: self.copy.record.sibling_count() as u32,
             coordinator: step.me(),
-            preference_list: self.pass.tally.homes().collect(),
-            written: self.pass.tally.with(Vote::Yes).collect(),
-            pending: self.pass.tally.with(Vote::Asked).collect(),
-            down: self.pass.tally.with(Vote::Down).collect(),
-            hinted: self.pass.tally.stand_ins(Vote::Yes).collect(),
+            preference_list: self.fan_out.tally.homes().collect(),
+            written: self.fan_out.tally.with(Vote::Yes).collect(),
+            pending: self.fan_out.tally.with(Vote::Asked).collect(),
+            down: self.fan_out.tally.with(Vote::Down).collect(),
+            hinted: self.fan_out.tally.stand_ins(Vote::Yes).collect(),
             clocks: self.clocks.clone(),
         };
         self.missed = self.request.settings.sloppy.then(MissedHomes::default);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::leave_hints::LeaveHintsOp;
 use crate::coordinators::put::begin::seat_nodes;
-use crate::coordinators::put::{Pass, PutOp};
+use crate::coordinators::put::{FanOut, PutOp};
 use crate::replica::hints::Role;
 use crate::replica::parts::Parts;
 use crate::replica::serve::write::must_be_shown;
@@ -23,13 +23,13 @@ use crate::wire::operation::RESEND_MS;
 impl PutOp {
     /// Starts the count again, with the same homes and the stand-ins that are needed now.
     pub(super) fn count_anew(&mut self, step: &CoordinatorStep<'_>) {
-        self.pass.tally = self.pass.tally.anew();
-        self.pass.asked_us = step.now().mono_us;
-        self.pass.abstaining.clear();
-        self.pass.repairing.clear();
+        self.fan_out.tally = self.fan_out.tally.anew();
+        self.fan_out.asked_us = step.now().mono_us;
+        self.fan_out.abstaining.clear();
+        self.fan_out.repairing.clear();
         ask_those_up(
             step,
-            &mut self.pass.tally,
+            &mut self.fan_out.tally,
             is_sloppy(&self.request.settings, &self.request.multipart),
         );
         if is_sloppy(&self.request.settings, &self.request.multipart) {
@@ -37,17 +37,17 @@ impl PutOp {
                 Role::Home => &[][..],
                 Role::StandIn(owes) => owes,
             };
-            self.pass.stand_ins = StandIns::of(step, self.place.partition, &mut self.pass.tally, own);
+            self.fan_out.stand_ins = StandIns::of(step, self.place.partition, &mut self.fan_out.tally, own);
         }
     }
 
     /// Sends the same record to the homes of a new layout, in which this node may have another role.
     pub(super) fn ask_new_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Result<(), Refusal> {
-        self.begin_pass(step);
-        (self.pass.tally, _, self.role) =
+        self.begin_fan_out(step);
+        (self.fan_out.tally, _, self.role) =
             seat_nodes(step, &self.place, &self.request.settings, &self.request.multipart);
         self.count_anew(step);
-        let owes = self.pass.stand_ins.owed_by(step.me());
+        let owes = self.fan_out.stand_ins.owed_by(step.me());
         let merged = if owes.is_empty() {
             let mut batch = Batch::default();
             step.rows_mut()
@@ -59,7 +59,7 @@ impl PutOp {
         let before = merged.before.filter(|_| self.place.version.is_null());
         // As a new home, this node may have been filled with siblings that the write must replace (rule D4).
         if let Some(before) = before.filter(|before| must_be_shown(before, &self.own_context)) {
-            self.pass.beyond.get_or_insert_default().merge(before.context());
+            self.fan_out.beyond.get_or_insert_default().merge(before.context());
         }
         self.note_own_highest(step)?;
         self.wait_for_own(step, merged.seq);
@@ -67,18 +67,18 @@ impl PutOp {
         Ok(())
     }
 
-    /// Begins a pass. A home that is slow to answer gets a stand-in from the beginning.
+    /// Begins a fan-out. A home that is slow to answer gets a stand-in from the beginning.
     pub(super) fn ask_first(&mut self, step: &mut CoordinatorStep<'_>) {
         self.ask_all(step);
         if is_sloppy(&self.request.settings, &self.request.multipart) {
-            let unresponsive = unresponsive_and_needed(step, &self.pass.tally);
+            let unresponsive = unresponsive_and_needed(step, &self.fan_out.tally);
             self.seat_stand_ins(step, &unresponsive);
         }
     }
 
     pub(super) fn ask_all(&self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
-        for node in self.pass.tally.asked().into_iter().filter(|node| *node != me) {
+        for node in self.fan_out.tally.asked().into_iter().filter(|node| *node != me) {
             self.send_to(step, node);
         }
     }
@@ -88,15 +88,15 @@ impl PutOp {
         if !is_sloppy(&self.request.settings, &self.request.multipart) {
             return;
         }
-        let vacant = self.pass.tally.vacant(instead_of);
+        let vacant = self.fan_out.tally.vacant(instead_of);
         self.seat_stand_ins(step, &vacant);
     }
 
     pub(super) fn seat_stand_ins(&mut self, step: &mut CoordinatorStep<'_>, homes: &[NodeId]) {
         let seated = self
-            .pass
+            .fan_out
             .stand_ins
-            .seat(step, self.place.partition, &mut self.pass.tally, homes);
+            .seat(step, self.place.partition, &mut self.fan_out.tally, homes);
         self.send_to_stand_ins(step, seated);
     }
 
@@ -106,9 +106,9 @@ impl PutOp {
         if step.was_in_transit(self.id, RESEND_MS) {
             return self.ask_abstaining_if_needed(step);
         }
-        let mut late = self.pass.tally.asked();
-        let are_all_queued = step.remove_queued(DiskWork::RecordWrite, &mut late, self.pass.asked_us);
-        step.note_unanswered(&late, self.pass.asked_us);
+        let mut late = self.fan_out.tally.asked();
+        let are_all_queued = step.remove_queued(DiskWork::RecordWrite, &mut late, self.fan_out.asked_us);
+        step.note_unanswered(&late, self.fan_out.asked_us);
         if self.is_pending() && !are_all_queued {
             self.ask_stand_ins(step, Vote::Asked);
             self.replace_overdue(step);
@@ -117,7 +117,7 @@ impl PutOp {
     }
 
     fn is_pending(&self) -> bool {
-        !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending
+        !self.is_answered() && self.fan_out.tally.verdict() == QuorumState::Pending
     }
 
     fn ask_abstaining_if_needed(&mut self, step: &mut CoordinatorStep<'_>) {
@@ -128,7 +128,7 @@ impl PutOp {
 
     /// Asks other members in place of stand-ins that look alive, but whose disks may hang (rule Q2).
     fn replace_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
-        let Pass { stand_ins, tally, .. } = &mut self.pass;
+        let FanOut { stand_ins, tally, .. } = &mut self.fan_out;
         let seated = stand_ins.replace_overdue(step, self.place.partition, tally, RESEND_MS);
         self.send_to_stand_ins(step, seated);
     }
@@ -146,7 +146,7 @@ impl PutOp {
     /// Leaves hints for the homes that have missed this write, once it is acknowledged (rule H4).
     pub(super) fn leave_hints(&mut self, step: &mut CoordinatorStep<'_>, is_ending: bool) {
         if let Some(missed) = &mut self.missed {
-            let missed = missed.take_new(step, &self.pass.tally, self.pass.asked_us, is_ending);
+            let missed = missed.take_new(step, &self.fan_out.tally, self.fan_out.asked_us, is_ending);
             LeaveHintsOp::spawn(
                 step,
                 &self.place,
@@ -162,10 +162,10 @@ impl PutOp {
     /// copy counts (rules Q1, H1).
     pub(super) fn owe_more(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
-        let owes = self.pass.stand_ins.owed_by(me);
+        let owes = self.fan_out.stand_ins.owed_by(me);
         match step.hints_mut().merge(&self.place, &self.copy, &owes) {
             Ok(merged) => self.wait_for_own(step, merged.seq),
-            Err(_) => self.pass.tally.set(me, Vote::No),
+            Err(_) => self.fan_out.tally.set(me, Vote::No),
         }
         self.role = Role::StandIn(owes);
     }
@@ -173,19 +173,19 @@ impl PutOp {
     /// Homes that are refilling a lost disk count as stand-ins for themselves where no other node
     /// can help (rule S2). So a write is never refused while enough nodes can be reached.
     pub(super) fn ask_abstaining(&mut self, step: &mut CoordinatorStep<'_>) {
-        for home in core::mem::take(&mut self.pass.abstaining) {
-            if self.pass.stand_ins.seat_itself(step, &mut self.pass.tally, home) {
+        for home in core::mem::take(&mut self.fan_out.abstaining) {
+            if self.fan_out.stand_ins.seat_itself(step, &mut self.fan_out.tally, home) {
                 self.send_to(step, home);
             } else {
-                self.pass.abstaining.push(home);
+                self.fan_out.abstaining.push(home);
             }
         }
     }
 
     /// Waits for homes that repair their copies, where no other node can take the write (rule D2).
     pub(super) fn wait_for_repair(&mut self) {
-        for home in core::mem::take(&mut self.pass.repairing) {
-            self.pass.tally.ask_again(home);
+        for home in core::mem::take(&mut self.fan_out.repairing) {
+            self.fan_out.tally.ask_again(home);
         }
     }
 
@@ -197,7 +197,7 @@ impl PutOp {
             copy: self.copy.clone(),
             multipart: self.request.multipart.clone(),
             purpose: WritePurpose::Commit,
-            stands_for: self.pass.stand_ins.owed_by(home),
+            stands_for: self.fan_out.stand_ins.owed_by(home),
             becomes_current: self.request.becomes_current,
         };
         let left_ms = (self.request.deadline_us.saturating_sub(step.now().mono_us) / 1000) as u32;

@@ -7,7 +7,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::contents::{content_of, version_of};
 use crate::coordinators::put::ask::{ask_those_up, is_sloppy};
 use crate::coordinators::put::version::fixed_dot;
-use crate::coordinators::put::{OwnSibling, Pass, Phase, PutOp, PutRequest};
+use crate::coordinators::put::{FanOut, OwnSibling, Phase, PutOp, PutRequest};
 use crate::origin::Origin;
 use crate::replica::disk::clock::BoundNotDurable;
 use crate::replica::hints::Role;
@@ -39,7 +39,7 @@ pub(crate) struct IncomingPut {
     /// Another node may have begun this write, so no answer may say that nothing has changed.
     pub(crate) may_have_begun: bool,
     /// Other homes may have done the write already, with ticks up to this one. Zero: no other home
-    /// had a lease.
+    /// had a go-ahead.
     pub(crate) granted_up_to: Tick,
     /// The homes have refused the write, so it is not forwarded to them again.
     pub(crate) was_refused: bool,
@@ -114,7 +114,7 @@ pub(crate) enum NotBegun {
     /// The tick bound must be on disk first.
     Bound(BoundNotDurable, Tick),
     /// The node that forwarded the write must first allow a tick as high as this one.
-    NoLease(Tick),
+    NoGoAhead(Tick),
     /// This node's copy cannot be read, so another home must coordinate.
     Damaged,
 }
@@ -145,7 +145,7 @@ impl PutOp {
             return Err(NotBegun::Damaged);
         }
         if origin.has_lapsed(step.now().mono_us) {
-            // The lease is over: the node that forwarded the write gives it to another home.
+            // The go-ahead is over: the node that forwarded the write gives it to another home.
             return Err(NotBegun::Answered);
         }
         let (content, body) = content_of(put);
@@ -199,10 +199,10 @@ impl PutOp {
             copy: RecordCopy::default(),
             clocks: Vec::new(),
             phase: Phase::Writing {
-                passes_above: 0,
-                is_last_pass: false,
+                fan_outs_above: 0,
+                is_last_fan_out: false,
             },
-            pass: Pass::new(tally, stand_ins, step.now().mono_us),
+            fan_out: FanOut::new(tally, stand_ins, step.now().mono_us),
             refusal: None,
             missed: None,
             above: Tick(0),
@@ -219,7 +219,7 @@ impl PutOp {
         Ok(op)
     }
 
-    /// Writes this node's copy for the first pass, or continues an earlier attempt at the same
+    /// Writes this node's copy for the first fan-out, or continues an earlier attempt at the same
     /// request (rule D7).
     fn write_first(
         &mut self,

@@ -12,7 +12,7 @@ pub(crate) mod ask;
 pub(crate) mod begin;
 pub(crate) mod load;
 pub(crate) mod retry;
-pub(crate) mod second_pass;
+pub(crate) mod second_fan_out;
 pub(crate) mod version;
 
 use alloc::vec::Vec;
@@ -67,7 +67,7 @@ pub(crate) struct PutOp {
     /// The context of each copy after the write.
     clocks: Vec<(NodeId, Context)>,
     phase: Phase,
-    pass: Pass,
+    fan_out: FanOut,
     /// The first refusal. It is told when too few homes are left.
     refusal: Option<Refusal>,
     /// The highest tick that homes have seen among the key's other versions (rule V3).
@@ -103,7 +103,7 @@ struct PutRequest {
     /// When the client asked, in Unix milliseconds.
     content_ms: u64,
     /// Other homes may have done the write already, with ticks up to this one. Zero: no other home
-    /// had a lease.
+    /// had a go-ahead.
     granted_up_to: Tick,
     begun_us: u64,
     deadline_us: u64,
@@ -133,10 +133,10 @@ struct OwnSibling {
 enum Phase {
     /// Homes are asked to store it.
     Writing {
-        /// Passes that were followed by another because homes knew more (rule D4).
-        passes_above: u8,
-        /// No pass follows this one, whatever homes know.
-        is_last_pass: bool,
+        /// Fan-outs that were followed by another because homes knew more (rule D4).
+        fan_outs_above: u8,
+        /// No fan-out follows this one, whatever homes know.
+        is_last_fan_out: bool,
     },
     /// An earlier attempt took effect and was replaced since. Nothing more is written; W homes must
     /// have the replacement (rule D7).
@@ -145,11 +145,11 @@ enum Phase {
     Answered,
 }
 
-/// One pass of asking nodes to store the write.
-struct Pass {
+/// One sending of the write to the nodes that are to store it, with their replies.
+struct FanOut {
     tally: Tally,
     stand_ins: StandIns,
-    /// When the nodes of this pass were asked first.
+    /// When the nodes of this fan-out were asked first.
     asked_us: u64,
     /// Batches that must be synced before this node's copy counts.
     own_waits: u8,
@@ -164,7 +164,7 @@ struct Pass {
     repairing: Vec<NodeId>,
 }
 
-impl Pass {
+impl FanOut {
     const fn new(tally: Tally, stand_ins: StandIns, asked_us: u64) -> Self {
         Self {
             tally,
@@ -188,15 +188,15 @@ impl PutOp {
         matches!(self.phase, Phase::Settling)
     }
 
-    /// Begins a pass under a new id, so late replies to the old pass find no operation.
-    fn begin_pass(&mut self, step: &mut CoordinatorStep<'_>) {
+    /// Begins a fan-out under a new id, so late replies to the old fan-out find no operation.
+    fn begin_fan_out(&mut self, step: &mut CoordinatorStep<'_>) {
         self.id = step.new_op();
-        self.pass.own_waits = 0;
+        self.fan_out.own_waits = 0;
     }
 
     /// This node's copy counts once this batch, and all that it waits for already, are synced.
     fn wait_for_own(&mut self, step: &mut CoordinatorStep<'_>, seq: WriteSeq) {
-        self.pass.own_waits = self.pass.own_waits.saturating_add(1);
+        self.fan_out.own_waits = self.fan_out.own_waits.saturating_add(1);
         step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
     }
 
@@ -238,7 +238,7 @@ impl PutOp {
             .issue_tick(&copy.local, seen)
             .map_err(|bound| NotBegun::Bound(bound, seen))?;
         if !self.request.origin.allows(tick) {
-            return Err(NotBegun::NoLease(tick));
+            return Err(NotBegun::NoGoAhead(tick));
         }
         invariant!(
             step,
@@ -274,7 +274,7 @@ impl PutOp {
         own: &Context,
     ) -> Result<(), NotBegun> {
         let (buckets, settings) = (step.buckets(), &self.request.settings);
-        // This node may have answered the read before a lock since the write's first pass.
+        // This node may have answered the read before a lock since the write's first fan-out.
         let is_stale = self.place.version.is_null()
             && buckets.knows_lock(settings.id, settings.version)
             && buckets
@@ -335,7 +335,7 @@ impl PutOp {
             step.hints_mut()
                 .write_held(&self.place, &self.role, before_record.as_ref(), &after, &bodies, batch);
         let seq = written.map_err(|_| NotBegun::Damaged)?;
-        self.pass.dot_written_in = seq;
+        self.fan_out.dot_written_in = seq;
         self.own_context = own;
         self.own_context.add(self.sibling.dot);
         self.clocks = alloc::vec![(step.me(), after.record.context().clone())];
@@ -371,44 +371,44 @@ impl PutOp {
         RecordCopy { record: alone, bodies }
     }
 
-    /// Renews the lease, so the node that forwarded this write gives it to no other home (rule D7).
+    /// Renews the go-ahead, so the node that forwarded this write gives it to no other home (rule D7).
     fn say_still_at_it(&self, step: &mut CoordinatorStep<'_>) {
         if let Origin::Forwarded { up_to, .. } = self.request.origin
             && !self.is_answered()
         {
-            self.request.origin.request_lease(step, self.id, up_to);
+            self.request.origin.request_go_ahead(step, self.id, up_to);
         }
     }
 
-    /// Looks at the tally: answers, begins another pass, or waits.
+    /// Looks at the tally: answers, begins another fan-out, or waits.
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if !self.is_answered() {
-            if self.pass.tally.verdict() == QuorumState::Unreachable {
+            if self.fan_out.tally.verdict() == QuorumState::Unreachable {
                 self.ask_abstaining(step);
             }
-            if self.pass.tally.verdict() == QuorumState::Unreachable {
+            if self.fan_out.tally.verdict() == QuorumState::Unreachable {
                 self.wait_for_repair();
             }
-            match self.pass.tally.verdict() {
+            match self.fan_out.tally.verdict() {
                 // The copy of a spare or a former home counts in no set, but its dot must be on its disk (rule Q1).
                 QuorumState::Met if self.awaits_uncounted_copy(step) => {}
-                QuorumState::Met if self.wants_second_pass(step) => return self.begin_second_pass(step),
+                QuorumState::Met if self.wants_second_fan_out(step) => return self.begin_second_fan_out(step),
                 QuorumState::Met if self.is_settling() && self.replacement_is_behind() => {
-                    return self.fail(step, timed_out_write(&self.pass.tally));
+                    return self.fail(step, timed_out_write(&self.fan_out.tally));
                 }
-                QuorumState::Met if !self.request.waits_for_all || self.pass.tally.is_settled() => {
+                QuorumState::Met if !self.request.waits_for_all || self.fan_out.tally.is_settled() => {
                     self.answer_done(step)
                 }
                 QuorumState::Met | QuorumState::Pending => {}
                 QuorumState::Unreachable => {
-                    let fault = refused_write(&self.pass.tally, self.refusal);
+                    let fault = refused_write(&self.fan_out.tally, self.refusal);
                     self.answer(step, unknown(fault));
                 }
             }
         }
         self.leave_hints(step, false);
         // Slow homes are sent the write again until they have it, or until the deadline.
-        if self.is_answered() && self.pass.tally.is_settled() {
+        if self.is_answered() && self.fan_out.tally.is_settled() {
             Progress::Done
         } else {
             self.next_wake(step)
@@ -416,7 +416,7 @@ impl PutOp {
     }
 
     fn awaits_uncounted_copy(&self, step: &CoordinatorStep<'_>) -> bool {
-        self.pass.own_waits > 0 && self.pass.tally.get(step.me()).is_none()
+        self.fan_out.own_waits > 0 && self.fan_out.tally.get(step.me()).is_none()
     }
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
@@ -431,8 +431,8 @@ impl PutOp {
             }
             Ok(written) => {
                 // The reply may be to a message from before this node stood in for more homes.
-                if usize::from(written.stands_for) >= self.pass.stand_ins.owed_by(from).len() {
-                    self.pass.stand_ins.count_stored(step, &mut self.pass.tally, from);
+                if usize::from(written.stands_for) >= self.fan_out.stand_ins.owed_by(from).len() {
+                    self.fan_out.stand_ins.count_stored(step, &mut self.fan_out.tally, from);
                 }
                 // A home with a later round's sibling shows it, unless that has replaced this write.
                 if written.beyond.is_none()
@@ -444,16 +444,16 @@ impl PutOp {
                 self.clocks.retain(|(node, _)| *node != from);
                 self.clocks.push((from, written.context));
                 if let Some(beyond) = written.beyond {
-                    self.pass.beyond.get_or_insert_default().merge(&beyond);
+                    self.fan_out.beyond.get_or_insert_default().merge(&beyond);
                 }
                 if let Some(higher) = written.higher {
                     self.rise_above(higher);
                 }
             }
             Err(refusal) => {
-                self.pass.tally.set(from, Vote::No);
+                self.fan_out.tally.set(from, Vote::No);
                 // Two stand-ins that refuse would otherwise replace each other until the deadline.
-                self.pass.stand_ins.exclude(from);
+                self.fan_out.stand_ins.exclude(from);
                 self.refusal.get_or_insert(refusal);
             }
         }
@@ -470,7 +470,7 @@ impl Operation<CoordinatorLayer> for PutOp {
         self.is_answered().then(|| bodies.sum())
     }
 
-    /// The key is read again for a second pass, for a hint that is owed to more homes, and in a new layout.
+    /// The key is read again for a second fan-out, for a hint that is owed to more homes, and in a new layout.
     fn load(&self, _: &CoordinatorStep<'_>, event: &OperationEvent) -> Load {
         let has_seen_more = match event {
             OperationEvent::Start => return Load::NONE,
@@ -483,7 +483,7 @@ impl Operation<CoordinatorLayer> for PutOp {
             ) => receipt.beyond.is_some() || receipt.higher.is_some(),
             _ => false,
         };
-        let may_write = has_seen_more || self.pass.beyond.is_some();
+        let may_write = has_seen_more || self.fan_out.beyond.is_some();
         if self.role == Role::Home && (self.is_answered() || !may_write) {
             return Load::NONE;
         }
@@ -497,12 +497,12 @@ impl Operation<CoordinatorLayer> for PutOp {
     }
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
-        if let Message::LeaseGrant { up_to, .. } = message {
+        if let Message::GoAheadGrant { up_to, .. } = message {
             self.request.origin.allow(up_to);
         }
         if let Message::WriteReply { result, .. } = message {
-            if result.is_ok() && self.pass.tally.with(Vote::Asked).any(|home| home == from) {
-                step.measure(DiskWork::RecordWrite, from, self.pass.asked_us);
+            if result.is_ok() && self.fan_out.tally.with(Vote::Asked).any(|home| home == from) {
+                step.measure(DiskWork::RecordWrite, from, self.fan_out.asked_us);
             }
             let may_help = is_sloppy(&self.request.settings, &self.request.multipart);
             if matches!(result, Err(Refusal::Damaged | Refusal::Abstains)) && !may_help {
@@ -510,16 +510,16 @@ impl Operation<CoordinatorLayer> for PutOp {
                 return self.judge(step);
             }
             let is_like_away = matches!(result, Err(Refusal::DiskFull | Refusal::Damaged | Refusal::Abstains));
-            if self.pass.tally.get(from) == Some(Vote::Asked) {
+            if self.fan_out.tally.get(from) == Some(Vote::Asked) {
                 match result {
-                    Err(Refusal::Abstains) => self.pass.abstaining.push(from),
-                    Err(Refusal::Damaged) => self.pass.repairing.push(from),
+                    Err(Refusal::Abstains) => self.fan_out.abstaining.push(from),
+                    Err(Refusal::Damaged) => self.fan_out.repairing.push(from),
                     _ => {}
                 }
             }
             let is_passing = matches!(result, Err(Refusal::Overloaded | Refusal::Io));
             self.note(step, from, result);
-            if is_like_away || is_passing && !self.pass.tally.may_have_zones() {
+            if is_like_away || is_passing && !self.fan_out.tally.may_have_zones() {
                 // A home without room, or with a damaged copy, is treated like one that is down: a
                 // stand-in takes the write.
                 self.ask_stand_ins(step, Vote::No);
@@ -531,10 +531,10 @@ impl Operation<CoordinatorLayer> for PutOp {
     }
 
     fn own_synced(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.pass.own_waits = self.pass.own_waits.saturating_sub(1);
-        if self.pass.own_waits == 0 {
-            step.measure(DiskWork::RecordWrite, step.me(), self.pass.asked_us);
-            self.pass.tally.set(step.me(), Vote::Yes);
+        self.fan_out.own_waits = self.fan_out.own_waits.saturating_sub(1);
+        if self.fan_out.own_waits == 0 {
+            step.measure(DiskWork::RecordWrite, step.me(), self.fan_out.asked_us);
+            self.fan_out.tally.set(step.me(), Vote::Yes);
         }
         self.judge(step)
     }
@@ -545,22 +545,22 @@ impl Operation<CoordinatorLayer> for PutOp {
                 self.leave_hints(step, true);
                 return Progress::Done;
             }
-            if self.pass.tally.verdict() == QuorumState::Met
-                && !self.wants_second_pass(step)
+            if self.fan_out.tally.verdict() == QuorumState::Met
+                && !self.wants_second_fan_out(step)
                 && !self.awaits_uncounted_copy(step)
             {
                 self.answer_done(step);
                 self.leave_hints(step, true);
                 return Progress::Done;
             }
-            return self.fail(step, timed_out_write(&self.pass.tally));
+            return self.fail(step, timed_out_write(&self.fan_out.tally));
         }
-        if !self.is_answered() && self.wants_second_pass(step) && self.pass.tally.verdict() == QuorumState::Met {
-            return self.begin_second_pass(step);
+        if !self.is_answered() && self.wants_second_fan_out(step) && self.fan_out.tally.verdict() == QuorumState::Met {
+            return self.begin_second_fan_out(step);
         }
         if step.now().mono_us >= self.request.begun_us.midpoint(self.request.deadline_us)
             && !step.is_in_transit(self.id)
-            && self.pass.tally.do_without_second_zone()
+            && self.fan_out.tally.do_without_second_zone()
         {
             return self.judge(step);
         }
@@ -586,7 +586,7 @@ impl Operation<CoordinatorLayer> for PutOp {
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
-        self.pass.tally.set(node, Vote::Down);
+        self.fan_out.tally.set(node, Vote::Down);
         self.ask_stand_ins(step, Vote::Down);
         self.judge(step)
     }

@@ -31,12 +31,12 @@ impl PutOp {
         let request = &self.request;
         let (receiver, received_ms) = match request.origin {
             Origin::Forwarded { by, received_ms, .. } => (by, received_ms),
-            // No other home had a lease for this request, so there is nothing to deduplicate.
+            // No other home had a go-ahead for this request, so there is nothing to deduplicate.
             _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
             _ => (step.me(), request.content_ms),
         };
         // Release 0.3.0 would neither recognise nor cover an attempt with a nonce.
-        let mut coordinators = self.pass.tally.homes().chain([receiver]);
+        let mut coordinators = self.fan_out.tally.homes().chain([receiver]);
         let has_older = coordinators.any(|node| step.membership().is_known_to_lack(node, LEVEL_OF_0_4));
         // All attempts of these have the same dot, so their bytes must be the same, too.
         let has_fixed_dot = request.fixed_dot.is_some() || request.is_expiry;
@@ -59,7 +59,7 @@ impl PutOp {
     /// This node does not know what the first attempt had seen. If its sibling is alone, it has
     /// replaced all else that the copy covers, and a blind retry may claim that. If siblings are
     /// alive, the retry claims only its own dot and earlier attempts; the siblings then cause a
-    /// second pass. To claim them, too, would leave an earlier acknowledged write beside this one,
+    /// second fan-out. To claim them, too, would leave an earlier acknowledged write beside this one,
     /// and perhaps above it.
     pub(super) fn carry_on(
         &mut self,
@@ -86,13 +86,13 @@ impl PutOp {
         let attempts = copy.record.context().attempts_known(earlier.request);
         self.own_context.cover_attempts(earlier.request, attempts);
         if must_be_shown(&copy.record, &self.own_context) {
-            self.pass.beyond = Some(copy.record.context().clone());
+            self.fan_out.beyond = Some(copy.record.context().clone());
         }
         self.note_own_highest(step).map_err(|_| NotBegun::Damaged)?;
         self.send_as_it_is(step, copy.record, bodies)
     }
 
-    /// Writes a sibling that covers all earlier attempts: another home had a lease and may have
+    /// Writes a sibling that covers all earlier attempts: another home had a go-ahead and may have
     /// made siblings that this node has not seen.
     pub(super) fn write_above(
         &mut self,
@@ -167,7 +167,7 @@ impl PutOp {
 
     /// [`PutOp::settle`] in the middle of a write: with a new count and a new id.
     pub(super) fn settle_now(&mut self, step: &mut CoordinatorStep<'_>, before: LocalCopy) -> Progress {
-        self.begin_pass(step);
+        self.begin_fan_out(step);
         let own = self.own_context.clone();
         if self.settle(step, before, Some(&own)).is_err() {
             return self.fail(step, WriteFault::Damaged);
@@ -187,15 +187,15 @@ impl PutOp {
             // This stand-in has delivered its hint meanwhile. The homes know the outcome, this node
             // does not.
             Ok(None) => {
-                return self.fail(step, timed_out_write(&self.pass.tally));
+                return self.fail(step, timed_out_write(&self.fan_out.tally));
             }
             Err(_) => return self.fail(step, WriteFault::Damaged),
         };
-        let beyond = self.pass.beyond.clone().unwrap_or_default();
+        let beyond = self.fan_out.beyond.clone().unwrap_or_default();
         let alive = copy.record.siblings().iter().any(|sibling| beyond.covers(sibling.dot));
         // For a version with an id, the other attempt may rank below the versions that the homes reported to this one.
         if alive || !self.place.version.is_null() || !copy.record.context().includes(&beyond) {
-            return self.fail(step, timed_out_write(&self.pass.tally));
+            return self.fail(step, timed_out_write(&self.fan_out.tally));
         }
         self.settle_now(step, copy)
     }
@@ -204,6 +204,9 @@ impl PutOp {
     /// and cannot tell whether the replacement will.
     pub(super) fn replacement_is_behind(&self) -> bool {
         let known = self.copy.record.context();
-        self.pass.beyond.as_ref().is_some_and(|beyond| !known.includes(beyond))
+        self.fan_out
+            .beyond
+            .as_ref()
+            .is_some_and(|beyond| !known.includes(beyond))
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue, request: R
 }
 
 impl PutOp {
-    /// Writes this node's copy for the first pass, or continues an earlier attempt.
+    /// Writes this node's copy for the first fan-out, or continues an earlier attempt.
     pub(super) fn write_version(
         &mut self,
         step: &mut CoordinatorStep<'_>,
@@ -119,7 +119,7 @@ impl PutOp {
         step.rows_mut().highest_dot_or_repair(self.role.held(), &self.place)
     }
 
-    /// Requests another pass if this node has seen a version with a higher dot than that of this write.
+    /// Requests another fan-out if this node has seen a version with a higher dot than that of this write.
     pub(super) fn note_own_highest(&mut self, step: &mut CoordinatorStep<'_>) -> Result<(), ReadError> {
         let highest = self.own_highest(step)?;
         if highest > self.sibling.dot {
@@ -128,10 +128,10 @@ impl PutOp {
         Ok(())
     }
 
-    /// Asks for another pass, above this tick (rule V3).
+    /// Asks for another fan-out, above this tick (rule V3).
     pub(super) fn rise_above(&mut self, tick: Tick) {
         self.above = self.above.max(tick);
-        self.pass.beyond.get_or_insert_default();
+        self.fan_out.beyond.get_or_insert_default();
     }
 
     /// Remembers that this put was answered, so that a retry does not raise it above versions that were written later.

@@ -222,7 +222,7 @@ impl Draft {
         }
         let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
         let tick = if write.put.is_by_import() {
-            // A removal wins by its class and an amendment by its revision, so any tick below the line will do.
+            // A removal wins by its class and an amendment by its revision, so any tick below the import boundary will do.
             Tick(1)
         } else {
             Tick::from_millis(self.now_ms).max(highest.max(write.put.settings.client_tick_floor()).next())

@@ -469,7 +469,7 @@ impl Operation<CoordinatorLayer> for ProposeOp {
         self.fail_overdue(step);
         step.note_unanswered(&self.tally.asked(), self.asked_us);
         for write in self.batch.iter().flatten() {
-            write.renew_lease(step, self.id);
+            write.renew_go_ahead(step, self.id);
         }
         for home in self.tally.with(Vote::No).collect::<Vec<_>>() {
             self.tally.ask_again(home);

@@ -18,7 +18,7 @@ use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::condition::Unmet;
 use crate::types::context::Context;
 use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
-use crate::types::import::{ImportState, ImportedVersion, LINE};
+use crate::types::import::{IMPORT_BOUNDARY, ImportState, ImportedVersion};
 use crate::types::paxos::{ROUND_ACTOR, Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
@@ -225,8 +225,8 @@ impl DraftVersions {
             return Err(Unmet::OtherObject);
         }
         write.check(&found.record)?;
-        // Freezes the rank of the matched version. Otherwise the second pass of its put could raise it above the
-        // version that replaces it. An imported version stays below the line, and a copy may have to move it (rule M1).
+        // Freezes the rank of the matched version. Otherwise the second fan-out of its put could raise it above the
+        // version that replaces it. An imported version stays below the import boundary, and a copy may have to move it (rule M1).
         let may_rise = |sibling: &&Sibling| {
             sibling.dot.actor != ROUND_ACTOR && !sibling.dot.is_imported() && !sibling.content.revision.is_found
         };
@@ -270,7 +270,7 @@ impl DraftVersions {
         // The removal by a copy is collected, and the source may show the version again (rule M3).
         let replaces_copy = write.put.settings.has_source()
             && record.is_tombstone()
-            && record.tick_max() < LINE
+            && record.tick_max() < IMPORT_BOUNDARY
             && !write.put.is_by_import();
         // The put of this version may still be on its way to a replica, and no stand-in takes it there (rule M12).
         let precedes_copy = write.put.settings.import == ImportState::Replica

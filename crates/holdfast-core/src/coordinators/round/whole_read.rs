@@ -66,7 +66,7 @@ impl WholeReader for PausedWrite {
 
     fn keep_waiting(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
         if let Some(write) = &self.write {
-            write.renew_lease(step, op);
+            write.renew_go_ahead(step, op);
         }
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::contents::content_of;
 use crate::coordinators::forward::ForwardOp;
+use crate::coordinators::go_ahead::go_ahead_tick_max;
 use crate::coordinators::put::IncomingPut;
-use crate::coordinators::write_lease::lease_tick_max;
 use crate::origin::Origin;
 use crate::replica::step::Step;
 use crate::types::codec::Encoder;
@@ -150,9 +150,9 @@ impl RoundWrite {
     }
 
     /// Keeps the node that forwarded the write from beginning a competing round elsewhere.
-    pub(super) fn renew_lease(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
+    pub(super) fn renew_go_ahead(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
         if let Origin::Forwarded { up_to, .. } = self.origin {
-            self.origin.request_lease(step, op, up_to);
+            self.origin.request_go_ahead(step, op, up_to);
         }
     }
 
@@ -171,7 +171,7 @@ impl RoundWrite {
         };
         let mut op = ForwardOp::new(step, self.origin, request, self.content_ms, homes.iter().copied());
         if self.is_proposed {
-            op = op.after_earlier_attempts(true, lease_tick_max(step));
+            op = op.after_earlier_attempts(true, go_ahead_tick_max(step));
         }
         step.spawned.push(Box::new(op));
     }

@@ -11,9 +11,9 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::coordinators::go_ahead::{go_ahead_tick_max, with_room};
 use crate::coordinators::half::read_tally;
 use crate::coordinators::put::ask::ask_those_up;
-use crate::coordinators::write_lease::{lease_tick_max, with_room};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::disk::sync_queue::SyncWaiter;
@@ -406,9 +406,9 @@ impl UploadOp {
         };
         if !self.origin.allows(tick) {
             // Another home may have stored this part by now, and the client may have sent another
-            // one with its number. So a higher tick needs a new lease.
+            // one with its number. So a higher tick needs a new go-ahead.
             self.origin
-                .request_lease(step, self.id, lease_tick_max(step).max(with_room(tick)));
+                .request_go_ahead(step, self.id, go_ahead_tick_max(step).max(with_room(tick)));
             return Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us));
         }
         part.modified_ms = step.now().wall_ms;
@@ -482,7 +482,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
     }
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
-        if let Message::LeaseGrant { up_to, .. } = message {
+        if let Message::GoAheadGrant { up_to, .. } = message {
             self.origin.allow(up_to);
         }
         if self.was_completed {
@@ -519,7 +519,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
             return self.recheck_completion(step);
         }
         if !self.answered {
-            self.origin.request_lease(step, self.id, lease_tick_max(step));
+            self.origin.request_go_ahead(step, self.id, go_ahead_tick_max(step));
         }
         for home in self.tally.asked() {
             step.send(home, self.question(step, home), self.about());

@@ -23,7 +23,7 @@ pub(crate) const RANKS_MAX: usize = 8;
 
 /// The ranks of one list that are to be filled, as bits.
 #[derive(Clone, Copy)]
-pub(crate) struct Slot {
+pub(crate) struct Vacancy {
     pub(super) partition: u32,
     pub(super) ranks: u8,
 }
@@ -54,10 +54,10 @@ struct Table {
     seen: Vec<bool>,
 }
 
-/// Deals to every slot. `quotas` are by column, then rank. Those of a rank add up to the number of
-/// slots with that rank.
-pub(crate) fn deal(slots: &[Slot], quotas: Vec<[u32; RANKS_MAX]>, random: &mut SeededRandom) -> Vec<Hand> {
-    let (mut hands, mut excess) = deal_in_turn(slots, quotas, random);
+/// Deals to every vacancy. `quotas` are by column, then rank. Those of a rank add up to the number of
+/// vacancies with that rank.
+pub(crate) fn deal(vacancies: &[Vacancy], quotas: Vec<[u32; RANKS_MAX]>, random: &mut SeededRandom) -> Vec<Hand> {
+    let (mut hands, mut excess) = deal_in_turn(vacancies, quotas, random);
     refine(&mut hands, &mut excess);
     hands
 }
@@ -65,7 +65,7 @@ pub(crate) fn deal(slots: &[Slot], quotas: Vec<[u32; RANKS_MAX]>, random: &mut S
 /// The hands, and by column, then rank, how often the column was dealt beyond its quota (negative:
 /// too rarely).
 fn deal_in_turn(
-    slots: &[Slot],
+    vacancies: &[Vacancy],
     quotas: Vec<[u32; RANKS_MAX]>,
     random: &mut SeededRandom,
 ) -> (Vec<Hand>, Vec<[i32; RANKS_MAX]>) {
@@ -74,19 +74,19 @@ fn deal_in_turn(
         left_sum: quotas.iter().map(|ranks| ranks.iter().sum()).collect(),
         left: quotas,
         excess: alloc::vec![[0; RANKS_MAX]; columns_count],
-        lists_left: slots.len() as u32,
+        lists_left: vacancies.len() as u32,
         ranks: 0,
         hand: [NONE; RANKS_MAX],
         held: alloc::vec![false; columns_count],
         seen: alloc::vec![false; columns_count],
     };
-    let mut hands: Vec<Hand> = Vec::with_capacity(slots.len());
-    for slot in slots {
-        table.begin_hand(slot.ranks);
+    let mut hands: Vec<Hand> = Vec::with_capacity(vacancies.len());
+    for vacancy in vacancies {
+        table.begin_hand(vacancy.ranks);
         table.draw(random);
         table.fill_empty_ranks();
         table.include_full_columns();
-        for rank in ranks_of(slot.ranks) {
+        for rank in ranks_of(vacancy.ranks) {
             match table.hand[rank] {
                 NONE => table.overdraw(rank),
                 column => table.spend(column, rank),
@@ -230,12 +230,12 @@ impl Table {
 mod tests {
     use alloc::vec::Vec;
 
-    use crate::layout::optimise::deal::{Hand, RANKS_MAX, Slot, deal, deal_in_turn, ranks_of};
+    use crate::layout::optimise::deal::{Hand, RANKS_MAX, Vacancy, deal, deal_in_turn, ranks_of};
     use crate::types::random::SeededRandom;
 
-    /// Slots with the same ranks.
-    fn slots(count: u32, ranks: u8) -> Vec<Slot> {
-        (0..count).map(|partition| Slot { partition, ranks }).collect()
+    /// Vacancies with the same ranks.
+    fn vacancies(count: u32, ranks: u8) -> Vec<Vacancy> {
+        (0..count).map(|partition| Vacancy { partition, ranks }).collect()
     }
 
     /// Quotas of the first few ranks.
@@ -248,7 +248,7 @@ mod tests {
         columns.iter().map(widen).collect()
     }
 
-    fn assert_dealt(slots: &[Slot], hands: &[Hand], quotas: &[[u32; RANKS_MAX]]) {
+    fn assert_dealt(vacancies: &[Vacancy], hands: &[Hand], quotas: &[[u32; RANKS_MAX]]) {
         for (column, quota) in (0..).zip(quotas) {
             for (rank, quota) in quota.iter().enumerate() {
                 let dealt = hands.iter().filter(|hand| hand[rank] == column).count();
@@ -258,9 +258,9 @@ mod tests {
                 assert!(hand.iter().filter(|held| **held == column).count() <= 1, "{hand:?}");
             }
         }
-        for (slot, hand) in slots.iter().zip(hands) {
+        for (vacancy, hand) in vacancies.iter().zip(hands) {
             assert!(
-                ranks_of(slot.ranks).all(|rank| usize::from(hand[rank]) < quotas.len()),
+                ranks_of(vacancy.ranks).all(|rank| usize::from(hand[rank]) < quotas.len()),
                 "{hand:?}"
             );
         }
@@ -274,10 +274,10 @@ mod tests {
         let all_full = quotas(&[[700, 200, 100], [200, 100, 700], [100, 700, 200]]);
         let one_to_spare = quotas(&[[999, 0], [1, 999], [0, 1]]);
         for (quotas, ranks) in [(two_full, 0b111), (all_full, 0b111), (one_to_spare, 0b11)] {
-            let slots = slots(1_000, ranks);
-            let (hands, excess) = deal_in_turn(&slots, quotas.clone(), &mut SeededRandom::new(1));
+            let vacancies = vacancies(1_000, ranks);
+            let (hands, excess) = deal_in_turn(&vacancies, quotas.clone(), &mut SeededRandom::new(1));
             assert!(excess.iter().all(|ranks| *ranks == [0; RANKS_MAX]), "{excess:?}");
-            assert_dealt(&slots, &hands, &quotas);
+            assert_dealt(&vacancies, &hands, &quotas);
         }
     }
 
@@ -285,20 +285,20 @@ mod tests {
     fn misses_between_lists_with_different_ranks_are_corrected() {
         // Two zones are visited twice, each time in any order. Both members of this one are in
         // every list.
-        let slot = |partition: u32| Slot {
+        let vacancy = |partition: u32| Vacancy {
             partition,
             ranks: [0b0101, 0b1001, 0b0110, 0b1010][partition as usize % 4],
         };
-        let slots: Vec<Slot> = (0..1_000).map(slot).collect();
+        let vacancies: Vec<Vacancy> = (0..1_000).map(vacancy).collect();
         let quotas = quotas(&[[250; 4]; 2]);
-        let (_, excess) = deal_in_turn(&slots, quotas.clone(), &mut SeededRandom::new(1));
+        let (_, excess) = deal_in_turn(&vacancies, quotas.clone(), &mut SeededRandom::new(1));
         assert!(
             excess.iter().any(|ranks| *ranks != [0; RANKS_MAX]),
             "no misses to correct: choose harder quotas"
         );
         assert_dealt(
-            &slots,
-            &deal(&slots, quotas.clone(), &mut SeededRandom::new(1)),
+            &vacancies,
+            &deal(&vacancies, quotas.clone(), &mut SeededRandom::new(1)),
             &quotas,
         );
     }
@@ -306,8 +306,8 @@ mod tests {
     #[test]
     fn quotas_that_cannot_be_met_are_missed_without_harm() {
         // Both ranks want the same column in every list, and the quotas of rank 1 are too small.
-        let slots = slots(10, 0b11);
-        let hands = deal(&slots, quotas(&[[10, 8], [0, 0]]), &mut SeededRandom::new(1));
+        let vacancies = vacancies(10, 0b11);
+        let hands = deal(&vacancies, quotas(&[[10, 8], [0, 0]]), &mut SeededRandom::new(1));
         assert!(
             hands
                 .iter()

@@ -31,10 +31,10 @@ pub(crate) mod topology;
 use alloc::vec::Vec;
 
 use crate::layout::Member;
-use crate::layout::optimise::deal::{Hand, NONE, RANKS_MAX, Slot, deal, ranks_of};
+use crate::layout::optimise::deal::{Hand, NONE, RANKS_MAX, Vacancy, deal, ranks_of};
 use crate::layout::optimise::shares::Counts;
 use crate::layout::optimise::tail::Tail;
-use crate::layout::optimise::topology::{Topology, Turn};
+use crate::layout::optimise::topology::{Topology, ZoneCycle};
 use crate::types::random::SeededRandom;
 
 /// Version of the optimiser. Raise it when any list changes.
@@ -79,17 +79,17 @@ pub(crate) fn preference_lists(members: &[Member], partition_bits: u8) -> Vec<Ve
 
 /// The members at the first ranks of each partition, by their numbers in the topology.
 fn first_ranks(topology: &Topology, partitions_count: u32, random: &mut SeededRandom) -> Vec<Hand> {
-    let turns = topology.turns(topology.members.len().min(BALANCED_RANKS));
-    let counts = Counts::new(topology, &turns, partitions_count);
+    let cycles = topology.cycles(topology.members.len().min(BALANCED_RANKS));
+    let counts = Counts::new(topology, &cycles, partitions_count);
     let empty = || alloc::vec![[NONE; RANKS_MAX]; partitions_count as usize];
 
     let mut zones = empty();
-    for turn in &turns {
-        let ranks = turn.ranks.clone().fold(0, |set, rank| set | 1 << rank);
-        let slots = (0..partitions_count).map(|partition| Slot { partition, ranks });
+    for cycle in &cycles {
+        let ranks = cycle.ranks.clone().fold(0, |set, rank| set | 1 << rank);
+        let vacancies = (0..partitions_count).map(|partition| Vacancy { partition, ranks });
         hand_out(
-            &slots.collect::<Vec<_>>(),
-            &turn.zones,
+            &vacancies.collect::<Vec<_>>(),
+            &cycle.zones,
             &counts.zones,
             random,
             &mut zones,
@@ -97,28 +97,28 @@ fn first_ranks(topology: &Topology, partitions_count: u32, random: &mut SeededRa
     }
     let mut hosts = empty();
     for (zone, candidates) in topology.zones.iter().enumerate() {
-        for (tier, ranks) in host_tiers(topology, &turns, zone) {
+        for (tier, ranks) in host_tiers(topology, &cycles, zone) {
             let able = candidates.clone().filter(|host| topology.hosts[*host].len() > tier);
-            let slots = slots_of(&zones, zone, ranks);
-            hand_out(&slots, &able.collect::<Vec<_>>(), &counts.hosts, random, &mut hosts);
+            let vacancies = vacancies_of(&zones, zone, ranks);
+            hand_out(&vacancies, &able.collect::<Vec<_>>(), &counts.hosts, random, &mut hosts);
         }
     }
     let mut members = empty();
     for (host, candidates) in topology.hosts.iter().enumerate() {
-        let slots = slots_of(&hosts, host, u8::MAX);
+        let vacancies = vacancies_of(&hosts, host, u8::MAX);
         let candidates: Vec<usize> = candidates.clone().collect();
-        hand_out(&slots, &candidates, &counts.members, random, &mut members);
+        hand_out(&vacancies, &candidates, &counts.members, random, &mut members);
     }
     members
 }
 
-/// The ranks of a zone's turns, grouped by how often its hosts have been used before. Within such a
+/// The ranks of a zone's cycles, grouped by how often its hosts have been used before. Within such a
 /// tier no host is used twice.
-fn host_tiers(topology: &Topology, turns: &[Turn], zone: usize) -> Vec<(usize, u8)> {
+fn host_tiers(topology: &Topology, cycles: &[ZoneCycle], zone: usize) -> Vec<(usize, u8)> {
     let mut tiers: Vec<(usize, u8)> = Vec::new();
-    for turn in turns.iter().filter(|turn| turn.zones.contains(&zone)) {
-        let tier = topology.host_tier(zone, turn.visit);
-        let ranks = turn.ranks.clone().fold(0, |set, rank| set | 1 << rank);
+    for cycle in cycles.iter().filter(|cycle| cycle.zones.contains(&zone)) {
+        let tier = topology.host_tier(zone, cycle.visit);
+        let ranks = cycle.ranks.clone().fold(0, |set, rank| set | 1 << rank);
         match tiers.last_mut() {
             Some((last, set)) if *last == tier => *set |= ranks,
             _ => tiers.push((tier, ranks)),
@@ -128,22 +128,28 @@ fn host_tiers(topology: &Topology, turns: &[Turn], zone: usize) -> Vec<(usize, u
 }
 
 /// The lists that have this owner at some of the given ranks, and at which.
-fn slots_of(owners: &[Hand], owner: usize, ranks: u8) -> Vec<Slot> {
+fn vacancies_of(owners: &[Hand], owner: usize, ranks: u8) -> Vec<Vacancy> {
     let owned = |hand: &Hand| {
         let at = (0..RANKS_MAX).filter(|rank| usize::from(hand[*rank]) == owner);
         at.fold(0, |set, rank| set | 1 << rank) & ranks
     };
-    let slots = (0..).zip(owners).map(|(partition, hand)| Slot {
+    let vacancies = (0..).zip(owners).map(|(partition, hand)| Vacancy {
         partition,
         ranks: owned(hand),
     });
-    slots.filter(|slot| slot.ranks != 0).collect()
+    vacancies.filter(|vacancy| vacancy.ranks != 0).collect()
 }
 
-/// Deals candidates to slots, and writes them into the lists. `counts` (by n, then candidate) gives
+/// Deals candidates to vacancies, and writes them into the lists. `counts` (by n, then candidate) gives
 /// the quotas.
-fn hand_out(slots: &[Slot], candidates: &[usize], counts: &[Vec<u32>], random: &mut SeededRandom, to: &mut [Hand]) {
-    let ranks = slots.iter().fold(0, |set, slot| set | slot.ranks);
+fn hand_out(
+    vacancies: &[Vacancy],
+    candidates: &[usize],
+    counts: &[Vec<u32>],
+    random: &mut SeededRandom,
+    to: &mut [Hand],
+) {
+    let ranks = vacancies.iter().fold(0, |set, vacancy| set | vacancy.ranks);
     let quotas = candidates.iter().map(|candidate| {
         let mut quota = [0; RANKS_MAX];
         for rank in ranks_of(ranks) {
@@ -151,10 +157,10 @@ fn hand_out(slots: &[Slot], candidates: &[usize], counts: &[Vec<u32>], random: &
         }
         quota
     });
-    for (slot, hand) in slots.iter().zip(deal(slots, quotas.collect(), random)) {
-        for rank in ranks_of(slot.ranks) {
+    for (vacancy, hand) in vacancies.iter().zip(deal(vacancies, quotas.collect(), random)) {
+        for rank in ranks_of(vacancy.ranks) {
             if hand[rank] != NONE {
-                to[slot.partition as usize][rank] = candidates[usize::from(hand[rank])] as u16;
+                to[vacancy.partition as usize][rank] = candidates[usize::from(hand[rank])] as u16;
             }
         }
     }

@@ -2,8 +2,8 @@
 //! each n.
 //!
 //! A member's fair share is proportional to its capacity, as far as the spread allows. No list has
-//! it twice, and each list has its zone and host as often as [`Topology::turns`] says, give or take
-//! one turn that is not complete. What exceeds such a bound goes to the other members in proportion
+//! it twice, and each list has its zone and host as often as [`Topology::cycles`] says, give or take
+//! one cycle that is not complete. What exceeds such a bound goes to the other members in proportion
 //! (water-filling). These ideal shares are fractions. The counts are whole numbers with the exact
 //! sum, and differ from the ideal by less than one. Counts grow with n, because the first n members
 //! of a list stay when n grows.
@@ -12,7 +12,7 @@
 
 use alloc::vec::Vec;
 
-use crate::layout::optimise::topology::{Topology, Turn};
+use crate::layout::optimise::topology::{Topology, ZoneCycle};
 
 /// The share of a member that is in every list.
 const WHOLE: u64 = 1 << 32;
@@ -35,19 +35,19 @@ struct Share {
 
 impl Counts {
     /// Counts for `partitions_count` lists.
-    pub(super) fn new(topology: &Topology, turns: &[Turn], partitions_count: u32) -> Self {
+    pub(super) fn new(topology: &Topology, cycles: &[ZoneCycle], partitions_count: u32) -> Self {
         let mut counts = Self {
             zones: [alloc::vec![0; topology.zones.len()]].into(),
             hosts: [alloc::vec![0; topology.hosts.len()]].into(),
             members: [alloc::vec![0; topology.members.len()]].into(),
         };
         let mut least = alloc::vec![0; topology.zones.len()];
-        for turn in turns {
+        for cycle in cycles {
             let mut most = least.clone();
-            for zone in &turn.zones {
+            for zone in &cycle.zones {
                 most[*zone] += 1;
             }
-            for rank in turn.ranks.clone() {
+            for rank in cycle.ranks.clone() {
                 counts.push(
                     topology,
                     &fair_shares(topology, &least, &most, rank as u64 + 1),
@@ -212,15 +212,15 @@ mod tests {
     /// Ideal shares of a cluster's members among the first n.
     fn members_at(topology: &Topology, n: usize) -> Vec<Share> {
         let mut least = alloc::vec![0; topology.zones.len()];
-        for turn in topology.turns(n) {
+        for cycle in topology.cycles(n) {
             let mut most = least.clone();
-            turn.zones.iter().for_each(|zone| most[*zone] += 1);
-            if turn.ranks.contains(&(n - 1)) {
+            cycle.zones.iter().for_each(|zone| most[*zone] += 1);
+            if cycle.ranks.contains(&(n - 1)) {
                 return fair_shares(topology, &least, &most, n as u64).members;
             }
             least = most;
         }
-        unreachable!("the last turn contains the last rank")
+        unreachable!("the last cycle contains the last rank")
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
         for (name, members) in table() {
             let topology = Topology::new(&members, (0..members.len() as u16).collect());
             let ranks_count = members.len().min(8);
-            let counts = Counts::new(&topology, &topology.turns(ranks_count), 1_024);
+            let counts = Counts::new(&topology, &topology.cycles(ranks_count), 1_024);
             for n in 1..=ranks_count {
                 assert_eq!(
                     counts.members[n].iter().sum::<u32>(),

@@ -189,7 +189,7 @@ fn quotas_are_met_exactly() {
         let lists = preference_lists(&members, BITS);
         let topology = Topology::new(&members, (0..members.len() as u16).collect());
         let ranks_count = members.len().min(8);
-        let planned = Counts::new(&topology, &topology.turns(ranks_count), 1 << BITS);
+        let planned = Counts::new(&topology, &topology.cycles(ranks_count), 1 << BITS);
         for n in 1..=ranks_count {
             let counts = counts(&lists, members.len(), n);
             let dealt: Vec<u32> = topology
@@ -290,7 +290,7 @@ fn assert_spread(members: &[Member], list: &[u16]) {
         }
         // No zone has two members more than another one that has members left.
         let spanned: usize = used.values().map(BTreeMap::len).sum();
-        let after = |turns: usize| sizes.values().map(move |hosts| hosts.len().min(turns)).sum::<usize>();
+        let after = |cycles: usize| sizes.values().map(move |hosts| hosts.len().min(cycles)).sum::<usize>();
         let ranks_before: usize = sizes.values().map(|hosts| total(hosts).min(most - 1)).sum();
         let could = after(most).min(after(most - 1) + n - ranks_before);
         if spanned != could {
@@ -404,7 +404,7 @@ fn measure_random_clusters() {
         let members: Vec<Member> = members.collect();
         let lists = preference_lists(&members, BITS);
         let topology = Topology::new(&members, (0..members_count as u16).collect());
-        let planned = Counts::new(&topology, &topology.turns(8), 1 << BITS);
+        let planned = Counts::new(&topology, &topology.cycles(8), 1 << BITS);
         for n in 1..=8 {
             let counts = counts(&lists, members_count, n);
             let actual = topology.members.iter().map(|at| counts[usize::from(*at)] as u32);

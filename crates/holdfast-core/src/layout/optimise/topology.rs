@@ -25,7 +25,7 @@ pub(crate) struct Topology {
 
 /// A run of ranks in which each of some zones gets one more member. All lists use the same ranks,
 /// in different orders.
-pub(crate) struct Turn {
+pub(crate) struct ZoneCycle {
     /// The ranks, from 0. There are fewer than zones if the last rank of interest comes first.
     pub(super) ranks: Range<usize>,
     /// The zones, ascending.
@@ -96,8 +96,8 @@ impl Topology {
     /// the zones whose turn it is, those that can offer an unused host come first. So each prefix
     /// spans as many zones as possible, has an equal number of members of each as far as possible,
     /// and then spans as many hosts as possible.
-    pub(super) fn turns(&self, ranks_count: usize) -> Vec<Turn> {
-        let mut turns = Vec::new();
+    pub(super) fn cycles(&self, ranks_count: usize) -> Vec<ZoneCycle> {
+        let mut cycles = Vec::new();
         let mut rank = 0;
         for visit in 0..self.members.len() {
             let able = (0..self.zones.len()).filter(|zone| self.zone_size(*zone) > visit);
@@ -106,14 +106,14 @@ impl Topology {
             for group in able.chunk_by(|a, b| a.0 == b.0) {
                 let ranks = rank..ranks_count.min(rank + group.len());
                 if ranks.is_empty() {
-                    return turns;
+                    return cycles;
                 }
                 rank = ranks.end;
                 let zones = group.iter().map(|(_, zone)| *zone).collect();
-                turns.push(Turn { ranks, zones, visit });
+                cycles.push(ZoneCycle { ranks, zones, visit });
             }
         }
-        turns
+        cycles
     }
 }
 

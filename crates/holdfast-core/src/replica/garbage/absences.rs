@@ -1,6 +1,6 @@
 //! Remembers for each member when a sibling may have been written that only this member holds (rule X1).
 //!
-//! A retry, a second pass or another completion gives a body a second sibling. If that lies only on an absent member, nothing
+//! A retry, a second fan-out or another completion gives a body a second sibling. If that lies only on an absent member, nothing
 //! covers it, and it would return without its chunks. It can have been written only between the last comparison with that
 //! member and its departure. The bodies of that period therefore wait for the member, and all others need not.
 //!

@@ -45,7 +45,7 @@ pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &M
         }
         Message::Read { place, bodies, .. } => Load::key(place, KeyRows::read(*bodies)),
         Message::List { walk, shards, .. } => step.rows().load_for_walks(walk, shards),
-        // A lease would keep other homes from the write while this node waits for its disk (rule D7).
+        // A go-ahead would keep other homes from the write while this node waits for its disk (rule D7).
         Message::Forward { request, .. } if step.is_disk_stalled() => match &request.what {
             Request::Put(put) => Load::key(
                 &step.buckets().place(&put.settings, &put.key),

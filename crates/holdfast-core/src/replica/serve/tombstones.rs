@@ -16,7 +16,7 @@ use crate::types::content::SiblingKind;
 use crate::types::fingerprint::Digest;
 use crate::types::garbage::{Tombstone, TombstoneKind};
 use crate::types::ids::{ActorId, Life, Tick, UploadId};
-use crate::types::import::LINE;
+use crate::types::import::IMPORT_BOUNDARY;
 use crate::types::invariant::DeletionCheck;
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
@@ -114,7 +114,7 @@ fn is_past(step: &ReplicaStep<'_>, record: &Record) -> bool {
 fn hides_source(step: &ReplicaStep<'_>, place: &Place, record: &Record) -> bool {
     let bucket = step.buckets().registry().bucket_by_id(place.bucket);
     let bucket = bucket.filter(|_| !step.is_planted(Planted::ClientDeletionCollected));
-    record.tick_max() >= LINE && bucket.is_some_and(|bucket| bucket.settings.is_importing())
+    record.tick_max() >= IMPORT_BOUNDARY && bucket.is_some_and(|bucket| bucket.settings.is_importing())
 }
 
 /// What is on this disk in the place of a tombstone.

@@ -63,7 +63,7 @@ impl Inner {
             }
             // A gateway may forward client requests, answer a home that asks whether a write is
             // still wanted, and look up nodes. Nothing else.
-            Message::Forward { .. } | Message::LeaseGrant { .. } | Message::Find { .. } => {
+            Message::Forward { .. } | Message::GoAheadGrant { .. } | Message::Find { .. } => {
                 self.feed(Input::Peer(gateway, envelope));
             }
             _ => warn!(%gateway, "ignored a message that gateways must not send; check who runs this gateway"),

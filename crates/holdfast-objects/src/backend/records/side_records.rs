@@ -1,10 +1,10 @@
 //! Reads the changed ACLs and tags that releases up to 0.4.0 have stored beside their objects (rules D6, V6). This
 //! release writes none, and `features/attribute_move.rs` converts them to amendments.
 //!
-//! A side record holds one attribute of one key. It is a small object in a strict hidden bucket, with a line for each
+//! A side record holds one attribute of one key. It is a small object in a strict hidden bucket, with an entry for each
 //! sibling whose attribute was changed.
 //!
-//! **Invariant**: the side record is read before the object. Otherwise the line of the sibling that
+//! **Invariant**: the side record is read before the object. Otherwise the entry of the sibling that
 //! was read could be gone, and the sibling would seem to have the value that it was written with.
 //!
 //! **Weak**: that also happens if a stale read returns a sibling that was replaced or deleted.
@@ -22,7 +22,7 @@ use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::Tags;
 
 use super::RecordRef;
-use crate::attributes::{Attributes, MutableAttribute, SideLines, StoredHeaders};
+use crate::attributes::{Attributes, MutableAttribute, SideEntries, StoredHeaders};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
@@ -37,7 +37,7 @@ const LISTED_KEYS_MIN: usize = 8;
 
 /// The changed tags or ACLs that a side record holds for the siblings of one key. Read them before the key's own
 /// record.
-pub struct ChangedValues<A>(Option<SideLines>, PhantomData<A>);
+pub struct ChangedValues<A>(Option<SideEntries>, PhantomData<A>);
 
 pub type ChangedTags = ChangedValues<Tags>;
 
@@ -51,13 +51,13 @@ impl<A: MutableAttribute> ChangedValues<A> {
     }
 }
 
-const fn reads_lines(bucket: &Bucket) -> bool {
+const fn reads_side_entries(bucket: &Bucket) -> bool {
     !matches!(bucket.versions.attributes, AttributeStore::Moved { .. })
 }
 
 /// Whether the bucket may have changed tags in side records, which differ from those in the objects' headers.
-pub(crate) const fn has_tag_lines(bucket: &Bucket) -> bool {
-    reads_lines(bucket) && BucketFeature::ChangedTags.is_in(bucket)
+pub(crate) const fn has_tag_entries(bucket: &Bucket) -> bool {
+    reads_side_entries(bucket) && BucketFeature::ChangedTags.is_in(bucket)
 }
 
 /// Which keys of a bucket have side records, so that a reader of many keys needs no extra request for the others.
@@ -72,14 +72,14 @@ pub(crate) enum SideIndex {
 
 /// The side records of one key.
 #[derive(Default)]
-pub(crate) struct KeyLines(Vec<(AmendedHeader, SideLines)>);
+pub(crate) struct KeyEntries(Vec<(AmendedHeader, SideEntries)>);
 
 /// The attributes for which the bucket may have side records.
 fn side_fields(bucket: &Bucket) -> impl Iterator<Item = (AmendedHeader, &'static str)> + Send + use<> {
-    let has_acl_lines = reads_lines(bucket) && bucket.access.ownership.of_objects.is_some();
-    let tags = has_tag_lines(bucket).then_some((Tags::AMENDED, Tags::FIELD));
+    let has_acl_entries = reads_side_entries(bucket) && bucket.access.ownership.of_objects.is_some();
+    let tags = has_tag_entries(bucket).then_some((Tags::AMENDED, Tags::FIELD));
     tags.into_iter()
-        .chain(has_acl_lines.then_some((Acl::AMENDED, Acl::FIELD)))
+        .chain(has_acl_entries.then_some((Acl::AMENDED, Acl::FIELD)))
 }
 
 impl SideIndex {
@@ -98,22 +98,22 @@ impl SideIndex {
         })
     }
 
-    pub(crate) async fn lines_of(&self, record: RecordRef<'_>) -> BackendResult<KeyLines> {
-        let mut lines = KeyLines::default();
+    pub(crate) async fn side_entries_of(&self, record: RecordRef<'_>) -> BackendResult<KeyEntries> {
+        let mut entries = KeyEntries::default();
         for (header, field) in side_fields(record.bucket) {
             if matches!(self, Self::Listed(keys) if !keys.contains(&record.side_key(field))) {
                 continue;
             }
             match Box::pin(record.read_side_record(field, matches!(self, Self::Salvaged))).await {
                 Err(OperationError::NoHiddenBucket(_)) => {}
-                side => lines.0.push((header, side?)),
+                side => entries.0.push((header, side?)),
             }
         }
-        Ok(lines)
+        Ok(entries)
     }
 }
 
-impl KeyLines {
+impl KeyEntries {
     /// Applies the side records' changed tags and ACL to a copy of the sibling's headers, as amendments would.
     pub(crate) fn apply(&self, sibling: &Sibling, headers: &mut StoredHeaders) {
         for (header, side) in self.0.iter().filter(|(header, _)| !sibling.content.is_amended(*header)) {
@@ -128,16 +128,16 @@ impl KeyLines {
 
 impl RecordRef<'_> {
     pub(crate) async fn changed_tags(self) -> BackendResult<ChangedTags> {
-        self.changed_values(has_tag_lines(self.bucket)).await
+        self.changed_values(has_tag_entries(self.bucket)).await
     }
 
     /// The caller must have checked that the bucket has ACLs.
     pub(crate) async fn changed_acls(self) -> BackendResult<ChangedValues<Acl>> {
-        self.changed_values(reads_lines(self.bucket)).await
+        self.changed_values(reads_side_entries(self.bucket)).await
     }
 
-    async fn changed_values<A: MutableAttribute>(self, has_lines: bool) -> BackendResult<ChangedValues<A>> {
-        if !has_lines || self.version.is_some_and(|version| !version.is_null()) {
+    async fn changed_values<A: MutableAttribute>(self, has_entries: bool) -> BackendResult<ChangedValues<A>> {
+        if !has_entries || self.version.is_some_and(|version| !version.is_null()) {
             return Ok(ChangedValues(None, PhantomData));
         }
         match Box::pin(self.side_record(A::FIELD)).await {
@@ -154,11 +154,11 @@ impl RecordRef<'_> {
         format!("{}/{hash}/{field}", self.bucket.settings.id)
     }
 
-    pub(crate) async fn side_record(self, field: &str) -> BackendResult<SideLines> {
+    pub(crate) async fn side_record(self, field: &str) -> BackendResult<SideEntries> {
         self.read_side_record(field, false).await
     }
 
-    async fn read_side_record(self, field: &str, is_salvage: bool) -> BackendResult<SideLines> {
+    async fn read_side_record(self, field: &str, is_salvage: bool) -> BackendResult<SideEntries> {
         let bucket = if is_salvage {
             HiddenBucket::Side.cached(&self.backend.client)
         } else {
@@ -173,11 +173,11 @@ impl RecordRef<'_> {
             record.read(None, WantedBodies::Newest).await?
         };
         let Some(sibling) = got.record.visible() else {
-            return Ok(SideLines::default());
+            return Ok(SideEntries::default());
         };
         let body = got.bodies.iter().find(|(dot, _)| *dot == sibling.dot);
-        let lines = body.and_then(|(_, body)| SideLines::decode(body));
-        Ok(lines.ok_or(ReadFault::Damaged)?)
+        let entries = body.and_then(|(_, body)| SideEntries::decode(body));
+        Ok(entries.ok_or(ReadFault::Damaged)?)
     }
 
     /// Begins the bucket's move, which must precede its first amendment. A server of release 0.3.0 or 0.4.0 would

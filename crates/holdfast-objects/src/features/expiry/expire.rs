@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use crate::access::audited::AuditedKey;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
-use crate::backend::records::side_records::has_tag_lines;
+use crate::backend::records::side_records::has_tag_entries;
 use crate::error::BackendResult;
 use crate::features::audit::audit_job_on_key;
 use crate::names::versions::{own_name, sibling_name};
@@ -99,7 +99,7 @@ pub fn earliest_expiration<'r>(
 
 /// Whether a listing of the bucket shows the present tags of its objects.
 pub fn lists_tags(bucket: &Bucket) -> bool {
-    !has_tag_lines(bucket)
+    !has_tag_entries(bucket)
 }
 
 /// When the current version of an object expires under the lifecycle rules.

@@ -11,7 +11,7 @@ use holdfast_core::import::{CopyStep, HeldVersion, Unwritten, admit_write, plan_
 use holdfast_core::types::amendment::{AmendedHeader, Change};
 use holdfast_core::types::content::Content;
 use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick, VersionId};
-use holdfast_core::types::import::{ImportedValue, LINE};
+use holdfast_core::types::import::{IMPORT_BOUNDARY, ImportedValue};
 use holdfast_core::types::lock::Lock;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
@@ -218,7 +218,10 @@ impl KeyCopy<'_> {
     /// repair (rule M4). Homes that all hold a client's write may differ, because the import is moot there.
     async fn compared_record(self, version: VersionId, outcome: &mut CopyOutcome) -> ImportResult<Record> {
         let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
-        let is_changed_everywhere = got.clocks.iter().all(|(_, context)| context.tick_max() >= LINE);
+        let is_changed_everywhere = got
+            .clocks
+            .iter()
+            .all(|(_, context)| context.tick_max() >= IMPORT_BOUNDARY);
         let differ = got.clocks.windows(2).any(|pair| pair[0].1 != pair[1].1);
         outcome.changes += u64::from(differ && !is_changed_everywhere);
         Ok(got.record)

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use super::IMPORT_STALLED;
 use super::activity::RunningImport;
 use super::admin::{fence, unsettled};
-use super::pass::Pass;
+use super::pass::ImportPass;
 use super::source::{ImportError, ImportResult, Source, require_rights, set_has_versions, versioning_at};
 use super::state::{Amount, HELD_DELETIONS_MIN, ImportOrders, ImportProgress, ORDERS_SETTING, PassFindings, Verdict};
 use crate::backend::Backend;
@@ -71,7 +71,7 @@ pub(crate) struct ImportRun {
 }
 
 struct RunningPass {
-    pass: Pass,
+    pass: ImportPass,
     /// The layout epoch in which a verification must begin and end, or `None` if the pass is no verification.
     verifies_in: Option<u64>,
     begun: Instant,
@@ -323,7 +323,7 @@ impl ImportRun {
             (progress.position, progress.running) = (Some(String::new()), PassFindings::default());
         }
         Ok(Some(RunningPass {
-            pass: Pass::start(backend, bucket, orders, progress),
+            pass: ImportPass::start(backend, bucket, orders, progress),
             verifies_in: verifies.then(|| backend.server.view().epoch),
             begun: Instant::now(),
             cost_at_start: cost(progress.running.listed),

@@ -67,7 +67,7 @@ struct KeyResult {
 }
 
 /// One running pass of an import. Dropping it ends all its tasks.
-pub(crate) struct Pass {
+pub(crate) struct ImportPass {
     pub(crate) context: Arc<PassContext>,
     listed: mpsc::Receiver<Option<ListedKey>>,
     is_listed: bool,
@@ -81,7 +81,7 @@ pub(crate) struct Pass {
     bytes_counted: u64,
 }
 
-impl Pass {
+impl ImportPass {
     /// Starts a pass at the saved position. A verification asks all homes, and compares every version (rule M4).
     pub(crate) fn start(
         backend: &Arc<Backend>,

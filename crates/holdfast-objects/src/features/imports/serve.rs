@@ -18,7 +18,7 @@ use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::content::{Content, DATE_HEADER, SiblingKind, StoredBody};
 use holdfast_core::types::ids::{ActorId, RequestId, Tick, VersionId};
-use holdfast_core::types::import::{ImportedValue, ImportedVersion, LINE, imported_dot, tick_of_date};
+use holdfast_core::types::import::{IMPORT_BOUNDARY, ImportedValue, ImportedVersion, imported_dot, tick_of_date};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::format::encoded::EncodedRecord;
@@ -172,7 +172,7 @@ async fn may_show_locked_copy(target: RecordRef<'_>, own: &Record) -> ImportResu
 
 fn authority_over(target: RecordRef<'_>, record: &Record) -> ReadAuthority {
     match target.version {
-        Some(_) if record.tick_max() >= LINE => ReadAuthority::Cluster,
+        Some(_) if record.tick_max() >= IMPORT_BOUNDARY => ReadAuthority::Cluster,
         Some(_) => ReadAuthority::Source,
         None => authority(record, target.bucket.settings.versioning.has_versions()),
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::import::{CopyStep, HeldVersion, VersionFacts, plan_copy};
 use holdfast_core::types::bucket::{Bucket, Versioning};
-use holdfast_core::types::import::{LINE, tick_of_date};
+use holdfast_core::types::import::{IMPORT_BOUNDARY, tick_of_date};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::encoded::EncodedRecord;
@@ -255,5 +255,5 @@ async fn locked_only_here(
 }
 
 async fn is_changed_here(record: RecordRef<'_>) -> BackendResult<bool> {
-    Ok(record.read(None, WantedBodies::None).await?.record.tick_max() >= LINE)
+    Ok(record.read(None, WantedBodies::None).await?.record.tick_max() >= IMPORT_BOUNDARY)
 }

@@ -12,7 +12,7 @@ use holdfast_s3::portable::{PortableEncryption, PortableVersion};
 use crate::attributes::{Attributes, KeySource, is_of_encryption};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
-use crate::backend::records::side_records::KeyLines;
+use crate::backend::records::side_records::KeyEntries;
 use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::sibling_name;
@@ -66,7 +66,7 @@ pub(super) async fn erased_stamps(backend: &Backend, records: &[(String, Record)
 
 pub(super) async fn describe(
     source: RecordRef<'_>,
-    lines: &KeyLines,
+    side_entries: &KeyEntries,
     record: &Record,
     sibling: &Sibling,
 ) -> BackendResult<PortableVersion> {
@@ -74,7 +74,7 @@ pub(super) async fn describe(
     let only = |keeps: fn(&str) -> bool| Vec::from_iter(content.headers.iter().filter(|it| keeps(&it.0)).cloned());
     let mut headers = only(is_portable);
     if record.version() == VersionId::NULL {
-        lines.apply(sibling, &mut headers);
+        side_entries.apply(sibling, &mut headers);
     }
     let encryption = match attributes.encryption() {
         Some(Encryption::NamedKey { id, context }) => Some(PortableEncryption::NamedKey { id, context }),

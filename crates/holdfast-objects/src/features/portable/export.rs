@@ -18,7 +18,7 @@ use super::receive_checks::check_address;
 use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
-use crate::backend::records::side_records::{KeyLines, SideIndex};
+use crate::backend::records::side_records::{KeyEntries, SideIndex};
 use crate::error::BackendResult;
 use crate::storage::listing::{
     SINGLE_KEY_ENTRIES, VersionPage, VersionPosition, VersionQuery, parse_rank, whole_page_of_versions,
@@ -187,14 +187,14 @@ pub(super) async fn describe_with(
 ) -> BackendResult<Vec<PortableVersion>> {
     let of_record = |(key, record): (String, Record)| async move {
         let source = RecordRef::new(backend, bucket, &key);
-        let lines = if record.version().is_null() {
-            index.lines_of(source).await?
+        let side_entries = if record.version().is_null() {
+            index.side_entries_of(source).await?
         } else {
-            KeyLines::default()
+            KeyEntries::default()
         };
         let mut versions = Vec::with_capacity(1);
         for sibling in Vec::from_iter(exported_siblings(&record)) {
-            versions.push(describe(source, &lines, &record, sibling).await?);
+            versions.push(describe(source, &side_entries, &record, sibling).await?);
         }
         BackendResult::Ok(versions)
     };

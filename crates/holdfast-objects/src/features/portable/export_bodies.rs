@@ -28,7 +28,7 @@ use super::receive_checks::check_address;
 use super::stream::{FrameSource, malformed};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
-use crate::backend::records::side_records::{KeyLines, SideIndex};
+use crate::backend::records::side_records::{KeyEntries, SideIndex};
 use crate::encryption::object_key::key_id_of;
 use crate::error::{BackendResult, OperationError};
 use crate::operations::{BodyInterrupted, FoundObject, ObjectRef, ResponseBody};
@@ -124,7 +124,7 @@ impl BodyExport {
         if !id.is_null() && !self.bucket.settings.versioning.has_versions() {
             return Ok(None);
         }
-        let (lines, got) = match self.read_record(source, address).await {
+        let (side_entries, got) = match self.read_record(source, address).await {
             Err(error) if self.may_salvage => Box::pin(salvage_record(source, address)).await.ok_or(error)?,
             read => read?,
         };
@@ -132,7 +132,7 @@ impl BodyExport {
         let Some(sibling) = exported_siblings(&got.record).nth(position.unwrap_or(0)) else {
             return Ok(None);
         };
-        let version = describe(source, &lines, &got.record, sibling).await?;
+        let version = describe(source, &side_entries, &got.record, sibling).await?;
         let mut object = FoundObject::new(&got, sibling);
         if !is_sealed_in_transit(&version) {
             object = ObjectRef::unchecked(&self.backend, &self.bucket, &address.key)
@@ -159,11 +159,11 @@ impl BodyExport {
         &self,
         source: RecordRef<'_>,
         address: &VersionAddress,
-    ) -> BackendResult<(KeyLines, GetOutcome)> {
-        let lines = lines_of(&self.sides, source).await?;
+    ) -> BackendResult<(KeyEntries, GetOutcome)> {
+        let side_entries = side_entries_of(&self.sides, source).await?;
         let got = source.read(None, WantedBodies::Newest).await?;
         if position_of(address, &got) == Some(0) {
-            return Ok((lines, got));
+            return Ok((side_entries, got));
         }
         // Only a whole read proves that a version is gone. It also returns the bodies of hidden siblings.
         let (got, gap) = Box::pin(source.read_whole(WantedBodies::All)).await?;
@@ -171,7 +171,7 @@ impl BodyExport {
             let message = format!("The listed version was not found, and {gap}. Try again.");
             return Err(ServiceUnavailable.because(message).into());
         }
-        Ok((lines, got))
+        Ok((side_entries, got))
     }
 
     /// Starts a version's frames. Reads the body's start first, so that an unreadable body yields only `Failed`.
@@ -200,17 +200,17 @@ impl BodyExport {
 }
 
 /// Returns `None` unless the salvage read finds exactly the listed version, because any other may be outdated.
-async fn salvage_record(source: RecordRef<'_>, address: &VersionAddress) -> Option<(KeyLines, GetOutcome)> {
-    let lines = lines_of(&SideIndex::Salvaged, source).await.ok()?;
+async fn salvage_record(source: RecordRef<'_>, address: &VersionAddress) -> Option<(KeyEntries, GetOutcome)> {
+    let side_entries = side_entries_of(&SideIndex::Salvaged, source).await.ok()?;
     let got = source.salvage().await.ok()?;
-    position_of(address, &got).map(|_| (lines, got))
+    position_of(address, &got).map(|_| (side_entries, got))
 }
 
 /// Reads the side records of a null version. No other version has any.
-async fn lines_of(sides: &SideIndex, source: RecordRef<'_>) -> BackendResult<KeyLines> {
+async fn side_entries_of(sides: &SideIndex, source: RecordRef<'_>) -> BackendResult<KeyEntries> {
     match source.version {
-        Some(id) if !id.is_null() => Ok(KeyLines::default()),
-        _ => sides.lines_of(source).await,
+        Some(id) if !id.is_null() => Ok(KeyEntries::default()),
+        _ => sides.side_entries_of(source).await,
     }
 }
 

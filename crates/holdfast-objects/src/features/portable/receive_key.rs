@@ -262,7 +262,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         let mut held = own.content.clone();
         if id.is_null() && !own.dot.is_imported() {
             // A demoted bucket may still keep the tags and ACLs of its clients in side records.
-            Box::pin(SideIndex::Unknown.lines_of(self.target))
+            Box::pin(SideIndex::Unknown.side_entries_of(self.target))
                 .await?
                 .apply(own, &mut held.headers);
         }

@@ -18,7 +18,7 @@ use super::key_state::KeyWork;
 use super::queue::{DELETIONS_AT_ONCE, QueueEntry, lateness_ms};
 use super::queued_key::ChangeKind;
 use super::run::{FailedLoop, PAUSE_FACTOR, ReplicationRun};
-use super::sender::SendSlots;
+use super::sender::SendPermits;
 use super::target::{SendError, SendResult};
 use crate::error::BackendResult;
 
@@ -37,8 +37,8 @@ const ROOM_POLL: Duration = Duration::from_millis(20);
 
 struct QueueDrain<'a> {
     run: &'a ReplicationRun,
-    slots: SendSlots,
-    deletion_slots: Semaphore,
+    permits: SendPermits,
+    deletion_permits: Semaphore,
     has_work: Notify,
 }
 
@@ -46,8 +46,8 @@ impl ReplicationRun {
     pub(crate) async fn drain_queue(&self) {
         let drain = QueueDrain {
             run: self,
-            slots: SendSlots::new(),
-            deletion_slots: Semaphore::new(DELETIONS_AT_ONCE),
+            permits: SendPermits::new(),
+            deletion_permits: Semaphore::new(DELETIONS_AT_ONCE),
             has_work: Notify::new(),
         };
         tokio::join!(drain.poll_forever(), drain.scan_forever(), drain.send_forever());
@@ -158,8 +158,8 @@ impl QueueDrain<'_> {
         let mut next = self.next_batch().boxed();
         loop {
             tokio::select! {
-                (slot, batch) = &mut next => {
-                    sending.push(self.send(slot, batch).boxed());
+                (permit, batch) = &mut next => {
+                    sending.push(self.send(permit, batch).boxed());
                     next = self.next_batch().boxed();
                 }
                 Some(()) = sending.next() => {}
@@ -169,21 +169,21 @@ impl QueueDrain<'_> {
 
     async fn next_batch(&self) -> (Option<SemaphorePermit<'_>>, Vec<KeyWork>) {
         loop {
-            let slot = self.run.sender.batch_slot(&self.slots).await;
+            let permit = self.run.sender.batch_permit(&self.permits).await;
             self.run.await_connection().await;
             let batch = self.run.backlog.lock().take_batch(self.run.sender.batch_keys());
             if !batch.is_empty() {
-                return (slot, batch);
+                return (permit, batch);
             }
-            drop(slot);
+            drop(permit);
             self.has_work.notified().await;
         }
     }
 
-    async fn send<'a>(&'a self, slot: Option<SemaphorePermit<'a>>, batch: Vec<KeyWork>) {
-        self.run.renew_lease().await;
+    async fn send<'a>(&'a self, permit: Option<SemaphorePermit<'a>>, batch: Vec<KeyWork>) {
+        self.run.renew_announcement().await;
         let (mut keys, begun) = (Vec::new(), Instant::now());
-        for key in self.run.sender.send(&self.slots, slot, batch).await {
+        for key in self.run.sender.send(&self.permits, permit, batch).await {
             keys.push(async move {
                 let (work, outcome) = key.await;
                 match self.run.sender.undoable_until(&work, begun).filter(|_| outcome.is_ok()) {
@@ -236,7 +236,7 @@ impl QueueDrain<'_> {
     }
 
     async fn delete(&self, name: &str) -> SendResult<()> {
-        let _slot = self.deletion_slots.acquire().await;
+        let _permit = self.deletion_permits.acquire().await;
         Ok(self.run.queue().delete(name).await?)
     }
 }

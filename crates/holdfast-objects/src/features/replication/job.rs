@@ -19,9 +19,9 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::announcements::Announcements;
-use super::late_requests::{ARRIVES_WITHIN, LEASE_SETTLES_WITHIN};
-use super::lease::LeaseEnd;
+use super::late_requests::{ANNOUNCEMENT_SETTLES_WITHIN, ARRIVES_WITHIN};
 use super::queue::ReplicationQueue;
+use super::renewal::AnnouncementEnd;
 use super::run::{ANNOUNCEMENTS_EXPIRED, ReplicationRun, describe_metrics};
 use super::state::{ReplicationOrders, ReplicationProgress};
 use crate::backend::Backend;
@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// A job that has yielded resumes after this long without another node's announcement. It must exceed the time for
 /// which that node delays the deletion of queue entries, or resuming would restart that delay.
-const OTHER_JOB_ENDED_AFTER: Duration = LEASE_SETTLES_WITHIN.saturating_add(Duration::from_secs(10));
+const OTHER_JOB_ENDED_AFTER: Duration = ANNOUNCEMENT_SETTLES_WITHIN.saturating_add(Duration::from_secs(10));
 /// A queue is deleted this long after its replication rules, when the writes that began under them have been queued.
 const CLEAR_AFTER: Duration = Duration::from_secs(40);
 
@@ -179,23 +179,23 @@ impl Replications {
             tokio::join!(
                 run.report(),
                 run.keep_contact(),
-                run.keep_lease(),
+                run.keep_announcing(),
                 run.drain_queue(),
                 run.run_passes()
             )
         };
         let end = tokio::select! {
             biased;
-            end = run.lease_end() => end,
+            end = run.announcement_end() => end,
             _ = loops => return Ok(()),
         };
         match end {
-            LeaseEnd::Expired => {
+            AnnouncementEnd::Expired => {
                 counter!(ANNOUNCEMENTS_EXPIRED).increment(1);
                 // Schedules a pass: the HTTP client may have sent a stale request when the frozen process resumed.
                 run.owe_pass(self.0.agreed_ms() + ARRIVES_WITHIN.as_millis() as u64);
             }
-            LeaseEnd::Yielded => {
+            AnnouncementEnd::Yielded => {
                 drop(run);
                 self.await_other_jobs(plan).await;
             }
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!((cause(1, 0), cause(0, 15_000)), (None, None));
     }
 
-    /// After an expired lease the owed pass was saved once. If that failed, the replica stayed wrong and *up to date*.
+    /// After an expired announcement the owed pass was saved once. If that failed, the replica stayed wrong and *up to date*.
     #[tokio::test]
     async fn an_owed_pass_outlives_a_job_that_has_not_saved_it() {
         let (backend, bucket, rules) = replicated_bucket().await;

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 pub(super) const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
 /// How long an announcement permits a replication job to send requests to the target (rule M12).
-pub(super) const LEASE: Duration = Duration::from_secs(10);
+pub(super) const ANNOUNCEMENT_LIFETIME: Duration = Duration::from_secs(10);
 /// The time from a job's announcement until the last request that it permits has reached the target.
-pub(super) const LEASE_SETTLES_WITHIN: Duration = LEASE.saturating_add(ARRIVES_WITHIN);
+pub(super) const ANNOUNCEMENT_SETTLES_WITHIN: Duration = ANNOUNCEMENT_LIFETIME.saturating_add(ARRIVES_WITHIN);
 
 #[derive(Default)]
 pub(super) struct LateRequests {
@@ -30,7 +30,7 @@ impl LateRequests {
 
     /// Records that another node may be replicating this bucket, so its requests can overwrite ours at the target.
     pub(super) fn note_other_job(&mut self, now: Instant) {
-        self.other_job_until = Some(now + LEASE_SETTLES_WITHIN);
+        self.other_job_until = Some(now + ANNOUNCEMENT_SETTLES_WITHIN);
     }
 
     /// Until when another node's job can undo what is sent from `now` on. `None` if none can.

@@ -15,7 +15,7 @@
 //! | `differences.rs` | names the keys for which the target serves something else |
 //! | `sender.rs` | batches keys, and keeps large ones apart |
 //! | `late_requests.rs` | remembers the writes that may still reach the target |
-//! | `lease.rs`, `announcements.rs` | keep two nodes that run the job from undoing each other's writes |
+//! | `renewal.rs`, `announcements.rs` | keep two nodes that run the job from undoing each other's writes |
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
 //! | `pass.rs`, `surplus.rs` | walk both listings, send what differs, and count or prune what only the target has |
@@ -34,12 +34,12 @@ pub(super) mod enqueue;
 pub(super) mod job;
 mod key_state;
 mod late_requests;
-mod lease;
 pub mod ledger;
 mod pacing;
 mod pass;
 mod queue;
 mod queued_key;
+mod renewal;
 mod replica_key;
 pub mod replicas;
 pub mod rules;

@@ -23,7 +23,7 @@ use tracing::info;
 use super::differences::{KeyDifference, version_lock};
 use super::key_state::{KeyReader, KeyWork, is_null};
 use super::run::{FailedLoop, ReplicationRun};
-use super::sender::SendSlots;
+use super::sender::SendPermits;
 use super::state::{PassProgress, ReplicationOrders, ReplicationProgress};
 use super::target::{SendError, SendResult, TargetCall, shortened};
 use super::to_replica::list_replica;
@@ -106,7 +106,7 @@ impl ReplicationRun {
             is_check: true,
             ..KeyWork::default()
         };
-        send_batch(self, &SendSlots::new(), vec![work]).boxed().await;
+        send_batch(self, &SendPermits::new(), vec![work]).boxed().await;
     }
 
     pub(crate) async fn run_passes(&self) {
@@ -247,7 +247,7 @@ struct Comparison<'a> {
     theirs: ListedKeys,
     /// The state of the target's listing, if the target is no Holdfast replica.
     walk: RemoteWalk,
-    slots: SendSlots,
+    permits: SendPermits,
 }
 
 impl<'a> Comparison<'a> {
@@ -257,7 +257,7 @@ impl<'a> Comparison<'a> {
             ours: ListedKeys::after(export::position_after(&pass.after)),
             theirs: ListedKeys::after(pass.target_after.clone()),
             walk: RemoteWalk::after(&pass.after, false),
-            slots: SendSlots::new(),
+            permits: SendPermits::new(),
             pass,
         }
     }
@@ -457,7 +457,7 @@ impl<'a> Comparison<'a> {
             let mut batches = Vec::new();
             while !works.is_empty() {
                 let batch = works.split_off(works.len().saturating_sub(self.run.sender.batch_keys()));
-                batches.push(send_batch(self.run, &self.slots, batch).boxed());
+                batches.push(send_batch(self.run, &self.permits, batch).boxed());
             }
             let outcomes = join_all(batches).await;
             for (work, outcome) in outcomes.into_iter().flatten() {
@@ -482,13 +482,13 @@ impl<'a> Comparison<'a> {
 
 async fn send_batch(
     run: &ReplicationRun,
-    slots: &SendSlots,
+    permits: &SendPermits,
     batch: Vec<KeyWork>,
 ) -> Vec<(KeyWork, SendResult<Amount>)> {
-    let slot = run.sender.batch_slot(slots).await;
+    let permit = run.sender.batch_permit(permits).await;
     run.await_connection().await;
-    run.renew_lease().await;
-    let outcomes = join_all(run.sender.send(slots, slot, batch).await).await;
+    run.renew_announcement().await;
+    let outcomes = join_all(run.sender.send(permits, permit, batch).await).await;
     for error in outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().err()) {
         run.note_error(error);
     }

@@ -61,7 +61,7 @@ pub(super) enum FailedLoop {
 
 /// The state of the job's announcement, which permits it to send.
 #[derive(Default)]
-pub(super) struct LeaseState {
+pub(super) struct OwnAnnouncement {
     /// When the job's current announcement was made, or `None` if it has made none yet.
     pub(super) renewed: Option<Instant>,
     pub(super) must_yield: bool,
@@ -79,7 +79,7 @@ pub(crate) struct ReplicationRun {
     pub(super) progress: Arc<Mutex<ReplicationProgress>>,
     /// The progress as last stored. Locked during a write, so that an older progress cannot overwrite a newer one.
     saved: tokio::sync::Mutex<ReplicationProgress>,
-    pub(super) lease: Mutex<LeaseState>,
+    pub(super) announcement: Mutex<OwnAnnouncement>,
     /// Held during a renewal of the announcement, so that concurrent batches share one renewal.
     pub(super) renewals: tokio::sync::Mutex<()>,
     /// Whether requests may be sent to the target. A failure of the target clears it, and the next contact sets it.
@@ -144,7 +144,7 @@ impl ReplicationRun {
             backlog: Mutex::default(),
             progress,
             saved: tokio::sync::Mutex::new(saved),
-            lease: Mutex::default(),
+            announcement: Mutex::default(),
             renewals: tokio::sync::Mutex::default(),
             is_connected: watch::Sender::new(false),
             failures: Mutex::default(),
@@ -217,7 +217,7 @@ impl ReplicationRun {
         let called = Instant::now();
         let mut saved = self.saved.lock().await;
         // Callers that have waited for the lock share one read.
-        let must_read = always_reads && self.lease.lock().last_read <= Some(called);
+        let must_read = always_reads && self.announcement.lock().last_read <= Some(called);
         if !must_read && *self.progress.lock() == *saved {
             return Ok(());
         }
@@ -227,12 +227,12 @@ impl ReplicationRun {
         self.progress.lock().is_isolated |= has_gap;
         // If the progress cannot be read, assumes that it holds the announcement of another job.
         let (read, _) = read.inspect_err(|_| self.sender.late_requests.lock().note_other_job(Instant::now()))?;
-        self.lease.lock().last_read = Some(begun);
+        self.announcement.lock().last_read = Some(begun);
         let stored = ReplicationProgress::siblings_in(&read, saved.since_ms);
         for other in stored.iter().filter(|other| **other != *saved) {
             let known = self.progress.lock().senders.clone();
             let must_yield = self.note_other_jobs(&other.senders, &known);
-            self.lease.lock().must_yield |= must_yield;
+            self.announcement.lock().must_yield |= must_yield;
             self.progress.lock().merge(other);
         }
         let progress = {

@@ -34,12 +34,12 @@ pub(super) const SENT_BYTES: &str = "holdfast_replication_sent_bytes_total";
 pub(super) const FAILURES: &str = "holdfast_replication_failures_total";
 
 /// The permits for sending small objects: one per request to another store, and several per batch to a replica.
-const SMALL_SLOTS: usize = 32;
-const SLOTS_OF_BATCH: u32 = 8;
+const SMALL_PERMITS: usize = 32;
+const PERMITS_OF_BATCH: u32 = 8;
 /// The most large keys sent concurrently. Each holds a part in memory, or the read-ahead of a body.
-const LARGE_SLOTS: usize = 6;
+const LARGE_PERMITS: usize = 6;
 /// The most keys about which the target is asked concurrently. Each costs a replica a listing.
-const LOOKUP_SLOTS: usize = 16;
+const LOOKUP_PERMITS: usize = 16;
 /// A batch in which every key has failed keeps its permit this long, which limits the rate of hopeless requests.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 /// How often a sender polls for a key that another request is already sending.
@@ -48,16 +48,16 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 const READS_MAX: usize = 3;
 
 /// The permits for sending. The queue and the pass each have their own, so that neither waits for the other.
-pub(super) struct SendSlots {
+pub(super) struct SendPermits {
     small: Semaphore,
     large: Semaphore,
 }
 
-impl SendSlots {
+impl SendPermits {
     pub(super) const fn new() -> Self {
         Self {
-            small: Semaphore::const_new(SMALL_SLOTS),
-            large: Semaphore::const_new(LARGE_SLOTS),
+            small: Semaphore::const_new(SMALL_PERMITS),
+            large: Semaphore::const_new(LARGE_PERMITS),
         }
     }
 }
@@ -117,7 +117,7 @@ impl KeySender {
             probes: StoreProbes::default(),
             surplus: Mutex::default(),
             late_requests: Mutex::default(),
-            lookups: Semaphore::new(LOOKUP_SLOTS),
+            lookups: Semaphore::new(LOOKUP_PERMITS),
             progress,
         }
     }
@@ -162,27 +162,27 @@ impl KeySender {
         if self.keeps_versions() { BATCH_KEYS } else { 1 }
     }
 
-    pub(super) async fn batch_slot<'a>(&self, slots: &'a SendSlots) -> Option<SemaphorePermit<'a>> {
-        let count = if self.keeps_versions() { SLOTS_OF_BATCH } else { 1 };
-        slots.small.acquire_many(count).await.ok()
+    pub(super) async fn batch_permit<'a>(&self, permits: &'a SendPermits) -> Option<SemaphorePermit<'a>> {
+        let count = if self.keeps_versions() { PERMITS_OF_BATCH } else { 1 };
+        permits.small.acquire_many(count).await.ok()
     }
 
     /// Sends a batch, and frees its permit. Returns a future per key, which sends the key alone if it did not fit.
     pub(super) async fn send<'a>(
         &'a self,
-        slots: &'a SendSlots,
-        slot: Option<SemaphorePermit<'a>>,
+        permits: &'a SendPermits,
+        permit: Option<SemaphorePermit<'a>>,
         batch: Vec<KeyWork>,
     ) -> Vec<BoxFuture<'a, (KeyWork, SendResult<Amount>)>> {
         let outcomes = self.send_batch(&batch).boxed().await;
         if (outcomes.iter()).all(|outcome| !matches!(outcome, Ok(_) | Err(SendError::Alone))) {
             sleep(PAUSE_AFTER_FAILURE).await;
         }
-        drop(slot);
+        drop(permit);
         let finish = |(work, mut outcome): (KeyWork, SendResult<Amount>)| {
             async move {
                 if outcome == Err(SendError::Alone) {
-                    outcome = self.send_alone(slots, &work).boxed().await;
+                    outcome = self.send_alone(permits, &work).boxed().await;
                 }
                 if let Ok(sent)
                 | Err(SendError::Refused {
@@ -220,7 +220,7 @@ impl KeySender {
             None => return Ok(KeyState::default()),
         };
         if self.keeps_versions() && !state.lifted_holds.is_empty() {
-            let _slot = self.lookups.acquire().await;
+            let _permit = self.lookups.acquire().await;
             replica
                 .lift_holds(&work.key, std::mem::take(&mut state.lifted_holds))
                 .await?;
@@ -281,7 +281,7 @@ impl KeySender {
 
     /// Records whether the target serves something else for a key that has been sent, and is still claimed.
     async fn check(&self, reader: &KeyReader, key: &str, cause: ReconcileCause<'_>) -> SendResult<()> {
-        let _slot = self.lookups.acquire().await;
+        let _permit = self.lookups.acquire().await;
         let may_correct = cause.follows_removal || cause.follows_prune || cause.stored_id.is_some();
         if !may_correct && !self.progress.lock().differing.is_worth_checking(key) {
             return Ok(());
@@ -355,14 +355,14 @@ impl KeySender {
         outcomes
     }
 
-    async fn send_alone(&self, slots: &SendSlots, work: &KeyWork) -> SendResult<Amount> {
+    async fn send_alone(&self, permits: &SendPermits, work: &KeyWork) -> SendResult<Amount> {
         // Claims the key only after the permit, so that the queue never waits behind the large objects of a pass.
         let _held = loop {
-            let slot = slots.large.acquire().await;
+            let permit = permits.large.acquire().await;
             if let Some(claim) = self.claim(&work.key) {
-                break (slot, claim);
+                break (permit, claim);
             }
-            drop(slot);
+            drop(permit);
             sleep(BUSY_POLL).await;
         };
         for _ in 0..READS_MAX {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::announcements::Announcements;
 use super::differences::DifferingKeys;
-use super::late_requests::LEASE_SETTLES_WITHIN;
+use super::late_requests::ANNOUNCEMENT_SETTLES_WITHIN;
 use super::queue::QueueCount;
 use crate::backend::Backend;
 use crate::backend::records::{RecordRef, WriteOptions};
@@ -177,7 +177,7 @@ impl ReplicationProgress {
             && (self.is_isolated || other.is_isolated)
         {
             // Schedules a pass, as neither job may have known of the other, and each may have overwritten newer state.
-            self.cover_by_pass(announced_ms + LEASE_SETTLES_WITHIN.as_millis() as u64);
+            self.cover_by_pass(announced_ms + ANNOUNCEMENT_SETTLES_WITHIN.as_millis() as u64);
         }
         self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
         if other.unqueued_until_ms > 0 && !self.cover_by_pass(other.unqueued_until_ms) {
@@ -302,7 +302,7 @@ impl ReplicationProgress {
         // newer state at the target. Only a pass repairs that.
         let is_unnoticed = self.is_isolated && (self.senders != saved.senders || !saved.is_isolated);
         let announced_ms = self.senders.latest_ms().filter(|_| is_unnoticed);
-        let settled_ms = announced_ms.map(|ms| ms + LEASE_SETTLES_WITHIN.as_millis() as u64);
+        let settled_ms = announced_ms.map(|ms| ms + ANNOUNCEMENT_SETTLES_WITHIN.as_millis() as u64);
         owed_ms.max(settled_ms.filter(|ms| !self.is_covered_by_pass(*ms)))
     }
 

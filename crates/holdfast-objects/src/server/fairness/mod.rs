@@ -42,13 +42,13 @@ impl Fairness {
     }
 
     /// Acquires a request permit for the tenant. `None` if the tenant has used up its share.
-    pub fn request_slot(&self, tenant: Tenant) -> Option<PoolShare> {
+    pub fn request_permit(&self, tenant: Tenant) -> Option<PoolShare> {
         self.costly.note_request(tenant);
         self.requests.try_reserve(tenant, 1)
     }
 
     /// Acquires a permit for a request that has a body and needs no credentials. Each client address is a tenant.
-    pub fn open_request_slot(&self, address: IpAddr) -> Option<PoolShare> {
+    pub fn open_request_permit(&self, address: IpAddr) -> Option<PoolShare> {
         self.open_requests.try_reserve(Tenant::named(address), 1)
     }
 

@@ -185,11 +185,11 @@ pub(super) fn translate(
             if NEVER_MISSING.contains(&name) && values.iter().any(|value| fits(operator, value, "")) {
                 return Err(inexpressible());
             }
-            let slot = &mut translated.entry(operator).or_insert(Value::Null)[name];
-            if !slot.is_null() {
+            let cell = &mut translated.entry(operator).or_insert(Value::Null)[name];
+            if !cell.is_null() {
                 return Err(format!("two conditions {operator} on {name}"));
             }
-            *slot = values.into();
+            *cell = values.into();
         }
     }
     Ok(can_hold.then_some(translated))

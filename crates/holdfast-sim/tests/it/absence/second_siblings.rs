@@ -138,7 +138,7 @@ fn an_upload_that_is_completed_long_after_a_failed_completion_keeps_its_parts() 
     });
 }
 
-/// The repeated completion finds a concurrent sibling, so its second pass gives the old body a new dot.
+/// The repeated completion finds a concurrent sibling, so its second fan-out gives the old body a new dot.
 #[test]
 fn a_completion_that_is_repeated_after_the_comparison_keeps_its_parts() {
     must_hold(running::<3>(None), |cluster, ()| {

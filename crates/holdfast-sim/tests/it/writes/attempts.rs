@@ -102,9 +102,9 @@ fn too_many_siblings_after_an_attempt_leave_the_outcome_unknown() {
 }
 
 /// A home could not reach the other homes for two seconds. The forwarded write went to a second
-/// home as well, and became two siblings. The first home now renews its lease.
+/// home as well, and became two siblings. The first home now renews its go-ahead.
 #[test]
-fn a_home_that_renews_its_lease_stays_the_coordinator() {
+fn a_home_that_renews_its_go_ahead_stays_the_coordinator() {
     must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
         cluster.hold(a, b);
         cluster.hold(a, c);

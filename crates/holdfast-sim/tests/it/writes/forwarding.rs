@@ -131,7 +131,7 @@ fn without_asking_back_it_would_be() {
 
 /// The late home's question reaches a gateway that no longer waits for the write.
 #[test]
-fn a_gateway_grants_no_lease_for_a_write_that_it_has_given_up() {
+fn a_gateway_grants_no_go_ahead_for_a_write_that_it_has_given_up() {
     let Five {
         mut cluster,
         homes,
@@ -144,13 +144,13 @@ fn a_gateway_grants_no_lease_for_a_write_that_it_has_given_up() {
     let held = cluster.copy_held(homes[0], other);
     assert!(
         held.iter()
-            .any(|(_, sent)| matches!(sent.message, Message::LeaseRequest { .. }))
+            .any(|(_, sent)| matches!(sent.message, Message::GoAheadRequest { .. }))
     );
     for (home, envelope) in held {
         gateway.handle(now, GatewayInput::Peer(home, envelope), &mut effects);
     }
     let is_granted = effects.iter().any(
-        |effect| matches!(effect, GatewayEffect::Send(_, sent) if matches!(sent.message, Message::LeaseGrant { .. })),
+        |effect| matches!(effect, GatewayEffect::Send(_, sent) if matches!(sent.message, Message::GoAheadGrant { .. })),
     );
     assert!(!is_granted);
 }

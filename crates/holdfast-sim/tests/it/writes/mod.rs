@@ -8,7 +8,7 @@ mod full_disks;
 mod overload;
 mod retries;
 mod rounds;
-mod second_pass;
+mod second_fan_out;
 mod strict_reads;
 mod unresponsive;
 pub(crate) mod uploads;

@@ -58,7 +58,7 @@ impl DirectoryBuckets {
             node: node.clone(),
             volume: volume_around(&config.data)?.to_owned(),
             mode,
-            creates_buckets: config.worker.as_ref().is_none_or(|slot| slot.index == 0),
+            creates_buckets: config.worker.as_ref().is_none_or(|position| position.index == 0),
             record_file,
             saved: adopted.clone(),
             adopted,

@@ -104,7 +104,7 @@ pub(in crate::rest) async fn read(
     let (status, range) = cut(range.as_deref(), &mut response_headers, part.size)?;
     let object = ObjectRef::new(&app.backend, &bucket, &grant.key)
         .at(Some(version))
-        .by(&caller);
+        .with_caller(&caller);
     let body = object.read_part(part, range).await?;
     Ok((status, response_headers, Body::new(body)).into_response())
 }
@@ -159,7 +159,7 @@ pub(in crate::rest) async fn write(
         id: upload.0,
         checksum: None,
     };
-    let object = ObjectRef::new(&app.backend, &bucket, &grant.key).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &grant.key).with_caller(&caller);
     let etag = object.put_part(upload, number, body).await?.etag;
     Ok(SortedJson(PartTaken {
         status: Success::Success,

@@ -56,7 +56,7 @@ impl ZipSource {
     async fn open<'a>(&'a self, caller: &'a Caller, key: &'a str) -> BackendResult<(OpenObject<'a>, FoundObject)> {
         let wanted = WantedAction::get(key);
         let opened = access::open_object(&self.app.backend, caller, &self.bucket, wanted).await?;
-        let object = ObjectRef::of(&opened).by(caller);
+        let object = ObjectRef::of(&opened).with_caller(caller);
         let found = object.unlock(object.get(WantedBodies::Newest).await?).await?;
         Ok((opened, found))
     }
@@ -158,7 +158,7 @@ impl<'a> ZipArchive<'a> {
                 match opened {
                     Ok((opened, found)) => {
                         if let Some(name) = names.name(path, found.sibling.content.size) {
-                            let object = ObjectRef::of(&opened).by(&caller);
+                            let object = ObjectRef::of(&opened).with_caller(&caller);
                             self.write_object(name, object, &found).await?;
                         }
                     }

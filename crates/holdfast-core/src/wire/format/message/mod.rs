@@ -122,9 +122,9 @@ const GC_REQUEST: u8 = 21;
 
 const GC_REPLY: u8 = 22;
 
-const LEASE_REQUEST: u8 = 23;
+const GO_AHEAD_REQUEST: u8 = 23;
 
-const LEASE_GRANT: u8 = 24;
+const GO_AHEAD_GRANT: u8 = 24;
 
 const ANNOUNCE: u8 = 25;
 
@@ -171,8 +171,8 @@ const fn tag_of(message: &Message) -> u8 {
         Message::CompareReply { .. } => COMPARE_REPLY,
         Message::GcRequest { .. } => GC_REQUEST,
         Message::GcReply { .. } => GC_REPLY,
-        Message::LeaseRequest { .. } => LEASE_REQUEST,
-        Message::LeaseGrant { .. } => LEASE_GRANT,
+        Message::GoAheadRequest { .. } => GO_AHEAD_REQUEST,
+        Message::GoAheadGrant { .. } => GO_AHEAD_GRANT,
         Message::Announce { .. } => ANNOUNCE,
         Message::Announced { .. } => ANNOUNCED,
         Message::Find { .. } => FIND,
@@ -317,8 +317,8 @@ fn write_message(to: &mut Encoder, message: &Message) {
         Message::LayoutReply { op, result } => write_reply(to, op, result),
         Message::GcRequest { .. }
         | Message::GcReply { .. }
-        | Message::LeaseRequest { .. }
-        | Message::LeaseGrant { .. }
+        | Message::GoAheadRequest { .. }
+        | Message::GoAheadGrant { .. }
         | Message::Announce { .. }
         | Message::Announced { .. }
         | Message::Find { .. }
@@ -334,12 +334,12 @@ fn write_message_between_members(to: &mut Encoder, message: &Message) {
             ask.write(to);
         }
         Message::GcReply { op, result } => write_reply(to, op, result),
-        Message::LeaseRequest { op, forward, up_to } => {
+        Message::GoAheadRequest { op, forward, up_to } => {
             op.write(to);
             forward.write(to);
             up_to.write(to);
         }
-        Message::LeaseGrant { op, up_to } => {
+        Message::GoAheadGrant { op, up_to } => {
             op.write(to);
             up_to.write(to);
         }
@@ -466,12 +466,12 @@ fn read_range_message(tag: u8, from: &mut Decoder<'_>) -> Result<Message, Decode
             op,
             result: Field::read(from)?,
         },
-        LEASE_REQUEST => Message::LeaseRequest {
+        GO_AHEAD_REQUEST => Message::GoAheadRequest {
             op,
             forward: Field::read(from)?,
             up_to: Field::read(from)?,
         },
-        LEASE_GRANT => Message::LeaseGrant {
+        GO_AHEAD_GRANT => Message::GoAheadGrant {
             op,
             up_to: Field::read(from)?,
         },

@@ -88,7 +88,7 @@ struct DueKey {
 }
 
 /// One pass through this node's shards of one bucket.
-pub(crate) struct Pass {
+pub(crate) struct ExpiryPass {
     plan: BucketRules,
     /// The time by which the pass judges whether a version has expired.
     at_ms: u64,
@@ -141,7 +141,7 @@ impl Lifecycle {
         }
     }
 
-    async fn save(&self, pass: &mut Pass) {
+    async fn save(&self, pass: &mut ExpiryPass) {
         let saved = self
             .checkpoints
             .save(&self.backend, pass.plan.bucket.settings.id, &mut pass.unsaved)
@@ -151,7 +151,7 @@ impl Lifecycle {
     }
 
     /// Reports in the status whether the pass has postponed expiries because the replica was unreachable (rule J3).
-    fn report_held_keys(&self, pass: &Pass) {
+    fn report_held_keys(&self, pass: &ExpiryPass) {
         let bucket = &pass.plan.bucket.name;
         let cause = pass.unsent.as_ref().and_then(|it| it.unreported_failure.as_deref());
         if let Some(cause) = cause {
@@ -174,7 +174,7 @@ impl Job for Lifecycle {
     const PAUSE_FACTOR: u32 = 3;
 
     type Plan = BucketRules;
-    type Checkpoint = Pass;
+    type Checkpoint = ExpiryPass;
 
     fn units(&self) -> Vec<(String, BucketRules)> {
         let (registry, mut units, mut ids) = (self.backend.client.registry(), Vec::new(), HashSet::new());
@@ -212,8 +212,8 @@ impl Job for Lifecycle {
         self.backend.trusted_clock_ms()
     }
 
-    fn begin(&self, _: &str, plan: &BucketRules, at_ms: u64) -> Pass {
-        Pass {
+    fn begin(&self, _: &str, plan: &BucketRules, at_ms: u64) -> ExpiryPass {
+        ExpiryPass {
             plan: plan.clone(),
             at_ms,
             begun: Instant::now(),
@@ -237,7 +237,7 @@ impl Job for Lifecycle {
         }
     }
 
-    async fn step(&self, pass: &mut Pass) -> ControlFlow<()> {
+    async fn step(&self, pass: &mut ExpiryPass) -> ControlFlow<()> {
         let save_every = Duration::from_millis(SAVE_EVERY_MS.min(self.backend.lifecycle_day_ms));
         if pass.examined >= SAVED_FROM_VERSIONS && pass.saved.unwrap_or(pass.begun).elapsed() >= save_every {
             self.save(pass).await;
@@ -256,13 +256,13 @@ impl Job for Lifecycle {
         }
     }
 
-    async fn finish(&self, mut pass: Pass) -> u64 {
+    async fn finish(&self, mut pass: ExpiryPass) -> u64 {
         pass.is_whole &= pass.shard.is_none() && pass.shards_left.is_empty();
         if pass.saved.is_some() {
             self.save(&mut pass).await;
         }
         self.report_held_keys(&pass);
-        let Pass {
+        let ExpiryPass {
             expired,
             waiting,
             is_whole,
@@ -299,7 +299,7 @@ fn with_rules(registry: &Registry) -> impl Iterator<Item = (Arc<Bucket>, Arc<str
         .filter_map(|bucket| Some((bucket.clone(), registry.setting(&setting_of(bucket))?.clone())))
 }
 
-impl Pass {
+impl ExpiryPass {
     /// Advances the pass. Returns `Break` after its last shard, or if the bucket's lifecycle rules have changed.
     async fn advance(&mut self, job: &Lifecycle) -> BackendResult<ControlFlow<()>> {
         let (backend, day_ms) = (&*job.backend, job.backend.lifecycle_day_ms);

@@ -1,11 +1,11 @@
-//! Leases for forwarded writes (rule D7): a home begins such a write only while the forwarding node
+//! Go-aheads for forwarded writes (rule D7): a home begins such a write only while the forwarding node
 //! still waits for it.
 //!
 //! A message can wait in a connection for as long as a partition lasts, and a process can be
 //! frozen. Meanwhile the forwarding node has given the write to another home and has answered its
 //! client, and the client has written something else. If the first home did the write then, it
-//! would put an old value above a newer acknowledged one. So a home asks for a lease before it
-//! begins. The lease ends by the home's clock before the forwarding node gives up by its own, so no
+//! would put an old value above a newer acknowledged one. So a home asks for a go-ahead before it
+//! begins. The go-ahead ends by the home's clock before the forwarding node gives up by its own, so no
 //! two clocks are compared.
 
 use alloc::boxed::Box;
@@ -21,33 +21,33 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{ClientRequest, Request};
 
-/// How long a lease lasts, counted from the request for it, in milliseconds. It is shorter than the
+/// How long a go-ahead lasts, counted from the request for it, in milliseconds. It is shorter than the
 /// forwarding node's wait, because clocks may run at different speeds.
-const LEASE_MS: u64 = NEXT_HOME_MS - NEXT_HOME_MS / 8;
+const GO_AHEAD_MS: u64 = NEXT_HOME_MS - NEXT_HOME_MS / 8;
 
-/// Ticks that a lease allows in addition where ticks run ahead of the clock: other writes may take
+/// Ticks that a go-ahead allows in addition where ticks run ahead of the clock: other writes may take
 /// some in between.
 const TICKS_ROOM: u64 = 1 << 16;
 
-/// Work that waits for a lease.
+/// Work that waits for a go-ahead.
 #[allow(
     clippy::large_enum_variant,
     reason = "nearly all that is claimed is requests, and the operation around them is in a box already"
 )]
-enum LeasedWork {
+enum WaitingWork {
     /// A request that has not begun.
     Request(ClientRequest),
-    /// The put that completes an upload. Reading its parts took so long that the first lease no
+    /// The put that completes an upload. Reading its parts took so long that the first go-ahead no
     /// longer covers its tick.
     Completion(Box<IncomingPut>),
 }
 
-/// A request for a lease.
-pub(crate) struct WriteLeaseOp {
+/// A request for a go-ahead.
+pub(crate) struct GoAheadOp {
     id: OpId,
     origin: Origin,
-    work: Option<LeasedWork>,
-    /// The highest tick of the lease. A higher one needs another lease.
+    work: Option<WaitingWork>,
+    /// The highest tick of the go-ahead. A higher one needs another go-ahead.
     up_to: Tick,
     /// When this node asked, in Unix milliseconds. The grant shows that the write is still wanted,
     /// so its content counts as no older than this, whatever the other node's clock says (rule G2).
@@ -55,9 +55,9 @@ pub(crate) struct WriteLeaseOp {
     until_us: u64,
 }
 
-/// The highest tick that the clock can reach during a lease.
-pub(crate) fn lease_tick_max(step: &CoordinatorStep<'_>) -> Tick {
-    Tick::from_millis(step.now().wall_ms.saturating_add(LEASE_MS))
+/// The highest tick that the clock can reach during a go-ahead.
+pub(crate) fn go_ahead_tick_max(step: &CoordinatorStep<'_>) -> Tick {
+    Tick::from_millis(step.now().wall_ms.saturating_add(GO_AHEAD_MS))
 }
 
 /// This tick, with room for others above it.
@@ -65,37 +65,37 @@ pub(crate) const fn with_room(tick: Tick) -> Tick {
     Tick(tick.0.saturating_add(TICKS_ROOM))
 }
 
-impl WriteLeaseOp {
-    /// Asks for a lease, and begins the request once it is granted.
+impl GoAheadOp {
+    /// Asks for a go-ahead, and begins the request once it is granted.
     pub(crate) fn spawn(step: &mut CoordinatorStep<'_>, origin: Origin, request: ClientRequest) {
         if step.is_planted(Planted::ClaimLeftOut) {
-            return step.begin(origin.with_lease(u64::MAX, Tick(u64::MAX)), request);
+            return step.begin(origin.with_go_ahead(u64::MAX, Tick(u64::MAX)), request);
         }
-        let up_to = lease_tick_max(step);
-        Self::ask(step, origin, up_to, LeasedWork::Request(request));
+        let up_to = go_ahead_tick_max(step);
+        Self::ask(step, origin, up_to, WaitingWork::Request(request));
     }
 
-    /// Asks for a lease with higher ticks, because the key has seen ticks that are further ahead of
+    /// Asks for a go-ahead with higher ticks, because the key has seen ticks that are further ahead of
     /// this node's clock. Then the write starts from the beginning.
     pub(crate) fn spawn_renewal(step: &mut CoordinatorStep<'_>, incoming: IncomingPut, tick: Tick) {
         let origin = incoming.origin;
-        let up_to = lease_tick_max(step).max(with_room(tick));
+        let up_to = go_ahead_tick_max(step).max(with_room(tick));
         let work = if incoming.multipart.is_empty() {
-            LeasedWork::Request(incoming.into_request())
+            WaitingWork::Request(incoming.into_request())
         } else {
-            LeasedWork::Completion(Box::new(incoming))
+            WaitingWork::Completion(Box::new(incoming))
         };
         Self::ask(step, origin, up_to, work);
     }
 
-    fn ask(step: &mut CoordinatorStep<'_>, origin: Origin, up_to: Tick, work: LeasedWork) {
+    fn ask(step: &mut CoordinatorStep<'_>, origin: Origin, up_to: Tick, work: WaitingWork) {
         let op = Self {
             id: step.new_op(),
             origin,
             work: Some(work),
             up_to,
             asked_ms: step.now().wall_ms,
-            until_us: step.now().after_ms(LEASE_MS),
+            until_us: step.now().after_ms(GO_AHEAD_MS),
         };
         step.spawned.push(Box::new(op));
     }
@@ -104,30 +104,30 @@ impl WriteLeaseOp {
     /// needs none: a closed upload stays closed.
     fn has_no_time_limit(&self) -> bool {
         match &self.work {
-            Some(LeasedWork::Request(request)) => matches!(request.what, Request::Upload(_)),
-            Some(LeasedWork::Completion(_)) => true,
+            Some(WaitingWork::Request(request)) => matches!(request.what, Request::Upload(_)),
+            Some(WaitingWork::Completion(_)) => true,
             None => false,
         }
     }
 }
 
-impl Operation<CoordinatorLayer> for WriteLeaseOp {
+impl Operation<CoordinatorLayer> for GoAheadOp {
     fn id(&self) -> OpId {
         self.id
     }
 
     /// Completing an upload began before its parts were read.
     fn begins_when_granted(&self) -> bool {
-        matches!(self.work, Some(LeasedWork::Request(_)))
+        matches!(self.work, Some(WaitingWork::Request(_)))
     }
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.origin.request_lease(step, self.id, self.up_to);
+        self.origin.request_go_ahead(step, self.id, self.up_to);
         Progress::Until(self.until_us)
     }
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
-        if !self.origin.is_forwarded_by(from) || !matches!(message, Message::LeaseGrant { .. }) {
+        if !self.origin.is_forwarded_by(from) || !matches!(message, Message::GoAheadGrant { .. }) {
             return Progress::Until(self.until_us);
         }
         let end_us = if self.has_no_time_limit() {
@@ -135,22 +135,22 @@ impl Operation<CoordinatorLayer> for WriteLeaseOp {
         } else {
             self.until_us
         };
-        let origin = self.origin.with_lease(end_us, self.up_to);
+        let origin = self.origin.with_go_ahead(end_us, self.up_to);
         if step.now().mono_us < self.until_us {
             match self.work.take() {
-                Some(LeasedWork::Request(request)) => {
+                Some(WaitingWork::Request(request)) => {
                     let content_ms = core::mem::replace(&mut step.io_mut().content_ms, self.asked_ms);
                     step.begin(origin, request);
                     step.io_mut().content_ms = content_ms;
                 }
-                Some(LeasedWork::Completion(incoming)) => step.begin_put(IncomingPut { origin, ..*incoming }),
+                Some(WaitingWork::Completion(incoming)) => step.begin_put(IncomingPut { origin, ..*incoming }),
                 None => {}
             }
         }
         Progress::Done
     }
 
-    /// The lease was not granted in time. Nothing has begun, and nobody waits for an answer.
+    /// The go-ahead was not granted in time. Nothing has begun, and nobody waits for an answer.
     fn timer(&mut self, _: &mut CoordinatorStep<'_>) -> Progress {
         Progress::Done
     }

@@ -1,4 +1,4 @@
-//! The body of a side record: for each sibling whose attribute was changed, a line with its identity, its
+//! The body of a side record: for each sibling whose attribute was changed, an entry (one line of text) with its identity, its
 //! dot and the value.
 
 use holdfast_core::types::ids::RequestId;
@@ -7,7 +7,7 @@ use holdfast_core::types::record::Sibling;
 use super::{Attributes, MutableAttribute};
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct SideLines(String);
+pub(crate) struct SideEntries(String);
 
 /// Whether a side record's entry belongs to `sibling`. It matches by request id and ETag, because a retried put changes
 /// the dot (rules D4, D7). Request ids are not compared as text, because a retry may have another nonce.
@@ -23,7 +23,7 @@ fn fields(line: &str) -> [&str; 3] {
     std::array::from_fn(|_| fields.next().unwrap_or_default())
 }
 
-impl SideLines {
+impl SideEntries {
     /// Decodes the body of a side record. `None` if the body is damaged.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         Some(Self(str::from_utf8(body).ok()?.to_owned()))

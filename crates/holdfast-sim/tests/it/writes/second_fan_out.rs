@@ -9,12 +9,12 @@ use crate::one_key::{acknowledged, four_nodes, must_put, put_without, read, role
 use crate::planted::holds_only_without;
 use crate::small_cluster::must_hold;
 
-/// The first pass of a blind write ended late, after another write had replaced it. Its second pass
+/// The first fan-out of a blind write ended late, after another write had replaced it. Its second fan-out
 /// then covered the newer write, and the old value returned.
 #[test]
-fn a_slow_write_that_was_replaced_makes_no_second_pass() {
+fn a_slow_write_that_was_replaced_makes_no_second_fan_out() {
     holds_only_without(
-        Planted::SecondPassAfterReplacement,
+        Planted::SecondFanOutAfterReplacement,
         four_nodes,
         |cluster, [a, b, ..]| {
             cluster.loses = |_, to, message| to == roles()[0] && matches!(message, Message::WriteReply { .. });
@@ -28,14 +28,14 @@ fn a_slow_write_that_was_replaced_makes_no_second_pass() {
     );
 }
 
-/// A home and a stand-in met the first pass of a blind write, and neither knew a write that two
-/// homes had acknowledged. A home showed that write in the second pass, but the put ended without
+/// A home and a stand-in met the first fan-out of a blind write, and neither knew a write that two
+/// homes had acknowledged. A home showed that write in the second fan-out, but the put ended without
 /// replacing it.
 #[test]
-fn a_pass_that_a_stand_in_helped_to_meet_is_not_the_last_but_one() {
+fn a_fan_out_that_a_stand_in_helped_to_meet_is_not_the_last_but_one() {
     must_hold(four_nodes(None), |cluster, [a, b, c, other]| {
         let earlier = put_without(cluster, a, 1, b, value("on two homes"));
-        // The stand-in's own hint is the reason for the second pass.
+        // The stand-in's own hint is the reason for the second fan-out.
         cluster.isolate(other);
         must_put(cluster, 2, other, sloppy_value("hinted", 1));
         cluster.join(a, other);

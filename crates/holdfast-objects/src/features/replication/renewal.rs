@@ -4,7 +4,7 @@
 //! newer one. So a job announces itself in the stored progress before it reads a key, and reads the progress after it has
 //! listed entries. Either the first job sees the announcement and keeps its entries, or the second sees their writes.
 //!
-//! **Invariant**: a job reads and sends keys only within [`LEASE`] of an announcement. The lease is not exclusive, because
+//! **Invariant**: a job reads and sends keys only while its announcement is valid. Announcements are not exclusive, because
 //! that would need consensus, and the replication would stop whenever no majority is reachable.
 //!
 //! **Weak**: jobs that cannot read or store announcements, as in a partition or on full disks, only owe a pass once they
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::announcements::{Announcements, is_recent};
-use super::late_requests::LEASE;
+use super::late_requests::ANNOUNCEMENT_LIFETIME;
 use super::run::ReplicationRun;
 use super::state::{ReplicationOrders, ReplicationProgress};
 use crate::jobs::priority;
@@ -34,7 +34,7 @@ const RENEWAL_POLL: Duration = Duration::from_secs(1);
 
 /// The reason for which a replication job must stop at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum LeaseEnd {
+pub(super) enum AnnouncementEnd {
     /// The announcement has expired: the node was frozen or cut off, so what it has read may be outdated.
     Expired,
     /// A node with a higher priority for this bucket is replicating it, too.
@@ -43,14 +43,19 @@ pub(super) enum LeaseEnd {
 
 impl ReplicationRun {
     /// Waits until the job has a valid announcement. Must precede the reads of the keys that are sent.
-    pub(super) async fn renew_lease(&self) {
+    pub(super) async fn renew_announcement(&self) {
         let _turn = self.renewals.lock().await;
-        if self.lease.lock().renewed.is_some_and(|at| at.elapsed() < RENEW_AFTER) {
+        if self
+            .announcement
+            .lock()
+            .renewed
+            .is_some_and(|at| at.elapsed() < RENEW_AFTER)
+        {
             return;
         }
         loop {
             if let Some(announced) = self.announce().await {
-                self.lease.lock().renewed = Some(announced);
+                self.announcement.lock().renewed = Some(announced);
                 return;
             }
             sleep(RENEWAL_POLL).await;
@@ -83,35 +88,39 @@ impl ReplicationRun {
     }
 
     /// Renews the job's announcement during long transfers.
-    pub(super) async fn keep_lease(&self) {
+    pub(super) async fn keep_announcing(&self) {
         loop {
             sleep(RENEWAL_POLL).await;
             if self.sender.is_sending() {
-                self.renew_lease().await;
+                self.renew_announcement().await;
             }
         }
     }
 
     /// Resolves when the job must stop. Poll it before the job's loops, in the same task, so that none of them runs
     /// afterwards. This future registers no waker, and relies on the timers of those loops to wake the task.
-    pub(super) async fn lease_end(&self) -> LeaseEnd {
+    pub(super) async fn announcement_end(&self) -> AnnouncementEnd {
         let end = poll_fn(|_| {
-            let lease = self.lease.lock();
-            if lease.must_yield {
-                Poll::Ready(LeaseEnd::Yielded)
-            } else if lease.renewed.is_some_and(|at| at.elapsed() > LEASE) && self.sender.is_sending() {
-                Poll::Ready(LeaseEnd::Expired)
+            let announcement = self.announcement.lock();
+            if announcement.must_yield {
+                Poll::Ready(AnnouncementEnd::Yielded)
+            } else if announcement
+                .renewed
+                .is_some_and(|at| at.elapsed() > ANNOUNCEMENT_LIFETIME)
+                && self.sender.is_sending()
+            {
+                Poll::Ready(AnnouncementEnd::Expired)
             } else {
                 Poll::Pending
             }
         });
         let (end, bucket) = (end.await, &self.name);
         match end {
-            LeaseEnd::Expired => warn!(
+            AnnouncementEnd::Expired => warn!(
                 bucket,
                 "a replication restarts, because this node was frozen, or could not store its progress in time"
             ),
-            LeaseEnd::Yielded => info!(
+            AnnouncementEnd::Yielded => info!(
                 bucket,
                 "this node leaves a replication to a node that it cannot reach, but that is sending"
             ),
