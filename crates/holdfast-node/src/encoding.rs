@@ -35,7 +35,7 @@ impl<'a> FieldReader<'a> {
         Ok(u128::from_le_bytes(self.array()?))
     }
 
-    /// Bytes with their length before them. At most `bytes_max`.
+    /// Reads a length-prefixed byte string of at most `bytes_max` bytes.
     pub fn bytes(&mut self, bytes_max: usize) -> Result<&'a [u8], Malformed> {
         let length = usize::try_from(self.u32()?).map_err(|_| Malformed)?;
         if length > bytes_max || length > self.0.len() {

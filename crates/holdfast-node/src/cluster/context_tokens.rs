@@ -15,15 +15,15 @@ use crate::encoding::{from_hex, to_hex};
 
 /// Length of the authentication code in bytes.
 const CODE_BYTES: usize = 16;
-/// Longer than the token of any context that should occur. Longer ones are not decoded.
+/// The longest context token that is decoded. It exceeds the token of any context that should occur.
 const TOKEN_CHARS_MAX: usize = 16 * 1024;
 
-/// The context in a token.
+/// The context from a client's token, and how far it can be trusted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OpenedContext {
-    /// The cluster has made the token.
+    /// The token is authenticated by the current secret, so the cluster has made it.
     Proven(Context),
-    /// A holder of a replaced secret could have made it.
+    /// The token is authenticated only by a replaced secret, whose holder could have forged it.
     Claimed(Context),
 }
 
@@ -76,8 +76,7 @@ impl ClusterClient {
             .map(|at| u8::from_str_radix(&token[at..at + 2], 16).ok());
         let bytes = pairs.collect::<Option<Vec<u8>>>()?;
         let (context, first) = bytes.split_last_chunk::<CODE_BYTES>()?;
-        // Compared as BLAKE3 hashes, because their comparison takes the same time wherever they
-        // differ.
+        // The MACs are compared as BLAKE3 hashes, whose comparison takes constant time.
         let is_code = |shown: &[u8], secret| blake3::hash(shown) == blake3::hash(&code(&secret, bucket, key, context));
         if !is_code(first, self.inner.context_key) {
             return None;

@@ -23,14 +23,13 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub struct Tenant(u64);
 
 impl Tenant {
-    /// The tenant with this name.
     #[must_use]
     pub fn named(name: impl Hash) -> Self {
         Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(name))
     }
 }
 
-/// Clones share the pool.
+/// A pool of a limited resource, of which no tenant can take all. Clones share the pool.
 #[derive(Clone)]
 pub struct FairPool(Arc<Mutex<PoolState>>);
 
@@ -75,7 +74,7 @@ impl FairPool {
         })))
     }
 
-    /// Reserves without waiting. More than the pool has counts as the whole pool.
+    /// Reserves an amount of the pool without waiting. An amount above the pool's size counts as the whole pool.
     #[must_use]
     pub fn try_reserve(&self, tenant: Tenant, amount: usize) -> Option<PoolShare> {
         let mut state = self.0.lock();
@@ -87,7 +86,7 @@ impl FairPool {
         Some(self.share(tenant, amount, None))
     }
 
-    /// Reserves, after a wait if need be. `None`: the tenant's share was used up for too long.
+    /// Reserves an amount of the pool, and waits if need be. Returns `None` if the tenant gets no share in time.
     pub async fn reserve(&self, tenant: Tenant, amount: usize) -> Option<PoolShare> {
         if let Some(share) = self.try_reserve(tenant, amount) {
             return Some(share);
@@ -99,13 +98,13 @@ impl FairPool {
         Some(share)
     }
 
-    /// Whether this tenant waits, or another one that holds no more than it does.
+    /// Whether `tenant` is waiting for the pool, or another tenant that holds no more than `tenant` does.
     #[must_use]
     pub fn is_wanted_from(&self, tenant: Tenant) -> bool {
         self.0.lock().is_wanted_from(tenant)
     }
 
-    /// Whether a tenant waits, or one that holds something would have to wait for this amount.
+    /// Whether any tenant is waiting for the pool, or a tenant that holds a share would have to wait for `amount`.
     #[must_use]
     pub fn is_short_of(&self, amount: usize) -> bool {
         let state = self.0.lock();
@@ -121,7 +120,7 @@ impl FairPool {
             amount,
             granted,
         });
-        // Something may have been returned since the caller's attempt.
+        // Waiters are served right away, because a share may have been returned since the caller's failed attempt.
         state.serve_waiters();
         self.share(tenant, amount, Some(ticket))
     }
@@ -141,7 +140,7 @@ impl PoolState {
         self.held.get(&tenant).copied().unwrap_or(0)
     }
 
-    /// A tenant that holds nothing may take the last of the pool.
+    /// Whether `amount` is within the tenant's limit. A tenant that holds nothing may take the last of the pool.
     fn fits(&self, tenant: Tenant, amount: usize) -> bool {
         let held = self.held_by(tenant);
         let left = self.free.checked_sub(amount);
@@ -188,7 +187,7 @@ impl PoolState {
     fn serve_waiters(&mut self) {
         while let Some((tenant, waiter)) = self.next_waiter() {
             self.take(tenant, waiter.amount);
-            // A waiter that has just given up returns the amount when its share is dropped.
+            // A failed send is harmless: a waiter that has just given up returns the amount when its share is dropped.
             let _ = waiter.granted.send(());
         }
     }

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::ClusterClient;
 use super::requests::{NO_REQUEST_ID, truncate_search};
 
-/// After this time, a client gets the entries that have been found.
+/// How long a listing runs before the client gets a short page with the entries found so far.
 const SHORT_PAGE_AFTER: Duration = Duration::from_secs(5);
-/// A page without entries waits longer, because some programs take it for the end.
+/// How long a listing runs before it returns an empty page. It is longer, as some programs mistake that for the end.
 const EMPTY_PAGE_AFTER: Duration = Duration::from_secs(10);
 
 impl ClusterClient {
@@ -31,7 +31,7 @@ impl ClusterClient {
             .await
     }
 
-    /// Like [`Self::salvage_get`], for a page.
+    /// Lists whatever the running members have, however outdated, as [`Self::salvage_get`] does for one record.
     pub async fn salvage_list(&self, mut list: List) -> Result<ListOutcome, ReadFault> {
         Ok(self
             .join_pages(SALVAGE_READ, Request::WholeList, &mut list, None)
@@ -57,7 +57,7 @@ impl ClusterClient {
         Ok(page)
     }
 
-    /// Advances `list` until the page is full, or until a client that has waited since that time needs an answer.
+    /// Joins partial pages until one is full, or until a client that has waited since `waits_since` needs an answer.
     async fn join_pages(
         &self,
         id: RequestId,
@@ -96,7 +96,7 @@ impl ClusterClient {
         }
     }
 
-    /// With GCM-SIV, a fixed nonce reveals only that two positions are equal (RFC 8452).
+    /// The cipher for listing positions. With GCM-SIV, a fixed nonce reveals only that two are equal (RFC 8452).
     fn position_cipher(&self, list: &List) -> Option<(LessSafeKey, Nonce, Aad<[u8; 8]>)> {
         let key = blake3::derive_key("holdfast listing position v1", &self.inner.context_key);
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM_SIV, &key).ok()?);
@@ -120,7 +120,7 @@ impl ClusterClient {
     }
 }
 
-/// A page with entries ends at the last of them, because clients of `ListObjects` continue there.
+/// Appends a partial page. A page with entries ends at its last entry, as clients of `ListObjects` continue there.
 fn append_page(joined: &mut ListOutcome, page: ListOutcome) {
     joined.by_stand_ins |= page.by_stand_ins;
     if joined.entries.is_empty() {

@@ -91,12 +91,12 @@ pub trait RequestHandler: Send + Sync + 'static {
         let _ = (entry, as_of);
     }
 
-    /// The round trip to the farthest member. Zero: all are near, or this is a gateway (rule Z3).
+    /// The round trip to the farthest member. It is zero if all members are near, and on a gateway (rule Z3).
     fn farthest_round_trip(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Books bytes of background work that leave the zone, and returns when they may. `None`: at once (rule Z4).
+    /// Books the zone's uplink for background bytes, and returns when they may leave, or `None` for at once (rule Z4).
     ///
     /// Nothing is booked if the bytes would have to wait for longer than `wait_max`.
     fn book_uplink(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
@@ -110,18 +110,18 @@ pub trait RequestHandler: Send + Sync + 'static {
         None
     }
 
-    /// Whether that lease covers a cached row. A node holds the whole registry, and its lease covers all.
+    /// Whether the registry's lease covers a cached row. A node holds the whole registry, so its lease covers all rows.
     fn is_covered(&self, row_key: &str) -> bool {
         let _ = row_key;
         true
     }
 
-    /// A number that changes whenever a covered row changes or ceases to be covered. `None`: nothing counts that.
+    /// A number that changes whenever a leased row changes or loses its lease, or `None` if the handler keeps none.
     fn registry_version(&self) -> Option<u64> {
         None
     }
 
-    /// Tries to renew that lease, for less than a second. Returns whether it did.
+    /// Tries to renew the registry's lease, for less than a second. Returns whether it succeeded.
     async fn renew_lease(&self) -> bool {
         false
     }
@@ -156,7 +156,6 @@ pub trait RequestHandler: Send + Sync + 'static {
         None
     }
 
-    /// The size of the cluster.
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault>;
 
     /// Asks a node about a secret that it has withheld. Only a gateway has such keys.
@@ -181,22 +180,22 @@ pub enum CachedEntry {
     Known(RegistryEntry),
     /// The entry is too old to use, or has changed. Only a gateway has such entries.
     Expired,
-    /// Unknown. The row may be new, or its name may be made up.
+    /// The row is not cached. It may be new, or its name may be made up.
     Unknown,
 }
 
-/// The size of a cluster.
+/// The numbers of a cluster's members and partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterSize {
-    /// Members of the layout.
+    /// The number of members in the layout.
     pub members: usize,
-    /// Partitions of the ring.
+    /// The number of partitions of the ring.
     pub partitions: usize,
 }
 
 /// Keys and limits of a [`ClusterClient`].
 pub struct ClusterClientConfig {
-    /// The access key that founding made. It cannot be disabled.
+    /// The root access key, which was made at the cluster's founding and cannot be disabled.
     pub root: RootKey,
     /// The key that authenticates context tokens ([`crate::identity::ClusterSecret::context_key`]).
     pub context_key: [u8; 32],
@@ -231,20 +230,18 @@ struct Inner {
     root: RootKey,
     context_key: [u8; 32],
     second_context_key: RwLock<Option<[u8; 32]>>,
-    /// Memory for bodies in transit.
     bodies: BodyMemory,
     lookups: RowLookups,
     /// Unsigned requests have their own lookups, so that they cannot delay clients that have a key.
     anonymous_lookups: RowLookups,
     leases: Leases,
     listed_buckets: ListedBuckets,
-    /// `None` until the front ends have started.
+    /// The front end that serves requests forwarded by gateways, or `None` until the front ends have started.
     forwarded: RwLock<Option<Weak<dyn ForwardedRequests>>>,
     commit_within_ms: u64,
 }
 
 impl ClusterClient {
-    /// A client of this request handler.
     #[must_use]
     pub fn new(handler: Arc<dyn RequestHandler>, config: ClusterClientConfig) -> Self {
         let inner = Inner {
@@ -274,7 +271,6 @@ impl ClusterClient {
         self.inner.bodies.is_short()
     }
 
-    /// The size of the cluster.
     pub async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
         self.inner.handler.cluster_size().await
     }

@@ -16,12 +16,12 @@ use crate::clock::unix_s;
 
 pub use holdfast_s3::signature::source_read::{ReadSignature, SourceRead};
 
-/// The beginning of the setting that holds a [`RemoteAddress`].
+/// The name prefix of the settings that hold a [`RemoteAddress`].
 pub const REMOTE_ADDRESSES: &str = "remote/";
-/// The beginning of the setting that holds a [`Remote`]. It repeats the address, so that a node never sends a
-/// new key's signature to an old address.
+/// The name prefix of the settings that hold a [`Remote`]. Each repeats the address, so that a node never sends a new
+/// key's signature to an old address.
 pub const REMOTE_SECRETS: &str = "secret/remote/";
-/// The beginning of the setting that holds the orders of a replicated bucket. The bucket's id follows.
+/// The name prefix of the setting that holds the orders of a replicated bucket. The bucket's id follows.
 pub const REPLICATION_ORDERS: &str = "replication/";
 /// The setting of a bucket that holds its [`BucketSource`].
 pub(crate) const SOURCE_KIND: &str = "source";
@@ -33,7 +33,7 @@ pub struct RemoteAddress {
     pub url: String,
     pub region: String,
     pub key_id: String,
-    /// The only authority to trust, in PEM.
+    /// The only certificate authority to trust for this remote, in PEM.
     pub ca: Option<String>,
     pub options: RemoteOptions,
 }
@@ -43,11 +43,11 @@ pub struct RemoteAddress {
 pub struct Remote {
     pub address: RemoteAddress,
     pub secret: String,
-    /// Only a temporary key has one.
+    /// The session token, which only a temporary key has.
     pub session_token: Option<String>,
 }
 
-/// The bucket of a remote that fills a bucket here.
+/// The remote store and bucket from which an import fills a local bucket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BucketSource {
     pub remote: String,
@@ -55,7 +55,7 @@ pub struct BucketSource {
 }
 
 impl RemoteAddress {
-    /// The options precede the URL. Release 0.3.0 then finds no URL, so it cannot send a request that ignores them.
+    /// Encodes the address. Options precede the URL, so that release 0.3.0 finds no URL and cannot ignore them.
     #[must_use]
     pub fn encode(&self) -> String {
         let url = self.options.encode() + &self.url;
@@ -96,7 +96,7 @@ impl Remote {
         })
     }
 
-    /// `None`: the read could address another bucket, or one of its headers is malformed.
+    /// Signs a read from the remote, unless the read could address another bucket or has a malformed header.
     #[must_use]
     pub fn sign(&self, bucket: &str, read: &SourceRead, now_s: u64) -> Option<ReadSignature> {
         let signer = RequestSigner {
@@ -145,7 +145,7 @@ impl ClusterClient {
         let known = self.registry().bucket_by_id(bucket).map(|known| known.settings);
         let settings = match known {
             Some(settings) => Some(settings),
-            // The bucket may be so new that this node has not heard of it.
+            // An uncached bucket is looked up at a majority, because it may be too new for this node to know.
             None => (self.buckets().await?.iter().map(|listed| listed.settings)).find(|listed| listed.id == bucket),
         };
         if settings.is_some_and(|settings| settings.is_importing())

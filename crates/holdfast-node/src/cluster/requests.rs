@@ -1,4 +1,4 @@
-//! Requests by kind, each with the answer that belongs to it.
+//! One typed method for each kind of request, which sends the request and unpacks its answer.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::random::unique_id;
 const READ_DEADLINE_MS: u32 = 20_000;
 /// How long the cluster works on a write, in milliseconds.
 pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
-/// For reads and chunks. The core needs an id only to recognize a retried put (rule D7).
+/// The request id of reads and chunk writes. The core needs a real id only to recognize a retried put (rule D7).
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 
 /// A job begins no request while the uplink is booked further ahead, so that it cannot crowd out repairs.
@@ -100,7 +100,7 @@ impl ClusterClient {
         self.read(Request::WholeGet(get), pick).await
     }
 
-    /// Whatever the running members have of a record, however outdated. Only backups may use that (rule M11).
+    /// Reads whatever the running members have of a record, however outdated. Only backups may use it (rule M11).
     pub async fn salvage_get(&self, get: Get) -> Result<GetOutcome, ReadFault> {
         let pick = |answer| match answer {
             Answer::WholeGot(got, _) => Some(*got),

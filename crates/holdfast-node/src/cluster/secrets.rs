@@ -34,7 +34,7 @@ pub fn token_fingerprint(token: &str) -> String {
 }
 
 impl ClusterClient {
-    /// A key for one purpose, the same on all nodes and gateways.
+    /// Derives the key for tokens of one purpose. All nodes and gateways get the same key.
     pub async fn token_key(&self, purpose: &str) -> Result<[u8; 32], ReadFault> {
         let replaced = self.setting(TOKEN_KEY).await?;
         let material = replaced.as_deref().map_or(&self.inner.context_key[..], str::as_bytes);
@@ -42,7 +42,7 @@ impl ClusterClient {
         Ok(blake3::keyed_hash(&key, purpose.as_bytes()).into())
     }
 
-    /// Ends all sessions, grants, share links and temporary keys.
+    /// Replaces the token key, which ends all sessions, grants, share links and temporary keys.
     pub async fn replace_token_key(&self) -> Result<(), WriteError> {
         let key = blake3::Hash::from(random_bytes::<32>()).to_hex();
         self.change_setting(TOKEN_KEY, |_| Some(key.as_str().into())).await?;
@@ -58,7 +58,7 @@ impl ClusterClient {
     /// Sets the admin token of all nodes, whatever their configurations say.
     pub async fn replace_admin_token(&self, token: &str) -> Result<(), WriteError> {
         let mut noted = self.change_setting(ADMIN_TOKEN_SETTING, |_| Some(token.into())).await?;
-        // Of two concurrent replacements, the loser may write `replaced/NAME` last.
+        // The note is rewritten until it fits the current token: of two racing replacements, the loser may write last.
         loop {
             let fingerprint = token_fingerprint(noted.as_deref().unwrap_or_default());
             self.write_note(ADMIN_TOKEN, &fingerprint).await?;
@@ -70,12 +70,12 @@ impl ClusterClient {
         }
     }
 
-    /// `None` if the admin token was never replaced. Only a node can ask this.
+    /// The admin token from the registry, or `None` if it was never replaced. Only a node can read it.
     pub async fn replaced_admin_token(&self) -> Result<Option<Arc<str>>, ReadFault> {
         self.setting(ADMIN_TOKEN_SETTING).await
     }
 
-    /// Whether another admin token has replaced this one. A gateway can ask this, too.
+    /// Whether `token` has been replaced by another admin token. This also works on a gateway.
     pub async fn is_admin_token_outdated(&self, token: &str) -> Result<bool, ReadFault> {
         let note = self.setting(&[REPLACED, ADMIN_TOKEN].concat()).await?;
         Ok(note.is_some_and(|note| !note.ends_with(&token_fingerprint(token))))

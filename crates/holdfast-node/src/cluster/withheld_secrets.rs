@@ -23,15 +23,15 @@ use super::ClusterClient;
 use super::remotes::{ReadSignature, SourceRead};
 use crate::encoding::to_hex;
 
-/// No secret has this prefix, because neither a command line nor a variable can hold a zero byte.
+/// Marks a secret's fingerprint. No secret has this prefix, as no command line or variable can hold a zero byte.
 const FINGERPRINT_PREFIX: &str = "\0fingerprint:";
-/// A presigned URL lives for seven days. Both bounds leave room for clocks that differ.
+/// How far back nodes give out SigV4 day keys: the seven days of a presigned URL, and an hour for clock skew.
 const DAY_KEY_PAST_S: u64 = (7 * 24 + 1) * 3600;
 const DAY_KEY_FUTURE_S: u64 = 3600;
 /// Limits a forwarded request and its answer. Each must fit into the head of a frame, with the other fields.
 pub const FORWARDED_BYTES_MAX: usize = 7 << 20;
 
-/// Whether this stands for a secret that only nodes have. It must never sign or verify.
+/// Whether `secret` is only the fingerprint of a secret that nodes withhold. A fingerprint must never sign or verify.
 #[must_use]
 pub fn is_withheld(secret: &str) -> bool {
     secret.starts_with(FINGERPRINT_PREFIX)
@@ -54,7 +54,7 @@ pub fn is_secret_of(key: &AccessKey, given: &str) -> bool {
     !is_withheld(given) && hash(given) == hash(&key.secret)
 }
 
-/// Whether nodes give out the key of this day, which is written like 20260102.
+/// Whether nodes give out the SigV4 day key for `day`, which is written like 20260102.
 pub(crate) fn is_recent_day(day: u32, now_s: u64) -> bool {
     let day_at = |unix_s: u64| {
         let time = Timestamp::from_second(unix_s.try_into().unwrap_or(i64::MAX)).unwrap_or(Timestamp::MAX);
@@ -67,7 +67,7 @@ pub(crate) fn is_recent_day(day: u32, now_s: u64) -> bool {
 /// What a gateway wants to know of a secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SecretQuestion {
-    /// The key of this day, which is written like 20260102.
+    /// Asks for the SigV4 day key (the first HMAC) of this day, which is written like 20260102.
     DayKey(u32),
     /// Whether `mac` signs `text`: by SigV4 for this scope, or by SigV2 if the scope is empty.
     Verify { scope: String, text: String, mac: Vec<u8> },
@@ -114,7 +114,7 @@ impl ClusterClient {
         self.inner.handler.ask_about_secret(key, question).await
     }
 
-    /// The reference is weak, because the front end holds this client.
+    /// Registers the front end for forwarded requests. The reference is weak, as the front end holds this client.
     pub fn serve_forwarded(&self, front_end: Weak<dyn ForwardedRequests>) {
         *self.inner.forwarded.write() = Some(front_end);
     }
@@ -137,7 +137,7 @@ impl ClusterClient {
         if let Some(key) = self.access_key(id).await? {
             return Ok(secret_of(&key));
         }
-        // A gateway may repeat the write that has deleted the key.
+        // Deleted keys are searched too, because a gateway may be retrying the write that deleted the key.
         Ok(match self.read_entry(access_key_row_key(id)).await?.0.entry() {
             Some(RegistryEntry::Key(key)) => secret_of(key),
             _ => None,

@@ -19,14 +19,14 @@ use crate::peer::frame::FrameKind;
 use crate::peer::{FrameReader, FrameWriter, WireError};
 use holdfast_core::types::ids::{ClusterId, NodeId};
 
-/// Six texts, a key and a signature.
+/// The largest join message before authentication. It fits `Register`: six texts, a key and a signature.
 pub const REGISTER_BYTES_MAX: usize = 4096;
-/// A thousand members with their addresses and certificates, and a first layout.
+/// The largest answer of a founder. It fits a thousand members with addresses and certificates, and a first layout.
 pub const ANSWER_BYTES_MAX: usize = 16 << 20;
 const DER_BYTES_MAX: usize = 4096;
 const PAYLOAD_BYTES_MAX: usize = 8 << 20;
 const REASON_BYTES_MAX: usize = 1024;
-/// An ECDSA signature in DER takes at most 72 bytes.
+/// The longest signature in a registration. An ECDSA signature in DER takes at most 72 bytes.
 const SIGNATURE_BYTES_MAX: usize = 128;
 const VERSION: u8 = 2;
 
@@ -34,7 +34,7 @@ const VERSION: u8 = 2;
 /// know the question stops, and shows its operator the reason.
 const LEVEL_QUESTION: &str = "the cluster uses versions, and this release does not have them; upgrade this node";
 
-/// One message.
+/// A message between a joining node and the founder or member that admits it.
 #[derive(Debug)]
 pub enum JoinMessage {
     /// The id of the cluster, and the founder's nonce for the proofs.
@@ -53,7 +53,7 @@ pub enum JoinMessage {
         signature: Vec<u8>,
         description: NodeDescription,
     },
-    /// The node is registered with this founder, and `registered` of `expected` nodes are.
+    /// Confirms the registration, and reports that `registered` of the `expected` nodes have registered.
     Registered {
         node: NodeId,
         founder: NodeId,
@@ -63,11 +63,11 @@ pub enum JoinMessage {
     },
     /// The cluster is founded.
     Founded(Box<FoundedReply>),
-    /// The founder refuses.
+    /// The founder refuses the node, with a reason for the operator.
     Refused { reason: String },
     /// The cluster cannot admit the node now.
     Later { reason: String },
-    /// A cluster that uses versions asks this after `Register` (rule V12).
+    /// Asks for the joining node's format level, after `Register` (rule V12).
     AskLevel,
     /// The newest format level that the joining node understands.
     Level(u32),
@@ -76,11 +76,10 @@ pub enum JoinMessage {
 /// What a member needs to start.
 #[derive(Clone, Debug)]
 pub struct FoundedReply {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The id of the node that receives this message.
     pub node: NodeId,
-    /// Its certificate.
+    /// The certificate that was issued to the joining node.
     pub certificate: Vec<u8>,
     /// The authority's certificate.
     pub authority: Vec<u8>,
@@ -90,11 +89,11 @@ pub struct FoundedReply {
     pub secret: ClusterSecret,
     /// The receiver, and the nodes that become members together with it.
     pub members: Vec<Registration>,
-    /// What the founder's caller composed. Opaque here.
+    /// The first layout, which the founder's caller has composed. This module treats it as opaque bytes.
     pub payload: Vec<u8>,
-    /// The file `identity/keys`. Empty: no key was ever replaced.
+    /// The content of the file `identity/keys`. It is empty if no key was ever replaced.
     pub keys: Vec<u8>,
-    /// The file `identity/members`. Empty: the layout has never changed.
+    /// The content of the file `identity/members`. It is empty if the layout has never changed.
     pub member_list: Vec<u8>,
 }
 
@@ -244,12 +243,11 @@ impl JoinMessage {
     }
 }
 
-/// Text for the log must not start a new line there.
+/// Replaces control characters by spaces, so that a peer's text cannot start a new line in the log.
 fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// Sends one message.
 pub async fn send(writer: &mut FrameWriter, message: &JoinMessage) -> Result<(), WireError> {
     writer.put(FrameKind::Join, &[], &message.encode()).await?;
     writer.flush().await

@@ -55,7 +55,7 @@ use crate::tls::authority::AuthorityError;
 /// A member of a cluster that was just founded.
 #[derive(Clone, Debug)]
 pub struct FoundedMember {
-    /// This node. Its field `layout` holds the payload.
+    /// This node's identity. Its field `layout` holds the founding's payload, the first layout.
     pub identity: NodeIdentity,
     /// The nodes that became members together, in the order in which they registered.
     pub members: Vec<Registration>,
@@ -101,7 +101,7 @@ pub enum FoundingError {
 }
 
 impl FoundingError {
-    /// What the operator should do about it.
+    /// What the operator should do about this error.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         match self {

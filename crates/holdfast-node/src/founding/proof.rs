@@ -20,10 +20,9 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNIN
 use holdfast_core::types::ids::ClusterId;
 use std::path::Path;
 
-/// Sixteen bytes as hexadecimal digits. A shorter secret can be guessed by anybody who has seen a
-/// proof.
+/// The shortest shared secret: 16 bytes in hexadecimal. Anybody who has seen a proof could guess a shorter one.
 const SECRET_BYTES_MIN: usize = 32;
-/// A longer file is not a secret.
+/// The largest file that is read as a secret or a join token. A longer file is surely something else.
 const SECRET_BYTES_MAX: u64 = 4096;
 
 /// A secret that all nodes were given before the founding, instead of a token that the founder
@@ -61,13 +60,13 @@ impl SharedSecret {
     }
 }
 
-/// Reads a file that is small if it is the right one.
+/// Reads the file of a secret or a join token, and refuses one above [`SECRET_BYTES_MAX`].
 pub fn read_small(path: &Path) -> Result<Vec<u8>, SettingsError> {
     holdfast_text::text_file::read_or_raw(path, SECRET_BYTES_MAX)
         .map_err(|error| SettingsError::unreadable(path, &error))
 }
 
-/// The secret with which a node proves itself.
+/// Which kind of secret a joining node authenticates with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CredentialKind {
     /// The token that the founder made.
@@ -76,7 +75,7 @@ pub enum CredentialKind {
     Secret,
 }
 
-/// The key for proofs.
+/// The HMAC key for the proofs of a join, derived from the token or the shared secret.
 pub struct JoinKey(hmac::Key);
 
 impl JoinKey {
@@ -93,28 +92,28 @@ impl JoinKey {
     }
 }
 
-/// The side that proves something.
+/// The side of a join that makes a proof.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Prover {
     Founder,
     Joiner,
 }
 
-/// What both sides saw of each other.
+/// The data of one join handshake that both sides see, and that their proofs cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Transcript {
     /// The cluster that is being founded.
     pub cluster: ClusterId,
     /// SHA-256 of the authority's certificate, against which the founder's own was verified.
     pub authority: [u8; 32],
-    /// Drawn by the founder for this connection.
+    /// The founder's random nonce for this connection.
     pub founder_nonce: [u8; 32],
-    /// Drawn by the joining node for this connection.
+    /// The joining node's random nonce for this connection.
     pub joiner_nonce: [u8; 32],
 }
 
 impl Transcript {
-    /// Every field has a fixed length, so two different transcripts are never the same bytes.
+    /// Serializes the transcript. Every field has a fixed length, so different transcripts give different bytes.
     fn bytes(&self, purpose: &[u8; 16]) -> Vec<u8> {
         let fields: [&[u8]; 5] = [
             purpose,
@@ -133,14 +132,14 @@ impl Transcript {
         })
     }
 
-    /// Proves that this side knows the secret.
+    /// Makes the proof that `side` knows the secret.
     pub fn prove(&self, key: &JoinKey, side: Prover) -> [u8; 32] {
         let mut proof = [0; 32];
         proof.copy_from_slice(hmac::sign(&key.0, &self.proved_bytes(side)).as_ref());
         proof
     }
 
-    /// Whether this proof of that side is valid. Compared in constant time.
+    /// Whether `proof` shows that `side` knows the secret. The comparison takes constant time.
     pub fn is_proved(&self, key: &JoinKey, side: Prover, proof: &[u8; 32]) -> bool {
         hmac::verify(&key.0, &self.proved_bytes(side), proof).is_ok()
     }

@@ -12,7 +12,7 @@ const HEADER: &str = "holdfast registered 1";
 pub struct RegisteredWith {
     /// The seed that led to the founder.
     pub address: String,
-    /// The founder.
+    /// The founder's node id.
     pub founder: NodeId,
     /// The founder's name.
     pub name: String,
@@ -35,8 +35,7 @@ impl RegisteredWith {
         .into_bytes()
     }
 
-    /// Reads the file. `None`: it is missing or unreadable. Nothing depends on it, so a node starts
-    /// without it.
+    /// Reads the file `registered-with`. Returns `None` if it is missing or malformed, because no start depends on it.
     pub fn load(data: &Path) -> Result<Option<Self>, IdentityError> {
         let path = directory(data).join(Self::FILE);
         let bytes = files::read_file(&path).map_err(|error| IdentityError::io(&path, &error))?;

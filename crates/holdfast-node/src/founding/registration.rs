@@ -1,14 +1,14 @@
-//! What a node tells about itself when it registers, and the founder's record of it.
+//! What a node reports about itself when it registers, and the founder's record of that node.
 
 use super::SettingsError;
 use crate::encoding::{FieldReader, Malformed, put_bytes};
 use holdfast_core::types::ids::NodeId;
 
-/// Names and addresses are for people and for DNS, whose own limit is 253 bytes.
+/// The longest name or address of a node. These are for people and for DNS, whose own limit is 253 bytes.
 pub const TEXT_BYTES_MAX: usize = 255;
-/// An uncompressed P-256 point takes 65 bytes. Other kinds of keys may follow.
+/// The longest public key of a node. An uncompressed P-256 point takes 65 bytes; other kinds of keys may follow.
 pub const PUBLIC_KEY_BYTES_MAX: usize = 256;
-/// With more nodes, the founding would need another way to distribute addresses.
+/// The most nodes in a founding. More would need another way to distribute their addresses.
 pub const NODES_MAX: usize = 1024;
 
 /// A node as its operator describes it.
@@ -16,28 +16,28 @@ pub const NODES_MAX: usize = 1024;
 pub struct NodeDescription {
     /// The node's name. Unique in the cluster.
     pub name: String,
-    /// `host:port` under which the other nodes reach its node port.
+    /// The `host:port` at which other nodes reach this node's node port.
     pub node_address: String,
-    /// `host:port` under which clients reach its S3 port.
+    /// The `host:port` at which clients reach the node's S3 port.
     pub s3_address: String,
-    /// `host:port` under which clients reach its REST port.
+    /// The `host:port` at which clients reach the node's REST port.
     pub rest_address: String,
-    /// Replicas are spread over zones first.
+    /// The node's zone. Replicas are spread over zones first.
     pub zone: String,
-    /// Within a zone, replicas are spread over hosts.
+    /// The node's host. Within a zone, replicas are spread over hosts.
     pub host: String,
-    /// How much it can store. It gets data in proportion.
+    /// How much the node can store. It gets data in proportion to this capacity.
     pub capacity_bytes: u64,
 }
 
 /// A node that registered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registration {
-    /// The id that the founder gave it. Never changes.
+    /// The id that the founder gave the node. It never changes.
     pub id: NodeId,
-    /// Its public key, by which the founder knows it when it registers again.
+    /// The node's public key, by which the founder recognizes the node when it registers again.
     pub public_key: Vec<u8>,
-    /// What it told about itself.
+    /// What the node reported about itself.
     pub description: NodeDescription,
 }
 

@@ -21,7 +21,7 @@ impl SettingsError {
         }
     }
 
-    /// What the operator should do about it.
+    /// What the operator should do about this error.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         self.advice

@@ -24,7 +24,7 @@ impl std::fmt::Debug for TokenSecret {
 }
 
 impl TokenSecret {
-    /// Compares in constant time, so that the time to refuse a guess tells nothing about it.
+    /// Compares two token secrets in constant time, so that the time to refuse a guess reveals nothing.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
         verify_slices_are_equal(&self.0, &other.0).is_ok()
@@ -34,16 +34,14 @@ impl TokenSecret {
 /// A join token. `Display` prints it in full, secret included.
 #[derive(Clone, Copy, Debug)]
 pub struct JoinToken {
-    /// The cluster to join.
     pub cluster: ClusterId,
-    /// SHA-256 of the certificate of its authority.
+    /// The SHA-256 of the certificate of the cluster's authority.
     pub fingerprint: [u8; 32],
     /// The secret that proves that the operator sent this node.
     pub secret: TokenSecret,
 }
 
 impl JoinToken {
-    /// A token made of its parts.
     #[must_use]
     pub const fn new(cluster: ClusterId, fingerprint: [u8; 32], secret: [u8; 16]) -> Self {
         Self {
@@ -57,10 +55,10 @@ impl JoinToken {
 /// Why a text is not a join token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TokenError {
-    /// It does not begin like a token.
+    /// The text does not begin with a token's prefix.
     #[error("this is not a join token, which begins with \"{PREFIX}\"")]
     NotAToken,
-    /// A part of it is missing or mistyped.
+    /// A part of the token is missing or mistyped.
     #[error("the join token is incomplete or mistyped")]
     Damaged,
 }

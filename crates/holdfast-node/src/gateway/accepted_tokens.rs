@@ -5,7 +5,7 @@ use crate::encoding::{from_hex, to_hex};
 use crate::founding::TokenSecret;
 use crate::tls::gateway_terms::GatewayTerms;
 
-/// It has no value until the first replacement.
+/// The setting with the accepted gateway tokens. It has no value until the token is first replaced.
 pub(crate) const GATEWAY_TOKEN_SETTING: &str = "secret/gateway-token";
 
 #[derive(Clone, Copy, Debug)]
@@ -14,7 +14,8 @@ pub(crate) struct AcceptedTokens {
     pub(crate) generation: u64,
     pub(crate) current: TokenSecret,
     previous: TokenSecret,
-    /// Unix seconds. 0 unless the change was planned, so that a slow clock revives no token.
+    /// Until when the previous token is accepted, in Unix seconds. It is 0 unless the change was planned, so that a
+    /// slow clock revives no token.
     previous_until_s: u64,
 }
 

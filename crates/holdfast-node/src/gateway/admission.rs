@@ -38,12 +38,12 @@ use crate::tls::{ALPN_GATEWAY, anonymous_client_config, any_member_name};
 
 /// The longest life of a gateway's certificate.
 pub const CERTIFICATE_LIFE_S_MAX: u32 = 24 * 3600;
-/// Time for one message. Each fits into a few packets.
+/// The timeout of one message of a gateway's admission. Each fits into a few packets.
 const WITHIN: Duration = Duration::from_secs(5);
-/// Connections served at a time. A new one replaces the oldest, because anybody can open a
-/// connection and stay silent, while a gateway needs only two messages.
+/// The most concurrent admissions of gateways. A new connection evicts the oldest, because anybody can connect and stay
+/// silent, while a gateway needs only two messages.
 const CONNECTIONS_MAX: usize = 32;
-/// Node addresses that a gateway is given at its start.
+/// The most node addresses that a gateway is given at its start.
 const KNOWN_NODES_MAX: usize = 16;
 const REQUEST_BYTES_MAX: usize = 512;
 const ANSWER_BYTES_MAX: usize = 32 << 10;
@@ -53,31 +53,30 @@ const WRONG_CLUSTER: &str = "the node at this address is not of the cluster that
 const VERSION: u8 = 2;
 const ADMITTED: u8 = 1;
 const REFUSED: u8 = 2;
-/// This node cannot admit the gateway. Another one may.
+/// The answer tag by which a node says that it cannot admit the gateway, but another node may.
 const ELSEWHERE: u8 = 3;
 
 /// What a gateway needs to start.
 #[derive(Clone)]
 pub struct GatewayIdentity {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The gateway's id, drawn for this certificate.
     pub gateway: NodeId,
-    /// Its certificate.
+    /// The gateway's certificate.
     pub certificate: Vec<u8>,
-    /// What the certificate says of the token and of its own end.
+    /// The token generation and the expiry that the certificate states.
     pub terms: GatewayTerms,
-    /// Its private key.
+    /// The gateway's private key.
     pub key: Vec<u8>,
     /// The authority's certificate.
     pub authority: Vec<u8>,
     /// The key that authenticates context tokens.
     pub context_key: [u8; 32],
-    /// The key of their second code, once the cluster secret was replaced.
+    /// The key of the second MAC of context tokens, once the cluster secret has been replaced.
     pub second_context_key: Option<[u8; 32]>,
-    /// The access key that founding made, with a fingerprint in place of its secret.
+    /// The root access key, with a fingerprint in place of its secret.
     pub root: RootKey,
-    /// Some nodes and their addresses.
+    /// The nodes that the gateway dials first, with their addresses.
     pub known_nodes: Vec<(NodeId, String)>,
 }
 
@@ -145,8 +144,7 @@ async fn exchange(
     let TlsConnection {
         mut reader, mut writer, ..
     } = dial_tls(stream, tls, name).await.map_err(not_secured)?;
-    // An earlier request could arrive together with the end of the handshake, after which nothing
-    // may follow.
+    // The gateway awaits `Welcome` before it sends, because no data may arrive together with the end of the handshake.
     reader.expect(FrameKind::Welcome).await.map_err(retry)?;
     writer.put(FrameKind::Join, &[], &request).await.map_err(retry)?;
     writer.flush().await.map_err(retry)?;
@@ -154,7 +152,7 @@ async fn exchange(
     Ok(reader.expect(FrameKind::Join).await.map_err(retry)?.payload)
 }
 
-/// A certificate of another authority than the token's does not change with another attempt.
+/// Classifies a failed TLS handshake. A certificate of another authority than the token's is not worth a retry.
 fn not_secured(error: HandshakeError) -> GatewayAdmissionError {
     match error {
         HandshakeError::Tls(rustls::Error::InvalidCertificate(_)) => {
@@ -164,7 +162,7 @@ fn not_secured(error: HandshakeError) -> GatewayAdmissionError {
     }
 }
 
-/// A node's refusal.
+/// A node's refusal to admit a gateway, with the reason.
 #[derive(PartialEq, Eq, Debug)]
 enum Refusal {
     /// Another node may admit the gateway.
@@ -238,11 +236,11 @@ fn write_refusal(version: u8, refusal: &Refusal) -> Vec<u8> {
     out
 }
 
-/// What a node knows at the moment of one admission.
+/// A snapshot of what a node needs to admit one gateway.
 pub(crate) struct AdmittingNode {
     pub(crate) identity: NodeIdentity,
     pub(crate) second_context_key: Option<[u8; 32]>,
-    /// As of the founding. A gateway reads a replacement from the registry.
+    /// The root key as of the founding. A gateway reads a replaced one from the registry.
     pub(crate) root: RootKey,
     pub(crate) tokens: AcceptedTokens,
     /// The addresses of all members, this node included.
@@ -306,13 +304,13 @@ impl AdmittingNode {
     }
 }
 
-/// `None`: the node is stopping, or cannot read the gateway token.
+/// Takes the node's snapshot for one admission. Yields `None` if the node is stopping, or cannot read the token.
 type ReadNode = Box<dyn Fn() -> BoxFuture<'static, Option<AdmittingNode>> + Send + Sync>;
 
 /// The node's side: admits gateways that know the token.
 pub(crate) struct GatewayAdmission {
     node: ReadNode,
-    /// Oldest first.
+    /// The connections of gateways that are being admitted, oldest first.
     connections: Mutex<VecDeque<AbortHandle>>,
     log_limiter: LogLimiter,
 }

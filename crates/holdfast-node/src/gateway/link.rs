@@ -32,7 +32,7 @@ use crate::peer::{NodeConnections, NodeReceiver, SendOutcome};
 use crate::random::random_u64;
 use crate::tls::{CredentialsError, TlsCredentials};
 
-/// Requests in flight. Further ones are refused as overloaded.
+/// The most requests in flight on a gateway's link. Further ones are refused as overloaded.
 const REQUESTS_MAX: usize = 8_192;
 /// How long a gateway that has just started tries to learn the size of the cluster.
 const SIZE_WITHIN: Duration = Duration::from_secs(10);
@@ -42,13 +42,13 @@ const IDLE_AFTER: Duration = Duration::from_secs(12);
 const SIZE_RETRY: Duration = Duration::from_millis(200);
 /// How long a question about a secret waits for one node before the next is asked, too.
 const NEXT_NODE_AFTER: Duration = Duration::from_millis(300);
-/// How long such a question waits for a first connection.
+/// How long a question about a secret waits for a first connection to a node.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) struct ClusterLink {
     machine: Mutex<Gateway>,
     pub(super) connections: OnceLock<NodeConnections>,
-    /// All links of a gateway share it.
+    /// The registry's cache and lease, which all links of a gateway share.
     lease: Arc<RegistryLease>,
     waiting: Mutex<HashMap<u64, oneshot::Sender<ClientAnswer>>>,
     next_token: AtomicU64,
@@ -64,7 +64,7 @@ pub(super) struct ClusterLink {
     on_idle: Arc<dyn Fn() + Send + Sync>,
 }
 
-/// The answer to a client.
+/// What a waiting client receives: a request's answer, a Chord lookup's result, or an answer about a secret.
 enum ClientAnswer {
     Answer(Answer),
     Found(LookupResult),
@@ -189,12 +189,12 @@ impl ClusterLink {
         }
     }
 
-    /// Makes room for a client that waits. `None`: too much is in flight.
+    /// Registers a client that waits for an answer. Returns `None` if too many requests are in flight.
     fn enter(&self) -> Option<(WaitingClient<'_>, oneshot::Receiver<ClientAnswer>)> {
         self.has_activity.store(true, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
-        // Requests of clients that went away still run, so they count.
+        // The state machine's requests are counted too, because those of departed clients still run.
         if self.machine.lock().requests() >= REQUESTS_MAX {
             return None;
         }
@@ -268,7 +268,7 @@ impl ClusterLink {
         }
     }
 
-    /// Any lookup brings the first placement of a key, and with it the size of the cluster.
+    /// The size of the cluster. If it is unknown, this looks up a random position, whose answer includes the size.
     pub(super) async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
         let begun = Instant::now();
         loop {
@@ -373,7 +373,7 @@ async fn run_timer(link: Weak<ClusterLink>) {
             (running.on_idle)();
         }
         let changed = running.timer_changed.notified();
-        // Also woken now and then, to notice that the link was dropped or has become idle.
+        // The timer also wakes every few seconds, to notice that the link was dropped or has become idle.
         let wait = next_us.map_or(Duration::from_secs(5), |at_us| Duration::from_micros(at_us - now_us));
         let _ = tokio::time::timeout(wait, changed).await;
     }

@@ -84,8 +84,8 @@ impl RunningGateway {
         Ok(Self { inner, client })
     }
 
-    /// Goes on under a new admission, as soon as a node answers under it. Requests in flight end on
-    /// their old connections. After an error, the gateway is as it was.
+    /// Switches to a renewed certificate as soon as a node answers under it. Requests in flight end on their old
+    /// connections. After an error, the gateway is as it was.
     pub async fn renew(&self, admitted: &GatewayIdentity) -> Result<(), String> {
         let link = ClusterLink::start(admitted, self.inner.lease.clone(), self.inner.on_idle.clone())
             .map_err(|error| error.to_string())?;
@@ -98,7 +98,7 @@ impl RunningGateway {
         Ok(())
     }
 
-    /// Resolves when a node has asked for a renewal before its time.
+    /// Resolves when a node has asked this gateway to renew its certificate early.
     pub async fn renewal_wanted(&self) {
         self.inner.link().renewal_wanted.notified().await;
     }
@@ -121,7 +121,7 @@ impl RunningGateway {
         self.inner.link().nodes()
     }
 
-    /// The size of the cluster. `None`: no node has told it yet.
+    /// The size of the cluster, or `None` if no node has reported it yet.
     #[must_use]
     pub fn cluster_size(&self) -> Option<ClusterSize> {
         self.inner.link().known_size()
@@ -133,8 +133,7 @@ impl RunningGateway {
         self.inner.link().lookup(to).await
     }
 
-    /// The partition of a position and the nodes that hold it, best first. `None`: no node has told
-    /// them lately.
+    /// The partition of a position and the nodes that hold it, best first, or `None` if they are not cached.
     #[must_use]
     pub fn cached_placement(&self, to: Position) -> Option<(Partition, Vec<NodeId>)> {
         self.inner.link().cached_placement(to)

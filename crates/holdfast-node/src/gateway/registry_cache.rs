@@ -23,7 +23,7 @@ use crate::lease_protocol::LeaseGrant;
 /// A key or setting expires this long after it was last known to be current. That matters only while no
 /// majority answers. A bucket expires with its lease.
 const KEYS_EXPIRE_AFTER: Duration = Duration::from_secs(60);
-/// Memory for rows: enough for more than 100,000 without large policies.
+/// The memory limit of a gateway's registry cache: enough for more than 100,000 rows without large policies.
 const BYTES_MAX: usize = 128 << 20;
 /// What a row takes in memory beyond its encoded bytes, roughly.
 const ROW_OVERHEAD_BYTES: usize = 768;
@@ -47,19 +47,18 @@ struct KeptRow {
     bytes: usize,
 }
 
-/// The contents of the cache.
 #[derive(Debug, Default)]
 struct Kept {
-    /// By row key.
+    /// The cached registry rows, by row key.
     rows: HashMap<String, KeptRow>,
     bytes: usize,
     /// The buckets among the rows, except outdated ones.
     buckets: Arc<Registry>,
     /// The start of the lease, and the digest that came with it.
     lease: Option<(Instant, RegistryDigest)>,
-    /// When a change was last reported. A read that began earlier may have missed it.
+    /// When a row was last reported as changed. A read that began earlier may have missed that change.
     invalidated_at: Option<Instant>,
-    /// Grows whenever a covered row may have changed. An evicted row needs no step, because its change is still reported.
+    /// Rises whenever a covered row may have changed. Evictions do not count, as changes are still reported.
     version: u64,
 }
 
@@ -122,7 +121,7 @@ impl RegistryCache {
         );
         let kept = &mut *self.0.write();
         let known = kept.rows.get(&row_key);
-        // A read that began before the key was disabled may end after it.
+        // An older read never replaces a newer one: it may have begun before a key was disabled, and ended after.
         if known.is_some_and(|known| known.as_of > as_of) {
             return;
         }
@@ -158,7 +157,7 @@ impl RegistryCache {
         self.0.write().invalidate(row_key, now);
     }
 
-    /// Takes a lease that a node has granted in reply to [`Self::digest`].
+    /// Accepts a lease that a node has granted in reply to [`Self::digest`].
     pub(super) fn renew(&self, start: Instant, grant: &LeaseGrant, now: Instant) {
         let kept = &mut *self.0.write();
         if let Some(changed) = &grant.changed {

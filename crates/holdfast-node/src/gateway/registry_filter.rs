@@ -18,7 +18,7 @@ use crate::cluster::secret_fingerprint;
 const SECRET_ROWS: &str = "s/secret/";
 /// A gateway reads this setting as a fingerprint, and so notices when the root key is replaced.
 const ROOT_KEY_ROW: &str = "s/secret/root-key";
-/// Beginnings of rows that only nodes write. By the others, a gateway could undo a revocation, or redirect a remote.
+/// Prefixes of registry rows that only nodes write, lest a gateway set a secret, undo a revocation or move a remote.
 const NODES_ROWS: [&str; 6] = [
     SECRET_ROWS,
     "s/token-key",
@@ -32,7 +32,7 @@ pub(crate) fn concerns_registry(request: &Request) -> bool {
     named_buckets(request).any(|id| id == SYSTEM_BUCKET)
 }
 
-/// A request names its bucket twice, and either name counts.
+/// The bucket ids in a request. Its settings and its key each name a bucket, and either name counts.
 fn named_buckets(request: &Request) -> impl Iterator<Item = BucketId> {
     let (settings, key) = match request {
         Request::Put(put) => (&put.settings, Some(&put.key)),
@@ -68,7 +68,7 @@ pub(crate) fn without_secrets(mut answer: Answer, knows_users: bool) -> Option<A
                 *body = encode_entry_with(&row.entry, &row.extensions).into();
             }
         }
-        // The ETag of a row is a hash of it.
+        // Secret rows are hidden from listings too, because a row's ETag is a hash of its value.
         Answer::Page(page) => page
             .entries
             .retain(|entry| !matches!(entry, PageEntry::Object { key, .. } if !may_read(key))),
@@ -77,7 +77,8 @@ pub(crate) fn without_secrets(mut answer: Answer, knows_users: bool) -> Option<A
     Some(answer)
 }
 
-/// A row that an older gateway cannot decode would fail its lists of keys, and leave it with the key that it has cached.
+/// Makes a key with an identity look disabled to an older gateway. A row that the gateway cannot decode would fail its
+/// lists of keys, and leave it with the key that it has cached.
 fn show_as_disabled(key: &mut AccessKey) {
     (key.identity, key.secret) = (None, secret_fingerprint(&key.secret));
     if key.state == KeyState::Enabled {
@@ -99,12 +100,12 @@ pub(crate) fn permitted_row(put: &Put) -> Option<EntryRow> {
     };
     let row = decode_entry_row(body).ok()?;
     let is_permitted = match &row.entry {
-        // Nodes would serve the rows of the registry as the objects of such a bucket.
+        // A bucket with the system bucket's id is refused, or nodes would serve the registry's rows as its objects.
         RegistryEntry::Bucket(bucket) => bucket.settings.id != SYSTEM_BUCKET,
         RegistryEntry::Key(_) => true,
         RegistryEntry::Setting(_) => !is_nodes_row(&put.key.key),
     };
-    // Nodes file an entry under the name inside it.
+    // The entry's own name must match the row key, because nodes file an entry under the name inside it.
     (is_permitted && row.entry.row_key() == put.key.key).then_some(row)
 }
 

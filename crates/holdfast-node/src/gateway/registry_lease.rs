@@ -1,5 +1,5 @@
-//! A gateway's part in the lease of the registry (rules B4, B7). It gets the rest of a node's lease
-//! together with the rows that have changed, and drops a row at once when a node says so.
+//! A gateway's part in the lease of the registry (rules B4, B7). It gets the remaining time of a node's lease together
+//! with the rows that have changed, and drops a row at once when a node invalidates it.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +24,7 @@ pub(super) struct RegistryLease {
     pub(super) cache: RegistryCache,
     pub(super) client: OnceLock<WeakClusterClient>,
     calls: LeaseCalls,
-    /// The first connected node from this id on is asked. The random start spreads gateways over the nodes.
+    /// Lease requests go to the first connected node from this id on. A random start spreads gateways over the nodes.
     ask_from: AtomicU64,
 }
 

@@ -20,18 +20,18 @@ use crate::clock::unix_s;
 use crate::cluster::remotes::{ReadSignature, SourceRead};
 use crate::cluster::{SecretAnswer, SecretQuestion, is_recent_day};
 
-/// Day keys that are remembered. Beyond this number, an arbitrary one is forgotten.
+/// The most SigV4 day keys in a gateway's cache. Beyond this number, an arbitrary one is evicted.
 const DAY_KEYS_MAX: usize = 20_000;
-/// Questions of one kind that are asked at a time.
+/// The most concurrent questions of one kind that a gateway asks nodes about secrets.
 const QUESTIONS_MAX: usize = 64;
-/// Time for a question, with the wait for its turn.
+/// The timeout of a question about a secret, including its time in the queue.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Empty while a node is asked. Further requests for the same key wait for that answer.
+/// A cached day key. The cell is empty while a node is asked, and further requests wait for that answer.
 type DayKeyCell = Arc<OnceCell<SecretAnswer>>;
 
 pub(super) struct SecretLookups {
-    /// By fingerprint and day, so a replaced secret finds no key of the old one.
+    /// Cached day keys by the secret's fingerprint and the day, so that a new secret finds no key of the old one.
     day_keys: RwLock<HashMap<(String, u32), DayKeyCell>>,
     day_key_turns: Semaphore,
     signature_turns: Semaphore,
@@ -55,7 +55,7 @@ impl SecretLookups {
         question: SecretQuestion,
     ) -> Result<SecretAnswer, ReadFault> {
         if matches!(question, SecretQuestion::Forward(_)) {
-            // The front end limits their number and their time. In a queue here, users would delay operators.
+            // Forwarded requests skip the queues, where users would delay operators. The front end limits them itself.
             return Box::pin(link.ask_about_secret("", "", question)).await;
         }
         let SecretQuestion::DayKey(day) = question else {
@@ -98,7 +98,7 @@ impl SecretLookups {
         })
     }
 
-    /// `None`: no node would give out this key.
+    /// The cache cell of a day key, or `None` if the day is not recent, so that no node would give out the key.
     fn cell(&self, name: (String, u32)) -> Option<DayKeyCell> {
         if let Some(cell) = self.day_keys.read().get(&name) {
             return Some(cell.clone());
@@ -124,7 +124,7 @@ async fn in_turn<T>(turns: &Semaphore, ask: impl Future<Output = T>) -> T {
     ask.await
 }
 
-/// In a box, because the future of every request would otherwise have room for a question.
+/// Adds the timeout to a question about a secret. It is boxed, or every request's future would grow by its size.
 fn in_time<T>(ask: impl Future<Output = Result<T, ReadFault>>) -> impl Future<Output = Result<T, ReadFault>> {
     let late = ReadFault::TimedOut { needed: 1, answered: 0 };
     Box::pin(async { timeout(ANSWER_WITHIN, ask).await.unwrap_or(Err(late)) })

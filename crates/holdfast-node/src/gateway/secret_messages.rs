@@ -10,7 +10,7 @@ use crate::encoding::{FieldReader, Malformed, put_bytes};
 
 const FIRST_BYTE: u8 = 0xf0;
 const NAME_BYTES_MAX: usize = 1024;
-/// The fields of a browser form are shorter.
+/// The longest text whose signature a node checks or makes for a gateway. The fields of a browser form are shorter.
 const SIGNED_BYTES_MAX: usize = 2 << 20;
 /// Limits the parameters of a read from a source, and its headers.
 const PAIRS_MAX: u32 = 64;
@@ -23,7 +23,7 @@ pub(crate) fn is_secret_message(head: &[u8]) -> bool {
 
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct QuestionMessage {
-    /// The answer repeats it.
+    /// The question's number, which the answer repeats.
     pub(crate) number: u64,
     pub(crate) key_id: String,
     pub(crate) fingerprint: String,

@@ -32,20 +32,20 @@ use udp_addresses::UdpAddresses;
 
 use crate::clock::unix_ms;
 
-/// Members whose names wait to be resolved.
+/// The most members whose DNS names may be queued for resolution.
 const LOOKUPS_MAX: usize = 64;
 
 /// Receives the datagrams of members.
 pub trait DatagramReceiver: Send + Sync + 'static {
-    /// A datagram from a member.
+    /// Handles an authenticated datagram from a member.
     fn datagram(&self, from: NodeId, bytes: Bytes);
 }
 
 /// Settings of a [`GossipSocket`].
 pub struct GossipConfig {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// The keys for gossip, which all members share. The first one seals, and all open.
+    /// The gossip keys, which all members share. The first seals outgoing datagrams, and any may open incoming ones.
     pub keys: Vec<[u8; 32]>,
     /// The address to listen on: that of the node port.
     pub address: SocketAddr,
@@ -56,13 +56,13 @@ pub struct GossipConfig {
 /// Counters of datagrams since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GossipCounters {
-    /// Handed to the network.
+    /// Datagrams handed to the network.
     pub sent: u64,
-    /// Received from members.
+    /// Datagrams received from members.
     pub received: u64,
-    /// Received, but not from a member, damaged, or not known to be fresh.
+    /// Received datagrams that were dropped: not from a member, damaged, or not known to be fresh.
     pub junk: u64,
-    /// Not sent: the address is unknown, or the network refused.
+    /// Datagrams that were not sent, because the address is unknown or the network refused them.
     pub unsent: u64,
 }
 
@@ -192,7 +192,7 @@ impl Shared {
         });
     }
 
-    /// The address in the form that this socket takes. `None`: the socket cannot reach it.
+    /// The address in the IP version of this socket, or `None` if the socket cannot reach it.
     fn reachable(&self, address: SocketAddr) -> Option<SocketAddr> {
         match address.ip() {
             IpAddr::V4(ip) if self.is_ipv6 => Some(SocketAddr::new(ip.to_ipv6_mapped().into(), address.port())),
@@ -207,12 +207,10 @@ fn count(counter: &AtomicU64) {
 }
 
 async fn listen(shared: Arc<Shared>, socket: tokio::net::UdpSocket, receiver: Arc<dyn DatagramReceiver>) {
-    // One byte more than the longest datagram. The kernel truncates longer ones, which are then
-    // junk.
+    // The buffer exceeds the longest datagram by one byte, so that one which the kernel has truncated is recognized.
     let mut buffer = [0; SEALED_BYTES_MAX + 1];
     loop {
-        // An error here echoes an earlier datagram ("port unreachable") and says nothing about the
-        // next one.
+        // A receive error is ignored: it echoes an earlier datagram ("port unreachable"), not the next one.
         let Ok((length, source)) = socket.recv_from(&mut buffer).await else {
             tokio::task::yield_now().await;
             continue;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::format::datagram::SEAL_BYTES_MAX;
 
-/// Release 0.1.0 sent version 1, which had no protection against replays.
+/// The format version of sealed datagrams. Release 0.1.0 sent version 1, which had no protection against replays.
 const VERSION: u8 = 2;
 const HEADER_BYTES: usize = 1 + 5 * 8;
 const TAG_BYTES: usize = 16;
@@ -31,7 +31,7 @@ pub(super) struct SealHeader {
 /// The numbers by which two processes prove to each other that they are running.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Challenges {
-    /// What the sender wants to see echoed.
+    /// The sender's challenge, which the receiver must echo.
     pub(super) own: u64,
     /// The receiver's challenge, as the sender last heard it.
     pub(super) echo: u64,
@@ -44,7 +44,7 @@ impl SealHeader {
         [&[VERSION], numbers.as_flattened()].concat()
     }
 
-    /// The header, and the bytes after it.
+    /// Splits a sealed datagram into its header and its encrypted contents.
     fn decode(sealed: &[u8]) -> Option<(Self, &[u8])> {
         let mut rest = sealed.strip_prefix(&[VERSION])?;
         let mut number = || Some(u64::from_be_bytes(rest.split_off(..8)?.try_into().ok()?));
@@ -82,7 +82,7 @@ pub(super) fn seal(shared: &[u8; 32], header: SealHeader, to: NodeId, bytes: &[u
     Some([header.encode(), contents].concat())
 }
 
-/// `None`: no holder of this key sealed the datagram for this node.
+/// Authenticates and decrypts a datagram. Returns `None` unless a holder of this key sealed it for this node.
 pub(super) fn open(shared: &[u8; 32], me: NodeId, sealed: &[u8]) -> Option<(SealHeader, Bytes)> {
     let (header, contents) = SealHeader::decode(sealed)?;
     let (key, nonce, bound) = header.cipher(shared, me)?;

@@ -13,11 +13,11 @@ use holdfast_core::types::ids::NodeId;
 
 use super::seal::{Challenges, SealHeader, open, seal};
 
-/// How many counters behind the highest are remembered.
+/// The size of the replay window: how many counters behind the highest are remembered.
 const WINDOW: u64 = 64;
-/// Datagrams that are sent again when a new process of their receiver turns up.
+/// The most unanswered datagrams that are resent when their receiver turns out to be a new process.
 const RESENT_MAX: usize = 8;
-/// Older ones are not sent again, because gossip carries the time.
+/// The age up to which an unanswered datagram is resent. Gossip carries the time, so an older one would mislead.
 const RESENT_WITHIN: Duration = Duration::from_millis(500);
 
 /// What this process knows of the datagrams from and to each member.
@@ -26,7 +26,7 @@ pub(super) struct DatagramSessions {
     process: u64,
     counter: u64,
     first_challenge: u64,
-    /// The first one seals, and all open.
+    /// The gossip keys. The first seals outgoing datagrams, and any may open incoming ones.
     pub(super) keys: Vec<[u8; 32]>,
     members: BTreeMap<NodeId, Session>,
 }
@@ -66,11 +66,11 @@ impl ReplayWindow {
 /// A datagram that a member once sealed for this node.
 pub(super) struct OpenedDatagram {
     pub(super) from: NodeId,
-    /// `None`: it may be a replay. Empty: it only brought a challenge.
+    /// The datagram's contents. They are `None` if it may be a replay, and empty if it only carried a challenge.
     pub(super) bytes: Option<Bytes>,
-    /// Whether it is the latest one of this member. Then its source is where the member is now.
+    /// Whether this is the member's latest datagram, so that its source address is where the member is now.
     pub(super) is_newest: bool,
-    /// Sealed datagrams for its source.
+    /// Sealed datagrams to send back to this datagram's source address.
     pub(super) replies: Vec<Vec<u8>>,
 }
 
@@ -85,7 +85,7 @@ impl Session {
 }
 
 impl DatagramSessions {
-    /// `first_challenge` must be random.
+    /// Creates a process's gossip sessions. `first_challenge` must be random.
     pub(super) const fn new(keys: Vec<[u8; 32]>, me: NodeId, process: u64, first_challenge: u64) -> Self {
         Self {
             me,
@@ -130,7 +130,7 @@ impl DatagramSessions {
         seal(self.keys.first()?, header, to, bytes)
     }
 
-    /// `None`: no member sealed it for this node, and nothing is remembered of it.
+    /// Opens a datagram and checks its freshness. Returns `None`, and keeps no state, if no member sealed it for us.
     pub(super) fn open(&mut self, sealed: &[u8], now: Instant) -> Option<OpenedDatagram> {
         let (header, bytes) = self.keys.iter().find_map(|key| open(key, self.me, sealed))?;
         let SealHeader {

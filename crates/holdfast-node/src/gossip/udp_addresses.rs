@@ -12,8 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use holdfast_core::types::ids::NodeId;
 
-/// A member that was silent for this long may have moved. Several times the longest silence of a
-/// healthy member.
+/// The silence after which a member may have moved. It is several times the longest silence of a healthy member.
 const SILENT_AFTER: Duration = Duration::from_secs(30);
 /// How often the names of silent members are resolved.
 const LOOKUP_EVERY: Duration = Duration::from_secs(30);
@@ -29,7 +28,7 @@ struct Entry {
     learnt: Option<SocketAddr>,
     last_received: Option<Instant>,
     looked_up: Option<Instant>,
-    /// Which of the two addresses is next.
+    /// Alternates between the listed and the learnt address while the member is silent.
     turn: bool,
     /// A datagram to send once the name is resolved.
     pending: Option<Bytes>,

@@ -48,7 +48,7 @@ pub fn exists(path: &Path) -> bool {
 pub fn read(path: &Path, prefers_file: PrefersFile<'_>) -> io::Result<Option<Vec<u8>>> {
     match (read_file(path), read_copy(path)) {
         (file, None) => file,
-        // An operator may have put a newer file there, which the copy must not replace.
+        // An unreadable file is an error, because an operator may have put a newer one there than the copy.
         (Err(error), _) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
         (Ok(Some(file)), Some(copy)) if file != copy && prefers_file(&file, &copy) => Ok(Some(file)),
         (_, copy) => Ok(copy),

@@ -9,9 +9,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Readable by the owner only.
+/// The file mode for secrets: readable by the owner only.
 pub const SECRET: u32 = 0o600;
-/// Readable by all.
+/// The file mode for public files: readable by all.
 pub const PUBLIC: u32 = 0o644;
 
 /// Replaces or creates a file, atomically and durably.
@@ -29,7 +29,7 @@ pub fn publish_directory(path: &Path, files: &[(&str, Vec<u8>, u32)]) -> io::Res
     }
     let beside = beside(path);
     match fs::remove_dir_all(&beside) {
-        // Left over from an attempt that was interrupted.
+        // A temporary directory that an interrupted attempt has left behind is now removed.
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
@@ -52,7 +52,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The contents of a file. `None`: there is none.
+/// The contents of a file, or `None` if the file does not exist.
 pub fn read_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -70,7 +70,7 @@ fn beside(path: &Path) -> PathBuf {
 }
 
 fn write_synced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    // Removed first, because an existing file would keep its mode.
+    // An existing file is removed first, because it would keep its old mode.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

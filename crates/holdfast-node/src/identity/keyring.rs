@@ -38,7 +38,7 @@ pub struct ClusterKeys {
     /// The authority as signed by its predecessor, and that predecessor. Empty for the first
     /// authority. Clients and gateway tokens that know only the predecessor follow this link.
     pub(crate) link: Vec<Vec<u8>>,
-    /// By [`SharedKey`], in Unix milliseconds. 0: never.
+    /// When each [`SharedKey`] was last replaced, in Unix milliseconds, or 0 if never.
     replaced_ms: [u64; 2],
 }
 
@@ -56,7 +56,7 @@ impl ClusterKeys {
         }
     }
 
-    /// These keys with one of them drawn anew.
+    /// A copy of these keys in which `key` is newly generated.
     pub(crate) fn with_new(&self, key: SharedKey, now_ms: u64) -> Result<Self, AuthorityError> {
         let mut keys = self.clone();
         keys.replaced_ms[key as usize] = now_ms;

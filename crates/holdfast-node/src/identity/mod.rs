@@ -70,11 +70,8 @@ impl ClusterSecret {
 /// are those of the founding: [`keyring::Keyring`] has the current ones.
 #[derive(Clone)]
 pub struct NodeIdentity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// This node's id.
     pub node: NodeId,
-    /// This node's name.
     pub name: String,
     /// The certificate of the cluster's authority.
     pub authority: Vec<u8>,
@@ -82,11 +79,11 @@ pub struct NodeIdentity {
     pub authority_key: Option<Vec<u8>>,
     /// This node's certificate.
     pub certificate: Vec<u8>,
-    /// Its private key.
+    /// This node's private key.
     pub key: Vec<u8>,
     /// The secret that all members share.
     pub secret: ClusterSecret,
-    /// The payload of the founding, opaque here.
+    /// The cluster's first layout and settings, which this module treats as opaque bytes.
     pub layout: Vec<u8>,
 }
 
@@ -117,7 +114,7 @@ const PERMISSIONS: &str = "check that the directory belongs to the user that run
                            writable and not full";
 
 impl IdentityError {
-    /// What the operator should do about it.
+    /// What the operator should do about this error.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         self.remedy
@@ -170,11 +167,11 @@ const KEPT: &[u8] = b"kept\n";
 /// Whether this node has had a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoreHistory {
-    /// It never had one.
+    /// The node has never had a store.
     Never,
-    /// It has one.
+    /// The node has a store.
     Present,
-    /// It had one, which a release before 0.4.0 has moved away as an old copy.
+    /// The node had a store, which a release before 0.4.0 has moved away as an old copy.
     MovedAway,
 }
 
@@ -240,7 +237,7 @@ impl NodeIdentity {
             Err(error) => return Err(IdentityError::io(&directory, &error)),
         }
         let identity = Self::read(&directory, |path| copies::read(path, COPY_WINS))?;
-        // Damage cannot produce a valid certificate for another id, so an operator has put that node's files here.
+        // Files of another node than the copies' are refused: damage cannot forge a certificate, so they were mixed up.
         if Self::read(&directory, files::read_file).is_ok_and(|of_files| of_files.node != identity.node) {
             let problem = "its files belong to one node, and their second copies to another";
             return Err(IdentityError::damaged(&directory, problem).with_remedy(MIXED));
@@ -290,7 +287,7 @@ impl NodeIdentity {
             ("node.pem", to_pem(CERTIFICATE_TAG, &self.certificate), PUBLIC),
             ("node.key", to_pem(KEY_TAG, &self.key), SECRET),
             ("secret", secret.into_bytes(), SECRET),
-            // Contains the secret root key.
+            // The layout file is secret, because it contains the root key.
             ("layout", self.layout.clone(), SECRET),
         ];
         if let Some(key) = &self.authority_key {

@@ -19,13 +19,13 @@ pub enum RotationPhase {
     Draining,
 }
 
-/// The keys `K` of one member.
+/// One member's old and new shared keys `K`, and the phase of their rotation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rotation<K> {
-    /// Phases since the founding.
+    /// The number of rotation phases that have passed since the founding.
     pub(super) step: u32,
     pub(super) newest: K,
-    /// The same as `newest` while settled.
+    /// The keys that are being replaced. They equal `newest` while no rotation runs.
     pub(super) outgoing: K,
 }
 
@@ -75,7 +75,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         }
     }
 
-    /// The step to offer once all members have agreed to this one. `None`: the rotation is over.
+    /// The rotation's next step, to offer once all members have agreed to the present one, or `None` if it is over.
     pub(crate) fn next(&self) -> Option<Self> {
         let outgoing = match self.phase() {
             RotationPhase::Settled => return None,
@@ -89,7 +89,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         })
     }
 
-    /// What a member does with an offer. A restored backup may be many steps behind.
+    /// Decides what a member does with an offered rotation step. A restored backup may be many steps behind.
     pub(crate) fn judge(&self, offer: &Self) -> OfferVerdict {
         if offer.step > self.step {
             OfferVerdict::Adopt

@@ -1,4 +1,4 @@
-//! Requests that wait for their replies.
+//! Matches the replies of the lease protocol to the requests that wait for them.
 
 use std::collections::HashMap;
 
@@ -10,8 +10,8 @@ use super::messages::{LeaseMessage, LeaseReply, LeaseRequest};
 use crate::peer::SendOutcome;
 use crate::random::random_u64;
 
-/// Calls by the server that was asked and their number. Numbers are random, so that a reply to an
-/// earlier run of this process matches no call.
+/// Open lease requests, by the server that was asked and the request's number. Numbers are random, so that a reply to
+/// an earlier run of this process matches no call.
 #[derive(Default)]
 pub(crate) struct LeaseCalls(Mutex<HashMap<(NodeId, u64), oneshot::Sender<LeaseReply>>>);
 

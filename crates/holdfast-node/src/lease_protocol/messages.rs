@@ -10,32 +10,32 @@ use holdfast_core::types::ids::Tick;
 use crate::encoding::{FieldReader, Malformed, put_bytes};
 
 const FIRST_BYTE: u8 = 0xf2;
-/// No key of a row is longer.
+/// The longest registry row key in a lease message. No real row key is longer.
 const ROW_KEY_BYTES_MAX: usize = 4_096;
 
 pub(crate) fn is_lease_message(head: &[u8]) -> bool {
     head.first() == Some(&FIRST_BYTE)
 }
 
-/// A reply repeats the number of its request.
+/// A lease request or reply, with the request's number, which its reply repeats.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LeaseMessage {
     Request(u64, LeaseRequest),
     Reply(u64, LeaseReply),
 }
 
-/// A member refuses a request with another stamp than that of its own layout (rule L4).
+/// A request about the registry's lease. A member refuses one whose stamp is not that of its own layout (rule L4).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LeaseRequest {
     /// A member asks another for the digest of its registry, as one of a majority.
     Vouch(LayoutStamp),
-    /// A member asks another for the rest of its lease.
+    /// A member asks another for the remaining time of its lease.
     Share(LayoutStamp),
-    /// A gateway asks a node for the rest of its lease, and for the changes since its last grant.
+    /// A gateway asks a node for the remaining time of its lease, and for the changes since its last grant.
     ShareWithGateway(Option<RegistryDigest>),
     /// A member asks another to confirm that it has this write of a row, and its gateways nothing older.
     Confirm(LayoutStamp, String, Tick),
-    /// A gateway asks a node to get that confirmation from all members.
+    /// A gateway asks a node to get a `Confirm` of this write of a row from all members.
     ConfirmEverywhere(String, Tick),
     /// A node tells a gateway that a row has changed.
     Invalidate(String),
@@ -49,14 +49,14 @@ pub(crate) enum LeaseReply {
     Granted(LeaseGrant),
 }
 
-/// The rest of a node's lease.
+/// The remaining time of a node's lease, which the node shares with another server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LeaseGrant {
     /// How much of the lease had passed when the node replied.
     pub(crate) age: Duration,
     /// The digest of the node's registry.
     pub(crate) digest: RegistryDigest,
-    /// The rows that have changed since the digest that a gateway named. `None`: any row may have.
+    /// The rows that have changed since the digest that a gateway named, or `None` if any row may have changed.
     pub(crate) changed: Option<Vec<String>>,
 }
 

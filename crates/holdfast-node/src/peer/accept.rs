@@ -27,13 +27,13 @@ use tracing::{info, warn};
 
 /// Time for the TLS handshake and the greetings together.
 pub(super) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-/// Handshakes at a time. A cluster of a hundred nodes that all start at once rarely needs more.
+/// The most concurrent handshakes on the node port. Even a hundred nodes that start at once rarely need more.
 const HANDSHAKES_MAX: usize = 128;
-/// Connections of one member: one for small messages, those for large ones, and as many again for a
-/// session that is about to end.
+/// The most connections from one member: one for small messages, those for large ones, and as many again for a session
+/// that is about to end.
 const CONNECTIONS_PER_MEMBER_MAX: usize = 16;
-/// The dialling side sends a ping every few seconds on the connection for small messages. After
-/// this long without one it is gone.
+/// How long an accepted session may go without a ping before it ends. The dialling side pings every few seconds on the
+/// connection for small messages.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// Connections that members made to this node, by member.
@@ -124,7 +124,7 @@ impl AcceptedSessions {
         Ok(())
     }
 
-    /// The connection for small messages has ended, so the rest of its session ends as well.
+    /// Ends a whole session, because its connection for small messages has ended.
     pub(super) fn ended(&self, hello: &Hello) {
         let mut sessions = self.sessions.lock();
         if sessions
@@ -155,8 +155,8 @@ pub async fn accept(shared: Arc<Shared>, listener: Arc<TcpListener>) {
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Most likely the process is out of file descriptors, and the next attempt would
-                // fail as well.
+                // A failed accept is followed by a pause: most likely file descriptors are short, and a retry would
+                // fail too.
                 if let Some(left_out) = shared.log_limiter.allow("accept") {
                     warn!(
                         left_out,
@@ -200,11 +200,11 @@ async fn serve_connection(shared: Arc<Shared>, stream: TcpStream, address: Socke
     }
 }
 
-/// The cause for the log limiter, and the text for the log.
+/// Why a connection to the node port was refused: the cause for the log limiter, and the text for the log.
 pub(super) struct Refused(pub(super) &'static str, pub(super) String);
 
 impl Refused {
-    /// A connection for large messages has come too late.
+    /// The refusal of a connection for large messages whose session has already ended.
     pub(super) fn session_over() -> Self {
         Self("session", "the session of this connection has ended".into())
     }
@@ -235,7 +235,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAd
         let Some(handler) = served_by else {
             return Err(Refused("join", refusal.into()));
         };
-        // The accepting side speaks first here, too; see `handshake`.
+        // The accepting side speaks first to joining nodes and gateways, too; `handshake` says why.
         answer(&mut writer, FrameKind::Welcome)
             .await
             .map_err(|error| Refused("join", error.to_string()))?;
@@ -348,7 +348,7 @@ fn welcome(
         && let Some(peer) = shared.peer(hello.node)
         && !peer.outbox.is_up()
     {
-        // The peer is there, so there is no need to wait for the end of the backoff.
+        // The peer has just connected to us, so we dial it at once instead of waiting for the end of the backoff.
         peer.redial.notify_one();
     }
     Ok(())
@@ -364,8 +364,7 @@ async fn receive(
 ) -> WireError {
     let silence = sleep(SILENCE_MAX);
     tokio::pin!(silence);
-    // Welcome only once the session is registered, because connections for large messages may
-    // follow at once.
+    // `Welcome` is sent only once the session is registered, as connections for large messages may follow at once.
     if let Err(error) = answer(&mut writer, FrameKind::Welcome).await {
         return error;
     }

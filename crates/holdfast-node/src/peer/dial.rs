@@ -38,8 +38,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-/// Time for connection, TLS and greetings together. A node that needs longer is of no use as a
-/// replica.
+/// The timeout of a dial: connection, TLS and greetings. A node that needs longer is of no use as a replica.
 const DIAL_WITHIN: Duration = Duration::from_secs(5);
 /// A connection attempt that takes this long to fail counts as a timeout. Its retry needs one of the [`DIAL_TURNS`].
 const SLOW_FAILURE: Duration = Duration::from_secs(2);
@@ -50,7 +49,7 @@ const CONNECT_TURN: Duration = Duration::from_millis(250);
 /// A dial also gives up its turn if the handshake takes this long. The limit is higher than [`CONNECT_TURN`], because a busy
 /// process cannot be told from a frozen one, whose kernel still accepts connections.
 const HANDSHAKE_TURN: Duration = Duration::from_secs(2);
-/// Time for one write to a worker on this machine, and for a peer to read the rest of a connection that is closed.
+/// The timeout of a write to a worker on this machine, and for a peer to drain a connection that is being closed.
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
@@ -60,7 +59,7 @@ const BATCH_BYTES_MAX: usize = 256 << 10;
 /// both sides.
 const BULK_IDLE: Duration = Duration::from_secs(30);
 
-/// Runs until the task is aborted.
+/// Keeps a session to one peer open, and redials with backoff when it ends. Runs until the task is aborted.
 pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
     let (mut backoff, mut needs_turn) = (Backoff::default(), false);
     loop {
@@ -91,7 +90,7 @@ pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
                 _ => info!(peer = %peer.id, address, left_out, "cannot connect to a member, trying again: {error}"),
             }
         }
-        // Some node listens there. It may not know this one, or may have replaced the peer.
+        // A refusing node may not know us, or may have replaced the peer, so we exchange member lists with it.
         if matches!(error, WireError::Refused(_) | WireError::Handshake(_)) {
             let address = peer.address.lock().clone();
             let _ = member_lists::exchange(&shared, address).await;
@@ -101,7 +100,7 @@ pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
     }
 }
 
-/// The right to dial a new session. `None`: it is not needed, or was given up.
+/// A permit to dial a new session, or `None` if none is needed or it was given up.
 type DialTurn<'a> = Option<SemaphorePermit<'a>>;
 
 /// Runs a step of a dial to its end, and gives up the turn once the step has taken `time_max`.
@@ -114,7 +113,7 @@ async fn in_turn<T>(turn: &mut DialTurn<'_>, time_max: Duration, step: impl Futu
     step.await
 }
 
-/// Growing waits between attempts.
+/// Exponential backoff between attempts to connect.
 pub(super) struct Backoff(Duration);
 
 impl Default for Backoff {
@@ -124,7 +123,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// How long to wait this time.
+    /// Returns the next wait, with jitter, and doubles the one after it.
     pub(super) fn next(&mut self) -> Duration {
         let wait = jittered(self.0);
         self.0 = (self.0 * 2).min(BACKOFF_MAX);
@@ -222,7 +221,7 @@ async fn carry(
         }
     };
     tokio::pin!(lost);
-    // The peer ends the connections for large messages with this one, so they drain first.
+    // Connections for large messages drain first, because the peer closes them with the one for small messages.
     let bulk_drained = async { while bulk.join_next().await.is_some() {} };
     let sending = async {
         let unix = dial_unix(shared, peer, session).await;
@@ -246,7 +245,7 @@ async fn dial_unix(shared: &Shared, peer: &Peer, session: Session) -> Option<Uni
     if !shared.config.is_worker {
         return None;
     }
-    // The lane for small messages would begin a new session, and this one joins the present one.
+    // The greeting names the bulk lane to join the present session, since the small lane would begin a new one.
     let ours = shared.hello(session.id, Lane::Bulk);
     unix_or_fallback(peer, UnixSender::dial(session.process, &ours)).await
 }
@@ -301,7 +300,7 @@ async fn handshake_on(
             Err(outdated())
         }
         Ok(TlsConnection { reader, writer, .. }) => Ok((reader, writer)),
-        // All authorities of a cluster have the same name, so only the signature fails.
+        // A bad signature means a replaced authority, because all authorities of a cluster have the same name.
         Err(HandshakeError::Tls(rustls::Error::InvalidCertificate(CertificateError::BadSignature))) => Err(outdated()),
         Err(error) => Err(error.into()),
     }
@@ -384,7 +383,7 @@ async fn send_small_until(
     let mut batch: Vec<OutgoingMessage> = Vec::new();
     let gauge = outbox.new_gauge();
     writer.measure_with(&gauge);
-    // Only members' messages have tickets, and those between workers cross no link.
+    // Tickets, which only members' messages have, are tracked only over TLS: a Unix socket crosses no link.
     let is_followed = unix.is_none();
     tokio::pin!(stop);
     loop {
@@ -409,7 +408,7 @@ async fn send_small_until(
             }
         }
     }
-    // The peer ends the Unix connection with the writer's, so it drains first.
+    // The Unix socket drains first, because the peer closes it when the TLS connection ends.
     match &mut unix {
         Some(unix) => in_time(unix.close()).await,
         None => Ok(()),
@@ -473,7 +472,7 @@ enum BulkConnection {
 }
 
 impl BulkConnection {
-    /// Uses TLS unless the peer's process is a worker on this machine.
+    /// Opens a connection for large messages: a Unix socket to a worker on this machine, or else TLS.
     async fn open(shared: &Shared, peer: &Peer, session: Session, gauge: &SendGauge) -> Result<Self, WireError> {
         let ours = shared.hello(session.id, Lane::Bulk);
         if shared.config.is_worker
@@ -502,7 +501,7 @@ impl BulkConnection {
     }
 }
 
-/// Waits until the peer has read everything.
+/// Closes a connection for large messages, and waits until the peer has read everything.
 async fn close(connection: Option<BulkConnection>) {
     match connection {
         Some(BulkConnection::Tls(halves)) => {

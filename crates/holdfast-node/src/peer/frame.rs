@@ -15,17 +15,17 @@
 use crate::tls::gateway_terms::GatewayTerms;
 use holdfast_core::types::ids::{ActorId, ClusterId, NodeId};
 
-/// The core's heads take some hundred bytes. The parts of an upload take up to 2.3 MiB, a hundred
-/// inline siblings 3.2 MiB, and the rows of sixteen shards 4 MiB.
+/// The largest head of a message. Most take some hundred bytes, but the parts of an upload take up to 2.3 MiB, a
+/// hundred inline siblings 3.2 MiB, and the rows of sixteen shards 4 MiB.
 pub const HEAD_BYTES_MAX: usize = 8 << 20;
-/// Head and payload together: a chunk of 4 MiB, with room for larger chunks later.
+/// The largest message, head and payload together. It fits a chunk of 4 MiB, with room for larger chunks later.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Messages up to this size share one connection. At 1 GiB/s such a message delays the next one by
 /// a quarter of a millisecond.
 pub const SMALL_BYTES_MAX: usize = 256 << 10;
-/// Kind, three zero bytes, head length, payload length.
+/// The length of a frame's header: kind, three zero bytes, head length and payload length.
 pub const HEADER_BYTES: usize = 12;
-/// The reason for a refused connection, as text for the other side's log.
+/// The longest text with which a node tells the other side's log why it refuses a connection.
 pub const REFUSAL_BYTES_MAX: usize = 512;
 
 /// What a frame is for.
@@ -53,7 +53,6 @@ pub enum FrameKind {
 /// The fixed part of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FrameHeader {
-    /// What the frame is for.
     pub kind: FrameKind,
     /// Length of the head that follows.
     pub head_bytes: usize,
@@ -67,7 +66,7 @@ pub enum FrameError {
     /// An unknown kind or a non-zero reserved byte.
     #[error("bytes that are not a valid frame")]
     NotAFrame,
-    /// A length above the limits of this file.
+    /// The header announces a head or payload above the limit for its kind of frame.
     #[error("a frame that is too long (head {head_bytes} bytes, payload {payload_bytes} bytes)")]
     TooLong { head_bytes: usize, payload_bytes: usize },
     /// The other side speaks another protocol.
@@ -89,7 +88,6 @@ impl FrameHeader {
         }
     }
 
-    /// The header's bytes.
     #[must_use]
     #[expect(
         clippy::cast_possible_truncation,
@@ -158,20 +156,20 @@ pub enum Lane {
 /// The greeting of a node or gateway at the beginning of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hello {
-    /// The cluster it belongs to.
+    /// The sender's cluster.
     pub cluster: ClusterId,
-    /// Its id. Must be the one that its certificate names.
+    /// The sender's id, which must be the one that its certificate names.
     pub node: NodeId,
-    /// The incarnation of its disk (rule S1).
+    /// The incarnation of the sender's disk (rule S1).
     pub actor: ActorId,
-    /// The number of this start (rule S1).
+    /// The sender's boot number, which counts its starts (rule S1).
     pub boot: u64,
-    /// The oldest and the newest format level that it understands (rule L8).
+    /// The oldest and the newest format level that the sender understands (rule L8).
     pub format_levels: (u16, u16),
-    /// Drawn when the process started.
+    /// A random id of the sender's process, drawn at its start.
     pub process: u128,
-    /// Drawn by the dialling side for each connection for small messages. The connections for large
-    /// ones beside it carry the same id.
+    /// The session's random id, which the dialling side draws for each connection for small messages. The session's
+    /// connections for large messages carry the same id.
     pub session: u128,
     /// What the connection is for.
     pub lane: Lane,
@@ -180,11 +178,11 @@ pub struct Hello {
 const HELLO_MAGIC: [u8; 8] = *b"HOLDFAST";
 const HELLO_VERSION: u16 = 1;
 const HELLO_BYTES: usize = 8 + 2 + 1 + 2 + 2 + 16 + 8 + 8 + 8 + 16 + 16;
-/// Room for fields that later versions append.
+/// The longest greeting that is accepted. It leaves room for fields that later versions append.
 const HELLO_BYTES_MAX: usize = 1024;
 
 impl Hello {
-    /// A gateway has no disk, so `actor` and `boot` carry the terms of its certificate.
+    /// The terms of a gateway's certificate. A gateway has no disk, so its greeting carries them in `actor` and `boot`.
     #[must_use]
     pub const fn gateway_terms(&self) -> GatewayTerms {
         GatewayTerms {

@@ -43,7 +43,7 @@ const ROOM_BYTES: usize = (512 << 10) + 1;
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// The other side closed it.
+    /// The other side closed the connection.
     #[error("the other side closed the connection")]
     Closed,
     /// The network failed.
@@ -102,9 +102,9 @@ pub struct Frame {
     pub payload: Bytes,
 }
 
-/// The sending half.
+/// The sending half of a connection, which encrypts and writes frames.
 pub struct FrameWriter {
-    /// It comes first, so that it is dropped before the socket.
+    /// Tracks unacknowledged bytes. This field comes first, so that it is dropped before the socket.
     gauge: Option<AttachedGauge>,
     stream: OwnedWriteHalf,
     sealer: RecordSealer,
@@ -145,7 +145,7 @@ impl FrameWriter {
 
     async fn gather(&mut self, mut bytes: &[u8]) -> Result<(), WireError> {
         if bytes.len() >= CONTENT_BYTES_MAX {
-            // Sealed directly, without a copy into `plain`.
+            // Data that fill a whole record are encrypted directly, without a copy into `plain`.
             self.seal_plain()?;
             while !bytes.is_empty() {
                 let (content, rest) = bytes.split_at(bytes.len().min(CONTENT_BYTES_MAX));
@@ -182,7 +182,8 @@ impl FrameWriter {
         }
     }
 
-    /// Fails if the other side takes no byte for twice [`STALL`]. A slow link may take any time (rule Z1).
+    /// Writes the sealed records. Fails if the peer takes no byte for twice [`STALL`]. A slow link may take any time
+    /// (rule Z1).
     async fn write(&mut self) -> Result<(), WireError> {
         let (mut rest, mut queued_bytes) = (&self.sealed[..], None);
         while !rest.is_empty() {
@@ -192,7 +193,7 @@ impl FrameWriter {
                     (rest, queued_bytes) = (&rest[written..], None);
                     self.gauge.iter().for_each(|gauge| gauge.count(written));
                 }
-                // The kernel wakes a writer only when much of its buffer is free.
+                // A changing send queue is progress: the kernel wakes a writer only once much of it is free.
                 Err(_) if has_send_queue_changed(self.stream.as_ref().as_fd(), &mut queued_bytes) => {}
                 Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "the other side does not read").into()),
             }
@@ -241,7 +242,7 @@ const NO_HEADER: Partial = Partial::Header {
     filled: 0,
 };
 
-/// The receiving half.
+/// The receiving half of a connection, which reads and decrypts frames.
 pub struct FrameReader {
     stream: OwnedReadHalf,
     opener: RecordOpener,
@@ -272,12 +273,11 @@ impl FrameReader {
         self.buffer.reserve_exact(ROOM_BYTES);
     }
 
-    /// Accepts no longer messages than this. For clients that are not authenticated yet.
+    /// Lowers the size limit of incoming messages, for clients that are not authenticated yet.
     pub fn limit(&mut self, message_bytes_max: usize) {
         self.message_bytes_max = message_bytes_max;
     }
 
-    /// The next frame.
     pub async fn next(&mut self) -> Result<Frame, WireError> {
         loop {
             if let Some(frame) = self.advance()? {

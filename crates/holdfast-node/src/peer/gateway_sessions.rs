@@ -24,9 +24,9 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
-/// Gateways connected at a time.
+/// The most gateways that may be connected to one node at a time.
 const GATEWAYS_MAX: usize = 256;
-/// Connections for large messages of each gateway.
+/// The most connections for large messages from one gateway.
 const BULK_MAX: usize = 8;
 /// Limits for the messages that wait for one gateway.
 const BOUNDS: PeerLimits = PeerLimits {
@@ -34,10 +34,10 @@ const BOUNDS: PeerLimits = PeerLimits {
     bulk_queue_bytes_max: 32 << 20,
     bulk_connections: BULK_MAX,
 };
-/// A gateway sends a ping every few seconds on its connection for small messages. After this long
-/// without one it is gone.
+/// How long a gateway's session may go without a ping before it ends. A gateway pings every few seconds on its
+/// connection for small messages.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// A message is taken only if the gateway's token and certificate were checked this recently.
+/// How recently a gateway's token and certificate must have been checked for its message to be accepted.
 pub(crate) const GATEWAY_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// The gateways that are connected.
@@ -66,11 +66,11 @@ impl GatewaySessions {
     /// Queues a message for a gateway, or drops it.
     pub fn send(&self, to: NodeId, message: OutgoingMessage) -> SendOutcome {
         let outbox = self.sessions.lock().get(&to).map(|session| session.outbox.clone());
-        // The gateway may have gone since it asked.
+        // A missing session counts as down, because the gateway may have disconnected since its request.
         outbox.map_or(SendOutcome::Down, |outbox| outbox.push(message))
     }
 
-    /// Ends all connections. Dropping this value would not: each connection keeps it alive.
+    /// Ends all gateways' connections. Dropping `self` would not do that, because each connection keeps it alive.
     pub fn end(&self) {
         std::mem::take(&mut *self.sessions.lock())
             .values()
@@ -227,7 +227,7 @@ async fn converse(
     }
 }
 
-/// Hands messages over, and has pings answered.
+/// Delivers a gateway's messages to the receiver, answers its pings, and rechecks its token and certificate.
 async fn receive(shared: &Shared, hello: &Hello, outbox: &PeerOutbox, mut reader: FrameReader) -> WireError {
     let silence = sleep(SILENCE_MAX);
     tokio::pin!(silence);

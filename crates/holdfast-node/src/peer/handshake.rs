@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// rustls itself accepts no longer handshake message.
+/// The most handshake bytes that are buffered. rustls itself accepts no longer handshake message.
 const FLIGHT_BYTES_MAX: usize = 64 << 10;
 const READ_BYTES: usize = 4 << 10;
 
@@ -81,20 +81,20 @@ impl From<RecordError> for HandshakeError {
 pub struct TlsConnection {
     pub reader: FrameReader,
     pub writer: FrameWriter,
-    /// The certificate that the other side showed, verified. `None`: it showed none.
+    /// The other side's verified certificate, or `None` if it presented none.
     pub certificate: Option<CertificateDer<'static>>,
-    /// Further certificates that it sent. A node sends that of its authority.
+    /// Further certificates that the other side sent. A node sends the certificate of its authority.
     pub sent_along: Vec<CertificateDer<'static>>,
     /// The protocol that the other side wants to speak.
     pub alpn: Option<Vec<u8>>,
 }
 
-/// Accepts a connection: the other side begins.
+/// Runs the server side of a TLS handshake.
 pub async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> Result<TlsConnection, HandshakeError> {
     shake(stream, UnbufferedServerConnection::new(config)?).await
 }
 
-/// Dials: this side begins, and checks that the other side's certificate bears this name.
+/// Runs the client side of a TLS handshake, and checks that the server's certificate bears this name.
 pub async fn dial(
     stream: TcpStream,
     config: Arc<ClientConfig>,
@@ -107,17 +107,17 @@ pub async fn dial(
 enum Step {
     /// Send the outgoing buffer.
     Send,
-    /// Take the next step at once.
+    /// Take the handshake's next step at once, without I/O.
     Continue,
     /// Read more from the other side.
     Read,
-    /// Nothing: the keys are agreed.
+    /// The handshake is complete, and the keys are agreed.
     Done,
 }
 
 /// What a client's and a server's handshake have in common. rustls has no trait for it.
 trait Handshaking: Send {
-    /// Takes one step over the bytes that arrived. Also returns how many of them are done with.
+    /// Advances the handshake over the bytes that arrived. Also returns how many of them were consumed.
     fn step(&mut self, incoming: &mut [u8], outgoing: &mut Vec<u8>) -> (usize, Result<Step, HandshakeError>);
     fn common(&self) -> &CommonState;
     fn finish(self) -> Result<(ExtractedSecrets, Box<dyn Rekey + Send>), rustls::Error>;

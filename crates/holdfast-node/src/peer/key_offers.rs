@@ -14,7 +14,7 @@ use super::frame::FrameKind;
 use super::{FrameReader, FrameWriter, PeerConnections, Shared, WireError, dial};
 use crate::tls::MemberTls;
 
-/// A member answers when it has stored the keys and moved its connections and gateways.
+/// The timeout of a key offer. A member first stores the keys, and moves its connections and gateways.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const OFFER_BYTES_MAX: usize = 64 << 10;
 
@@ -23,7 +23,7 @@ const OFFER_BYTES_MAX: usize = 64 << 10;
 pub(crate) trait KeyHolder: Send + Sync + 'static {
     /// The certificate and the authorities for a handshake that begins now.
     fn tls(&self) -> Arc<MemberTls>;
-    /// Takes the keys that a member offers, or says why not.
+    /// Accepts the keys that a member offers, or says why not.
     async fn take_offer(&self, offer: &[u8]) -> Result<(), String>;
 }
 
@@ -64,7 +64,7 @@ impl PeerConnections {
         outdated.closed().await;
     }
 
-    /// Ends the sessions whose certificates no longer count.
+    /// Ends the sessions of members and gateways whose certificates are no longer trusted.
     pub(crate) fn end_distrusted(&self) {
         let tls = self.shared.keys.tls();
         self.shared.accepted.retain(|certificate| tls.trusts(certificate));
@@ -86,9 +86,9 @@ pub(super) async fn serve(
     dial::write_in_time(&mut writer, FrameKind::Welcome, &[], &[]).await?;
     reader.limit(OFFER_BYTES_MAX);
     let offer = reader.expect(FrameKind::Join).await?;
-    // The authority may have been retired since the handshake.
+    // The certificate is checked again, because its authority may have been retired since the handshake.
     if shared.keys.tls().trusts(&certificate) {
-        // The deadline of a handshake must not interrupt this.
+        // The offer is handled in a task of its own, so that the handshake's timeout cannot interrupt it.
         tokio::spawn(async move {
             match shared.keys.take_offer(&offer.payload).await {
                 Ok(()) => drop(dial::write_in_time(&mut writer, FrameKind::Welcome, &[], &[]).await),

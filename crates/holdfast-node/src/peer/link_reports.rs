@@ -10,7 +10,7 @@ use super::{Peer, Shared, Ticket};
 
 const REPORT_EVERY: Duration = Duration::from_micros(REPORT_EVERY_US);
 
-/// Runs until it is dropped, and sleeps while no transfer is under way.
+/// Reports slow transfers to a peer to the core. Runs until it is dropped, and sleeps while no transfer is under way.
 pub(super) async fn report_on_link(shared: &Shared, peer: &Peer) {
     loop {
         peer.outbox.await_transfer().await;

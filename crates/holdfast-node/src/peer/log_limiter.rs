@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Often enough to follow by eye, and seldom enough to read the other lines.
+/// The shortest interval between log lines of one cause: often enough to follow, and rare enough not to bury others.
 const EVERY: Duration = Duration::from_secs(10);
-/// Causes are few: kinds of refusals, and peers. Beyond this number the oldest are forgotten.
+/// The most causes that the log limiter tracks before it forgets the oldest. They are few: refusals, and peers.
 const CAUSES_MAX: usize = 256;
 
 /// When each cause was last logged, and how many lines were left out since.

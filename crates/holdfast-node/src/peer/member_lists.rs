@@ -15,7 +15,7 @@ use super::{FrameReader, FrameWriter, Shared, WireError, handshake};
 use crate::tls::{any_member_name, names_member, names_node};
 
 const EXCHANGE_WITHIN: Duration = Duration::from_secs(5);
-/// More than the layout of the largest cluster takes.
+/// The largest member list that is accepted. It exceeds the layout of the largest cluster.
 const LIST_BYTES_MAX: usize = 4 << 20;
 
 /// Exchanges lists with whichever node of the cluster listens at this address.
@@ -31,7 +31,7 @@ pub(super) async fn exchange(shared: &Shared, address: String) -> Result<(), Wir
     timeout(EXCHANGE_WITHIN, exchanged).await.map_err(io::Error::from)?
 }
 
-/// The accepting side, which speaks first.
+/// Serves the accepting side of an exchange of member lists, which sends its list first.
 pub(super) async fn serve(
     shared: &Shared,
     certificate: &CertificateDer<'_>,

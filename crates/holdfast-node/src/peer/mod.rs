@@ -79,9 +79,9 @@ pub trait PeerReceiver: Send + Sync + 'static {
     /// A message from a member. Small ones of a session arrive in the order in which they were
     /// sent.
     fn message(&self, from: NodeId, head: Bytes, payload: Bytes);
-    /// Messages to this member are sent from now on.
+    /// Reports that a member is connected, so messages to it are sent from now on.
     fn up(&self, peer: &Hello);
-    /// Messages to this member are dropped from now on, and recent ones may be lost.
+    /// Reports that a member is disconnected. Messages to it are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
     /// Reports that a connected member has no connection back to this node, and so cannot answer, or that it has one again.
     fn one_way(&self, peer: NodeId, is_one_way: bool) {
@@ -106,7 +106,7 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn member_list(&self) -> Vec<u8> {
         Vec::new()
     }
-    /// The list of such a node. The sender has a node's certificate, but may be no member.
+    /// Accepts the member list of a node without a session. The sender has a node's certificate, but may be no member.
     fn take_member_list(&self, from: NodeId, list: &[u8]) {
         let _ = (from, list);
     }
@@ -132,21 +132,19 @@ pub trait UnauthenticatedHandler: Send + Sync + 'static {
 /// The address of a member's node port.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerAddress {
-    /// The member.
     pub id: NodeId,
-    /// `host:port`. The name is resolved anew for each dial.
+    /// The member's `host:port`. The name is resolved anew for each dial.
     pub address: String,
 }
 
 /// Limits for the messages that wait for one peer.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerLimits {
-    /// Small messages, bytes.
+    /// The most bytes of small messages that may be queued for one peer.
     pub small_queue_bytes_max: usize,
-    /// Large messages, bytes. The queues of other replicas share the same memory, so the real cost
-    /// is less.
+    /// The most bytes of large messages queued for one peer. Queues of other replicas share these bytes in memory.
     pub bulk_queue_bytes_max: usize,
-    /// Connections for large messages.
+    /// The number of connections for large messages to one peer.
     pub bulk_connections: usize,
 }
 
@@ -180,7 +178,7 @@ pub struct PeerConfig {
     pub limits: PeerLimits,
     /// This node is one of several that a launcher runs, and exchanges messages with them on Unix sockets.
     pub is_worker: bool,
-    /// Serves nodes that want to register. `None`: they are refused.
+    /// Serves nodes that want to register. With `None`, such nodes are refused.
     pub registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,
     /// Serves gateways that want a certificate. `None`: they are refused.
     pub gateway_handler: Option<Arc<dyn UnauthenticatedHandler>>,
@@ -189,17 +187,16 @@ pub struct PeerConfig {
 /// Counters of one peer since this process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerStatus {
-    /// The peer.
     pub id: NodeId,
-    /// Whether this node is connected to it.
+    /// Whether this node is connected to the peer.
     pub up: bool,
-    /// Whether it has no connection back although this node has one, for example through NAT or a firewall.
+    /// Whether the peer has no connection back although this node has one to it, as with NAT or a firewall.
     pub is_one_way: bool,
     /// Whether the last dial was refused because the peer runs a release that is too old (rule L8).
     pub is_too_old: bool,
     /// Messages written to the network.
     pub sent: u64,
-    /// Their bytes.
+    /// Bytes of the messages written to the network.
     pub sent_bytes: u64,
     /// Messages dropped because the queue was full.
     pub dropped_full: u64,
@@ -207,11 +204,11 @@ pub struct PeerStatus {
     pub dropped_down: u64,
     /// Messages received.
     pub received: u64,
-    /// Their bytes.
+    /// Bytes of the messages received.
     pub received_bytes: u64,
-    /// Latest round trip of a ping. 0: none yet.
+    /// The latest round trip of a ping, or 0 if none was answered yet.
     pub round_trip_us: u64,
-    /// How often this node has connected to it.
+    /// How often this node has connected to the peer.
     pub connects: u64,
     /// Dials that had to wait, because too many others were being retried after a slow failure.
     pub dial_waits: u64,
@@ -221,7 +218,7 @@ pub struct PeerStatus {
     pub unshared_payloads: u64,
 }
 
-/// One other member.
+/// This node's outgoing connection state for one other member.
 struct Peer {
     id: NodeId,
     address: Mutex<String>,
@@ -404,8 +401,7 @@ impl PeerConnections {
             log_limiter: LogLimiter::default(),
             buffer_files: Arc::default(),
         });
-        // Members first: a member that is already waiting to connect would otherwise be refused as
-        // unknown.
+        // Members are set before we accept, or one that is already waiting to connect would be refused as unknown.
         shared.set_members(members);
         let mut accepting = vec![tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle()];
         match shared.config.is_worker.then(|| unix_socket::listen(shared.process)) {
@@ -479,7 +475,7 @@ impl PeerConnections {
     /// Asks which member listens at an address, and dials it there unless it is connected.
     pub async fn look_at(&self, address: SocketAddr) -> Result<(), WireError> {
         let id = dial::identify(&self.shared, address).await?;
-        // The node may know other members than this one. An earlier release does not answer.
+        // Member lists are exchanged, as that node may know members that we do not. Earlier releases do not answer.
         let _ = member_lists::exchange(&self.shared, address.to_string()).await;
         if let Some(peer) = self.shared.peer(id).filter(|peer| !peer.outbox.is_up()) {
             *peer.found_at.lock() = Some(address);

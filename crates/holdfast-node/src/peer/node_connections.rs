@@ -25,29 +25,29 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-/// The same times as between members.
+/// How often a gateway pings a node. This interval and the timeouts below are the same as between members.
 const PING_EVERY: Duration = Duration::from_secs(4);
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 const DIAL_WITHIN: Duration = Duration::from_secs(5);
-/// Connections for large messages: one is busy with a chunk while the other takes the next.
+/// A gateway's connections for large messages to each node: one carries a chunk while the other takes the next.
 const BULK_CONNECTIONS: usize = 2;
 
 /// Receives messages and connection changes of nodes.
 pub trait NodeReceiver: Send + Sync + 'static {
     /// A message from a node.
     fn message(&self, from: NodeId, head: Bytes, payload: Bytes);
-    /// Messages to this node are sent from now on.
+    /// Reports that a node is connected, so messages to it are sent from now on.
     fn up(&self, node: NodeId);
-    /// Messages to this node are dropped from now on.
+    /// Reports that a node is disconnected, so messages to it are dropped from now on.
     fn down(&self, node: NodeId);
 }
 
-/// One node.
+/// A gateway's connection state for one node.
 struct NodeConnection {
     id: NodeId,
     address: Mutex<String>,
     outbox: PeerOutbox,
-    /// Its newest format level, as of its last greeting.
+    /// The node's newest format level, as of its last greeting.
     level: AtomicU16,
 }
 
@@ -67,7 +67,7 @@ pub struct NodeConnections {
 }
 
 impl NodeConnections {
-    /// Without any connection yet. Fails when the certificate cannot be used.
+    /// Creates a gateway's set of connections, which is empty at first. Fails when the certificate cannot be used.
     pub fn new(
         credentials: TlsCredentials,
         terms: GatewayTerms,
@@ -222,7 +222,7 @@ async fn session(shared: &Arc<Shared>, host: &Arc<NodeConnection>) -> (bool, Wir
     (true, error)
 }
 
-/// A connection for large messages. Opened at once, because the node sends most of them.
+/// Runs a gateway's connection for large messages. It is opened at once, because the node sends most of them.
 async fn carry_bulk(shared: Arc<Shared>, host: Arc<NodeConnection>, session: u128) -> WireError {
     let (mut reader, writer) = match dial(&shared, &host, session, Lane::GatewayBulk).await {
         Ok(connected) => connected,

@@ -56,8 +56,8 @@ impl OutgoingMessage {
         }
     }
 
-    /// Its cost in memory: its bytes and some overhead, so that the number of empty messages is
-    /// limited too.
+    /// The bytes that a message counts against its queue's limit: its length, and an overhead that limits the number of
+    /// empty messages. A large piece counts nothing, because its operation holds the bytes.
     fn cost(&self) -> usize {
         self.holder().map_or(self.bytes() + 128, |_| 0)
     }
@@ -66,13 +66,13 @@ impl OutgoingMessage {
 /// What became of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SendOutcome {
-    /// It waits for its connection. It may still be lost.
+    /// The message waits for its connection, and may still be lost.
     Queued,
     /// Dropped: the peer is not connected.
     Down,
     /// Dropped: the queue is full.
     Full,
-    /// Dropped: it exceeds the limits of a frame. A bug of the caller.
+    /// Dropped: the message exceeds the limits of a frame, which is a bug of the caller.
     TooLong,
     /// Dropped: the receiver is this node itself. A bug of the caller.
     Unknown,
@@ -89,7 +89,7 @@ struct Queues {
     up: bool,
     due: DueFrames,
     small: Queue,
-    /// By [`DiskClass`].
+    /// The queues of large messages, indexed by [`DiskClass`].
     bulk: [Queue; 2],
     /// The bytes that clients may still send while background work waits. It may be negative.
     client_credit: i64,
@@ -104,7 +104,7 @@ impl Queues {
         (next.is_held && next.queued > Instant::now()).then_some(next.queued)
     }
 
-    /// While both classes wait, they share the link as they share a disk.
+    /// Pops the next large message. Clients and background work share the link by the same weights as a disk.
     fn pop_bulk(&mut self) -> Option<OutgoingMessage> {
         let is_held = self.held_until().is_some();
         let [clients, background] = &mut self.bulk;
@@ -130,7 +130,7 @@ impl Queues {
 pub struct DueFrames {
     /// Ask whether the other side is alive.
     pub ping: bool,
-    /// Answer its ping.
+    /// Answer the other side's ping.
     pub pong: bool,
 }
 
@@ -216,8 +216,7 @@ impl PeerOutbox {
             let class = ticket.map_or(DiskClass::Client, |ticket| ticket.class);
             (&mut queues.bulk[class as usize], self.bulk_bytes_max, &self.bulk_ready)
         };
-        // An empty queue takes any message. Otherwise one that is larger than the limit could never
-        // be sent.
+        // An empty queue accepts any message, or else one above the queue's limit could never be sent.
         if queue.bytes + cost > bytes_max && queue.bytes > 0 && cost > 0 {
             drop(queues);
             self.counters.dropped_full.fetch_add(1, Ordering::Relaxed);
@@ -225,7 +224,7 @@ impl PeerOutbox {
         }
         let was_empty = queue.messages.is_empty();
         queue.bytes += cost;
-        // If the parts of an upload shared a thin link equally, all would end last, and their client would time out.
+        // Pieces of older uploads go first: if all shared a slow link equally, all would end last and time out.
         let body_ms = |ticket: Option<Ticket>| ticket.filter(|it| !small && it.class == DiskClass::Client)?.body_ms;
         let is_younger = |other: &&OutgoingMessage| {
             let both = body_ms(ticket).zip(body_ms(other.ticket));
@@ -241,7 +240,7 @@ impl PeerOutbox {
             self.transfer_queued.notify_one();
         }
         if !small {
-            // The worker that became idle last has the warmest connection.
+            // The sender task that became idle last is woken, because it has the warmest connection.
             ready.notify_last();
         } else if was_empty {
             ready.notify_one();
@@ -296,7 +295,7 @@ impl PeerOutbox {
         self.queues.lock().up = true;
     }
 
-    /// Drops messages from now on, and those that wait.
+    /// Drops all queued messages, and all further ones until the outbox is opened again.
     pub fn close(&self) {
         let (small, bulk) = {
             let mut queues = self.queues.lock();
@@ -312,13 +311,13 @@ impl PeerOutbox {
         self.counters.dropped_down.fetch_add(messages as u64, Ordering::Relaxed);
     }
 
-    /// Has a ping sent before the messages that wait.
+    /// Schedules a ping ahead of the queued messages.
     pub fn request_ping(&self) {
         self.queues.lock().due.ping = true;
         self.small_ready.notify_one();
     }
 
-    /// Has a ping answered before the messages that wait.
+    /// Schedules a pong ahead of the queued messages.
     pub fn request_pong(&self) {
         self.queues.lock().due.pong = true;
         self.small_ready.notify_one();
@@ -335,8 +334,8 @@ impl PeerOutbox {
                 while let Some(next) = queues.small.messages.front() {
                     let cost = next.cost();
                     if taken > 0 && taken + cost > bytes_max {
-                        // `push` signals only when the queue was empty, so the rest must be
-                        // signalled here.
+                        // The remaining messages are signalled here, because `push` signals only when the queue was
+                        // empty.
                         self.small_ready.notify_one();
                         break;
                     }
@@ -353,8 +352,8 @@ impl PeerOutbox {
                 }
             }
             self.small_ready.notified().await;
-            // tokio runs a woken task next, which would send each message in a system call of its
-            // own. The tasks that are ready add their messages first. An idle node has none.
+            // The yield lets other ready tasks add their messages first; an idle node has none. tokio would otherwise
+            // run this woken task next, and send each message in a system call of its own.
             tokio::task::yield_now().await;
         }
     }

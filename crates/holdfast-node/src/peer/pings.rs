@@ -12,19 +12,18 @@ use super::frame::FrameKind;
 use super::frame_io::{FrameReader, WireError};
 use super::{Peer, Shared};
 
-/// Together with [`PONG_WITHIN`] this detects a frozen peer within 9 s. A ping costs some twenty
-/// microseconds.
+/// The ping interval. With [`PONG_WITHIN`] it detects a frozen peer within 9 s. A ping costs some 20 microseconds.
 const PING_EVERY: Duration = Duration::from_secs(4);
 /// A new session measures its round trip by a few quick pings, because one alone may meet a busy node.
 const FIRST_PINGS: u32 = 3;
 const FIRST_PING_EVERY: Duration = Duration::from_millis(100);
 /// The time between two pings while the peer has no connection to this node.
 const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A busy node answers a ping late, because it first reads the messages that came before.
+/// The timeout of a ping. It is long, because a busy node first reads the messages that came before the ping.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 
-/// Replies travel on the connections that the peer dials. If it has none for long, requests to it would only time out, so
-/// it counts as down. `dialled_back` is when it last had one. Returns the time until the next check.
+/// Marks a peer as down if it has long had no connection back to us, on which its replies would travel. `dialled_back`
+/// is when it last had one. Returns the time until the next check.
 fn check_way_back(shared: &Shared, peer: &Peer, dialled_back: &mut Instant) -> Duration {
     let has_way_back = shared.accepted.has(peer.id);
     if has_way_back {

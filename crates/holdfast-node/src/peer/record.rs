@@ -28,14 +28,14 @@ use std::sync::Arc;
 
 /// The most content that a record may hold.
 pub const CONTENT_BYTES_MAX: usize = 16 << 10;
-/// Type, version, length.
+/// The length of a TLS record's header: type, version and length.
 pub const RECORD_HEADER_BYTES: usize = 5;
 const TAG_BYTES: usize = 16;
-/// Copying a shorter record costs little, so ring handles it in place.
+/// The shortest record that aws-lc encrypts or decrypts without a copy. ring handles shorter ones, whose copy is cheap.
 const OUT_OF_PLACE_BYTES_MIN: usize = 8 << 10;
 /// The longest record that another implementation may send, with padding.
 pub const RECORD_BYTES_MAX: usize = RECORD_HEADER_BYTES + CONTENT_BYTES_MAX + 256;
-/// AES-GCM is safe for 2²⁴ records under one key (RFC 8446 §5.5). A quarter of that is 64 GiB.
+/// Records (64 GiB) after which a key is updated: a quarter of the 2²⁴ that are safe for AES-GCM (RFC 8446 §5.5).
 const RECORDS_PER_KEY_MAX: u64 = 1 << 22;
 
 const TYPE_ALERT: u8 = 21;
@@ -84,7 +84,7 @@ fn is_out_of_place_faster() -> bool {
 /// Key, initialisation vector and sequence number of one direction.
 struct Protection {
     key: LessSafeKey,
-    /// The same key, for long records.
+    /// The same key in aws-lc, which handles long records without a copy.
     out_of_place: Option<aws::LessSafeKey>,
     iv: [u8; NONCE_LEN],
     sequence: u64,
@@ -146,7 +146,7 @@ impl<Data> Rekey for KernelConnection<Data> {
 /// The key schedule of a connection. Its two halves share it for key updates only.
 pub type SharedKeys = Arc<Mutex<Box<dyn Rekey + Send>>>;
 
-/// Encrypts what is sent.
+/// Encrypts outgoing TLS records.
 pub struct RecordSealer {
     protection: Protection,
     keys: SharedKeys,
@@ -217,13 +217,13 @@ impl RecordSealer {
 /// The contents of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OpenedRecord {
-    /// Content of this length.
+    /// Application data of this length.
     Data(usize),
     /// A message for TLS itself, which has been handled.
     Nothing,
 }
 
-/// Verifies and decrypts what is received.
+/// Verifies and decrypts incoming TLS records.
 pub struct RecordOpener {
     protection: Protection,
     keys: SharedKeys,
@@ -290,7 +290,7 @@ impl RecordOpener {
         Ok(true)
     }
 
-    /// The content type is the last byte that is not zero. Padding follows it.
+    /// Interprets a decrypted record by its content type, which is the last non-zero byte before the padding.
     fn read_content(&mut self, plain: &[u8]) -> Result<OpenedRecord, RecordError> {
         let content = plain
             .iter()

@@ -16,11 +16,12 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 use parking_lot::Mutex;
 
-/// A frozen member's kernel accepts bytes at first. With two samples for each report, the first report already shows
-/// that it has stopped.
+/// How often a link is sampled: twice for each report. A frozen member's kernel accepts bytes at first, and the second
+/// sample lets the first report show that it has stopped.
 pub(super) const SAMPLE_EVERY: Duration = Duration::from_micros(REPORT_EVERY_US / 2);
 
-/// Long enough to cover the parts that a client begins together, in milliseconds.
+/// How much younger a spare copy's upload counts in the send queue, in milliseconds. It is long enough to cover the
+/// parts that a client begins together.
 const SPARE_COPY_DELAY_MS: u64 = 2_500;
 
 /// What the connections must know of a message that carries bytes of objects.
@@ -28,10 +29,10 @@ const SPARE_COPY_DELAY_MS: u64 = 2_500;
 pub struct Ticket {
     pub(super) transfer: Transfer,
     pub(super) class: DiskClass,
-    /// It lies in the future while the message is held back.
+    /// When the message was queued. For a message that is held back, this is the future time at which it may leave.
     pub(super) queued: Instant,
     pub(super) is_held: bool,
-    /// The commit deadline of a piece that is written. It is the earlier the longer its upload has run.
+    /// The commit deadline of a piece that is written. It orders uploads by age: older ones have earlier deadlines.
     pub(super) body_ms: Option<u64>,
 }
 
@@ -95,13 +96,13 @@ pub(super) fn has_send_queue_changed(socket: BorrowedFd<'_>, last_bytes: &mut Op
 
 #[derive(Debug, Default)]
 struct GaugeState {
-    /// `None` before the connection is open, and after it has ended.
+    /// The connection's socket, or `None` before the connection is open and after it has ended.
     socket: Option<RawFd>,
     written_bytes: u64,
     acknowledged_bytes: u64,
     /// The messages that are being written.
     writing: Vec<Ticket>,
-    /// The others that may not have arrived, each with the position of its end in the stream.
+    /// Messages that are written but not yet acknowledged, each with the position of its end in the stream.
     written: VecDeque<(Ticket, u64)>,
 }
 
@@ -110,7 +111,7 @@ struct GaugeState {
 pub struct SendGauge(Arc<Mutex<GaugeState>>);
 
 impl SendGauge {
-    /// The result must be dropped before the socket is closed.
+    /// Lets the gauge measure a socket. The result must be dropped before the socket is closed.
     pub(super) fn attach(&self, socket: BorrowedFd<'_>) -> AttachedGauge {
         let mut state = self.0.lock();
         (state.socket, state.written_bytes, state.acknowledged_bytes) = (Some(socket.as_raw_fd()), 0, 0);
@@ -121,7 +122,7 @@ impl SendGauge {
         self.0.lock().writing.extend(tickets);
     }
 
-    /// Ends a write. Without a socket it has failed, or has gone to a worker on this machine.
+    /// Moves the messages being written to `written`. Without a socket they are dropped: they failed, or stayed local.
     pub(super) fn end(&self) {
         let state = &mut *self.0.lock();
         let tickets = state.writing.drain(..).filter(|_| state.socket.is_some());
@@ -130,8 +131,8 @@ impl SendGauge {
             .extend(tickets.map(|ticket| (ticket, state.written_bytes)));
     }
 
-    /// Appends the messages that are on their way. Returns whether bytes were acknowledged since the last call while
-    /// one of them waited. Other bytes prove nothing, because the kernel of a frozen member goes on taking small messages.
+    /// Appends the messages that are in flight. Returns whether bytes were acknowledged since the last call while one
+    /// of them waited. Other bytes prove nothing, because the kernel of a frozen member still accepts small messages.
     pub(super) fn sample(&self, tickets: &mut Vec<Ticket>) -> bool {
         let state = &mut *self.0.lock();
         let before_bytes = state.acknowledged_bytes;

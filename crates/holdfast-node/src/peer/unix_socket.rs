@@ -43,12 +43,12 @@ use tracing::debug;
 const NOT_SHARED: u32 = 0;
 /// The socket's send buffer is this large, so that writing a long payload rarely blocks on the receiver.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
-/// One read takes a few messages with small objects.
+/// The size of a Unix socket's read buffer, which holds a few messages with small objects.
 const READ_BUFFER_BYTES: usize = 16 << 10;
-/// A frame's header, and the offset of its payload.
+/// The bytes that a frame adds on a Unix socket: its header, and the offset of its payload.
 const FRAME_OVERHEAD_BYTES: usize = HEADER_BYTES + size_of::<u32>();
 
-/// The leading zero byte makes the name abstract: it is no file, and ends with its process (unix(7)).
+/// The name of a process's Unix socket. A leading zero makes it abstract: no file, and gone with the process (unix(7)).
 fn socket_name(process: u128) -> String {
     format!("\0holdfast/{process:032x}")
 }
@@ -71,7 +71,7 @@ async fn connect(process: u128) -> io::Result<UnixStream> {
 /// The files of shared buffers that connections use, each under a random id. A file is freed with its last connection and body.
 #[derive(Default)]
 pub(super) struct BufferFiles {
-    /// The file for new connections of this process.
+    /// This process's file of shared buffers, which new connections use.
     own: Mutex<(u128, Weak<SharedBuffers>)>,
     borrowed: Mutex<BTreeMap<u128, Weak<SharedBuffers>>>,
 }
@@ -178,7 +178,7 @@ pub(super) struct SharedBufferSender {
     sender: UnixSender,
     files: Arc<BufferFiles>,
     buffers: Arc<SharedBuffers>,
-    /// The receiver may not have heard of a shared buffer, or may have died with it.
+    /// Whether a lent buffer may never come back, because the receiver did not hear of it or died with it.
     may_leak: bool,
 }
 
@@ -203,7 +203,7 @@ impl SharedBufferSender {
         !std::ptr::eq(self.files.own.lock().1.as_ptr(), Arc::as_ptr(&self.buffers))
     }
 
-    /// If this future is dropped before it ends, the connection can only be closed.
+    /// Sends one large message. If this future is dropped before it ends, the connection can only be closed.
     pub(super) async fn send(
         &mut self,
         head: &[u8],
@@ -244,7 +244,7 @@ impl Drop for SharedBufferSender {
     }
 }
 
-/// Sends the descriptor with one byte of its own.
+/// Passes the descriptor of the shared buffers' file over the socket, attached to a single byte.
 fn send_file(stream: &UnixStream, buffers: &SharedBuffers) -> io::Result<()> {
     let (files, mut space) = (
         [buffers.file()],
@@ -256,7 +256,7 @@ fn send_file(stream: &UnixStream, buffers: &SharedBuffers) -> io::Result<()> {
     Ok(())
 }
 
-/// `None`: the connection is for small messages, and its first byte comes alone.
+/// Receives the descriptor of the sender's shared buffers, or `None` on a connection for small messages.
 fn receive_file(stream: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let (mut byte, mut space) = ([0], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
     let mut control = RecvAncillaryBuffer::new(&mut space);
@@ -337,7 +337,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: UnixListener) {
     let mut greetings = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // The node port reports the likely cause, a lack of file descriptors.
+            // A failed accept is not logged: the node port reports the likely cause, a lack of descriptors.
             sleep(Duration::from_millis(100)).await;
             continue;
         };

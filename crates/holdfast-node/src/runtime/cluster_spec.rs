@@ -10,11 +10,11 @@ use holdfast_core::types::ids::NodeId;
 use crate::cluster::RootKey;
 use crate::founding::{Registration, SettingsError};
 
-/// First byte of the file: the version of its format.
+/// The format version of the file `identity/layout`, which is its first byte.
 const CLUSTER_VERSION: u8 = 1;
 /// The longest address, name or secret.
 pub(super) const TEXT_BYTES_MAX: usize = 1024;
-/// Far more than the layout of the largest cluster takes.
+/// The largest encoded layout that is read. It is far more than the layout of the largest cluster takes.
 const LAYOUT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The cluster as founded.
@@ -22,8 +22,8 @@ const LAYOUT_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub struct ClusterSpec {
     /// Members and preference lists.
     pub layout: Layout,
-    /// Where each member could be reached then, in the order of the layout's members. For the
-    /// current addresses see [`super::RunningNode::addresses`].
+    /// Each member's addresses at the founding, in the order of the layout's members. For the current addresses see
+    /// [`super::RunningNode::addresses`].
     pub addresses: Vec<MemberAddresses>,
     /// The access key that exists before any other.
     pub root: RootKey,
@@ -32,13 +32,12 @@ pub struct ClusterSpec {
 /// Where one member can be reached.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberAddresses {
-    /// The member.
     pub node: NodeId,
-    /// Its node port.
+    /// The address of the member's node port.
     pub peer: String,
-    /// Its S3 port.
+    /// The address of the member's S3 port.
     pub s3: String,
-    /// Its REST port.
+    /// The address of the member's REST port.
     pub rest: String,
 }
 
@@ -84,21 +83,21 @@ impl ClusterSpec {
         })
     }
 
-    /// The same new cluster, whose members are disks (rules K5, K6).
+    /// Changes a new cluster's layout to one whose members are disks (rules K5, K6).
     #[must_use]
     pub fn of_disks(self) -> Self {
         let layout = Layout::of_disks(self.layout.members().to_vec(), self.layout.partition_bits());
         Self { layout, ..self }
     }
 
-    /// The same new cluster, in which zones count if that makes a difference (rule Z2).
+    /// Makes zones count in a new cluster's layout, if that makes a difference (rule Z2).
     #[must_use]
     pub fn counting_zones(self) -> Self {
         let layout = self.layout.counting_zones();
         Self { layout, ..self }
     }
 
-    /// The same new cluster, whose buckets have the code and the N that `auto` chooses. Below four members there is no code.
+    /// Gives a new cluster the default erasure code and N that `auto` chooses. Below four members there is no code.
     #[must_use]
     pub fn coded(self) -> Self {
         let code = self.layout.auto_code(N_DEFAULT, N_DEFAULT / 2 + 1);
@@ -166,19 +165,19 @@ impl ClusterSpec {
 /// The file `identity/layout` cannot be read. The node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterFileError {
-    /// Its bytes do not have the expected format.
+    /// The file's bytes do not have the expected format.
     #[error("the file `identity/layout` is damaged: {0:?}")]
     Damaged(DecodeError),
-    /// The layout in it cannot be read.
+    /// The layout inside the file cannot be read.
     #[error("the layout in the file `identity/layout` cannot be read: {0}")]
     Layout(LayoutDecodeError),
-    /// Another version of Holdfast wrote it.
+    /// Another version of Holdfast wrote the file.
     #[error("the file `identity/layout` has version {0}, and this program reads version {CLUSTER_VERSION}")]
     OtherVersion(u8),
 }
 
 impl ClusterFileError {
-    /// What the operator should do about it.
+    /// What the operator should do about this error.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         match self {

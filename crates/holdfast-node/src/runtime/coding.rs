@@ -1,8 +1,8 @@
-//! Encodes and rebuilds for the core, without its lock.
+//! Runs the core's erasure coding jobs, which encode and rebuild chunks, outside the core's lock.
 //!
-//! Each job is a task. On a thread of tokio that task runs next, while the bytes are still in the processor's
-//! cache, and no other thread is woken. A thread of the store only hands it over. A chunk takes about a
-//! millisecond, which is less than hashing it took, so it needs no blocking thread.
+//! Each job is a task. On a thread of tokio that task runs next, while the bytes are still in the processor's cache,
+//! and no other thread is woken. A thread of the store only hands it over. A chunk takes about a millisecond, which is
+//! less than hashing it took, so it needs no blocking thread.
 
 use bytes::Bytes;
 use holdfast_core::node::Input;
@@ -13,7 +13,7 @@ use holdfast_store::buffers::BodyBuffer;
 
 use super::Inner;
 
-/// Output from the pools, which is neither zeroed nor faulted in.
+/// A pooled buffer for the output of a coding job, so that the memory need not be zeroed or faulted in.
 struct PooledOutput {
     buffer: BodyBuffer,
     length: usize,

@@ -17,7 +17,7 @@ pub struct RuntimeConfig {
     pub data: PathBuf,
     /// Id, certificate and secrets of this node.
     pub identity: NodeIdentity,
-    /// Current addresses of this node. `None`: unchanged.
+    /// The current addresses of this node, or `None` if they are unchanged.
     pub addresses: Option<MemberAddresses>,
     /// Sizes and bounds of the store.
     pub store: Options,
@@ -42,7 +42,7 @@ pub struct RuntimeConfig {
 /// What the operator wants done about a lost store (rule S2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LostDiskPolicy {
-    /// Refill it from the other nodes. This node answers no reads until it holds everything again.
+    /// Refill the store from the other nodes. This node answers no reads until it holds everything again.
     Fill,
     /// Give up what the other nodes do not have. This node answers reads at once.
     GiveUp,
@@ -70,9 +70,9 @@ pub enum StopReason {
 /// When the bodies of overwritten and deleted objects may be removed (rules D10, G2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GcSettings {
-    /// How long they stay, in milliseconds, for reads in progress.
+    /// How long dead bodies are kept for reads in progress, in milliseconds.
     pub dead_wait_ms: u64,
-    /// How long they stay on full disks (rule X2).
+    /// How long dead bodies are kept on full disks, in milliseconds (rule X2).
     pub dead_wait_min_ms: u64,
     /// How long a message may live, in milliseconds. Must be the same on every node.
     pub message_life_ms: u64,
@@ -94,9 +94,9 @@ impl Default for GcSettings {
 /// How often a node checks the data that it holds (rules A1, A2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairIntervals {
-    /// Between two comparisons, in milliseconds. Each is with the next member in turn.
+    /// The interval between two comparisons, in milliseconds. Each is with the next member in turn.
     pub compare_every_ms: u64,
-    /// Between two scrubs of the whole disk, in milliseconds.
+    /// The interval between two scrubs of the whole disk, in milliseconds.
     pub scrub_every_ms: u64,
 }
 
@@ -112,8 +112,7 @@ impl Default for RepairIntervals {
 /// The file with the secret that nodes prove when they join. It is read at each attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinSecretFile {
-    /// Where the file is.
     pub path: PathBuf,
-    /// False: the secret only serves a founding member that has missed the founder's answer.
+    /// Whether the secret admits new nodes. If not, it only serves a founding member that missed the founder's answer.
     pub admits_new_nodes: bool,
 }

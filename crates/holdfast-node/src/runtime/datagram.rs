@@ -1,10 +1,8 @@
-//! Datagrams between the front ends of members. They travel beside gossip, and nothing depends on
-//! them.
+//! Datagrams between the front ends of members. They share gossip's socket, and nothing depends on them.
 //!
-//! They are sealed like gossip, so only members can send them. A datagram may be lost, duplicated
-//! or late. It is never queued or acknowledged, and never reaches the core. That suits live figures
-//! for the console and for measurements of quotas. A version that does not know these datagrams counts them as
-//! junk.
+//! They are sealed like gossip, so only members can send them. A datagram may be lost, duplicated or late. It is never
+//! queued or acknowledged, and never reaches the core. That suits live figures for the console and for measurements of
+//! quotas. A version that does not know these datagrams counts them as junk.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_core::types::ids::NodeId;
@@ -17,7 +15,7 @@ use super::{Inner, RunningNode};
 const FRONTEND_DATAGRAM: u8 = 0x77;
 const _: () = assert!(FRONTEND_DATAGRAM != DATAGRAM_VERSION);
 
-/// Longest payload. Longer ones are not sent.
+/// The longest payload of a front-end datagram. Longer ones are not sent.
 pub const FRONTEND_DATAGRAM_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - 1;
 
 /// Datagrams buffered for a slow subscriber.
@@ -31,13 +29,13 @@ pub(super) fn frontend_datagram(datagram: &Bytes) -> Option<Bytes> {
 impl Inner {
     /// Hands a datagram to the subscribers.
     pub(super) fn receive_datagram(&self, from: NodeId, payload: Bytes) {
-        // Fails on a node without front ends, which is fine.
+        // The send fails on a node without front ends, which is harmless.
         let _ = self.datagrams.send((from, payload));
     }
 }
 
 impl RunningNode {
-    /// Sends a datagram to a member, which may never arrive. False: it is too long.
+    /// Sends a datagram to a member, at which it may never arrive. Returns false if the payload is too long.
     pub fn send_datagram(&self, to: NodeId, payload: &[u8]) -> bool {
         if payload.len() > FRONTEND_DATAGRAM_BYTES_MAX {
             return false;
@@ -51,7 +49,7 @@ impl RunningNode {
         true
     }
 
-    /// Datagrams from now on, each with its sender.
+    /// Subscribes to the front-end datagrams that arrive from now on, each with its sender.
     #[must_use]
     pub fn datagrams(&self) -> broadcast::Receiver<(NodeId, Bytes)> {
         self.inner.datagrams.subscribe()

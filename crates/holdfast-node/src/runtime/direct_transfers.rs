@@ -17,8 +17,8 @@ use holdfast_core::types::ids::{ChunkId, NodeId, PartId};
 use super::{Inner, RunningNode};
 use crate::random::random_u128;
 
-/// Positions looked at before the best id so far is taken: about two milliseconds. Enough for two
-/// chunks among hundreds of nodes. A part with very many chunks is never held by one node.
+/// How many chunk positions the search for a local part id tries before it takes the best so far: about 2 ms. That is
+/// enough for two chunks among hundreds of nodes. A part with very many chunks is never held by one node.
 const POSITIONS_MAX: u32 = 16 * 1024;
 
 /// Length of a grant's authentication code in bytes.
@@ -34,7 +34,7 @@ impl RunningNode {
         let data = placement.pieces().filter(|(piece, _)| !piece.is_parity());
         let homes: Vec<NodeId> = data.filter_map(|(_, home)| home).collect();
         if homes.is_empty() {
-            // All slots of data can be empty if the code has as much parity.
+            // Falls back to all homes, because every data slot can be empty if the code has as many parity fragments.
             return placement.homes().collect();
         }
         homes

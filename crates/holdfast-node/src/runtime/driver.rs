@@ -34,7 +34,7 @@ use crate::runtime::members::address_book::is_moves_message;
 /// How long after messages to a member were dropped this node compares its data with it.
 const COMPARE_AFTER_DROPS: Duration = Duration::from_secs(10);
 
-/// Cached loads that one thread runs in a row. A listing of millions of deletions asks for one after the
+/// The most cached loads that one thread runs in a row. A listing of millions of deletions asks for one after the
 /// other, and must not keep a thread from its connections.
 const LOADS_IN_A_ROW_MAX: usize = 32;
 
@@ -50,15 +50,15 @@ fn hand_over<T>(clients: &Mutex<HashMap<u64, oneshot::Sender<T>>>, token: Client
 struct FinishedStep {
     last_write: WriteSeq,
     has_written: bool,
-    /// Gossip continues on an idle node, so it does not count as activity.
+    /// Whether the input was only gossip, which continues on an idle node and so does not count as activity.
     is_gossip: bool,
     entries_unreadable: u64,
-    /// Freed without the lock.
+    /// The step's loaded rows, kept here so that they are freed after the lock is released.
     _rows: LoadedRows,
 }
 
 impl Core {
-    /// All that happens under the lock. It is never inlined, so that profiles show its share.
+    /// Handles one input under the core's lock. It is never inlined, so that profiles show the time under the lock.
     #[inline(never)]
     fn take_input(&mut self, inner: &Inner, input: Input, rows: LoadedRows, effects: &mut Vec<Effect>) -> FinishedStep {
         let Self { node, store, held } = self;
@@ -80,13 +80,13 @@ impl Core {
         if is_ping {
             inner.farthest_us.store(node.farthest_us(), Ordering::Relaxed);
         }
-        // Done under the lock, so that an older registry or wake-up time never replaces a newer one.
+        // Registry, layout and timer are published under the lock, so that an older one never replaces a newer one.
         let mut has_left = false;
         for effect in effects.iter() {
             match effect {
                 Effect::Load(token, _) => store.begin_load(*token),
                 Effect::RegistryChanged(_) => {
-                    // Requests are judged by the registry at once, so a killed process must not lose it.
+                    // The change is written out first: requests use it at once, so a kill must not lose it.
                     inner.engine.write_out(store.last_write());
                     if !inner.engine.has_failed() {
                         let mut registry = inner.registry.write();
@@ -171,8 +171,8 @@ impl Inner {
         }
         let step = core.take_input(self, input, rows, &mut effects);
         drop(core);
-        // Rule D2 assumes that a killed process has lost nothing that others have seen. Gossip shows no rows.
-        // Messages wait in their outbox, and `prepare_to_send` writes the batches of all of them at once.
+        // Batches go to the kernel before others can see them, as rule D2 assumes. Gossip shows no rows, and messages
+        // wait in their outbox until `prepare_to_send` writes the batches of all of them at once.
         if effects.iter().any(|effect| {
             !matches!(
                 effect,
@@ -185,8 +185,8 @@ impl Inner {
             self.engine.sync_soon(step.last_write);
         }
         if self.engine.has_failed() {
-            // The core takes a write for done that may have failed, so none of its effects may
-            // leave the node. The store reports the failure.
+            // No effect may leave a node whose store has failed, because the core counts a write as done that may have
+            // failed. The store reports the failure.
             return self.drop_clients();
         }
         if !step.is_gossip {
@@ -249,9 +249,9 @@ impl Inner {
             Effect::Found(token, found) => hand_over(&self.lookups, token, found),
             Effect::LayoutAnswer(token, answer) => hand_over(&self.changes, token, answer),
             Effect::Salvaged(token, outcome) => hand_over(&self.salvages, token, outcome),
-            // `feed` reads the rows. A node that stops needs none.
+            // Loads are run by `feed`. One that arrives here belongs to a stopping node, which needs no rows.
             Effect::Load(..) => {}
-            // `feed` has published it, and `members::changes::follow` does the rest.
+            // `feed` has already published the new layout, and `members::changes::follow` does the rest.
             Effect::LayoutChanged(_) => {
                 if let Some(peers) = self.peers.get() {
                     peers.disconnect_older_members();
@@ -323,7 +323,7 @@ impl Inner {
         }
     }
 
-    /// The time has come for which the timer was set.
+    /// Runs when the timer fires: reports the disk's usage, wakes the core, and assists the autopilot.
     pub(super) fn on_timer(self: &Arc<Self>) {
         self.report_disk_usage();
         self.feed(Input::Timer);
@@ -453,7 +453,7 @@ impl PeerReceiver for PeerEvents {
     fn down(&self, peer: NodeId) {
         let Some(inner) = self.inner.upgrade() else { return };
         if inner.stopping.load(Ordering::Acquire) || inner.layout().role(peer).is_none() {
-            // The peer has not failed: this node is stopping, or the peer has left.
+            // No warning is due, because the peer has not failed: this node is stopping, or the peer has left.
             tracing::debug!(member = %peer, "connection closed");
             return;
         }
@@ -493,7 +493,7 @@ impl StoreEvents {
 
     pub(super) fn attach(&self, inner: &Arc<Inner>) {
         let _ = self.inner.set(Arc::downgrade(inner));
-        // The core must also learn what happened before it was attached.
+        // The core is told of the syncs, or the failure, that happened before it was attached.
         let synced = self.synced.borrow().clone();
         match synced {
             Ok(seq) => inner.feed(Input::Synced(seq)),
@@ -509,7 +509,7 @@ impl StoreEvents {
             .await;
         match reached {
             Ok(state) => state.clone().map(|_| ()),
-            // Impossible: the sender lives in `self`.
+            // The channel cannot close, because its sender lives in `self`.
             Err(_) => std::future::pending().await,
         }
     }
@@ -564,7 +564,7 @@ impl Completions for StoreEvents {
         if let Some(inner) = self.inner.get().and_then(Weak::upgrade) {
             inner.stop_by_itself(StopReason::StoreFailed(failure));
         } else if failure.is_hung {
-            // The start is blocked by the disk, so it cannot return this failure.
+            // A hung disk is reported directly, because it blocks the start, which so cannot return the failure.
             (self.on_stop)(StopReason::StoreFailed(failure));
         }
     }

@@ -10,8 +10,7 @@ impl Inner {
     /// Logs an event, and sends it to subscribers.
     pub(super) fn note_event(&self, event: ClusterEvent) {
         self.log_event(&event);
-        // Without subscribers this fails, which is fine. A slow subscriber learns how many events
-        // it missed.
+        // A send without subscribers fails, which is harmless. A slow subscriber learns how many events it missed.
         if let Some(events) = &*self.events.lock() {
             let _ = events.send((self.now().wall_ms, event));
         }
@@ -101,7 +100,7 @@ impl Inner {
                 "a key has many concurrent versions, and no client resolves them. Beyond a hundred, puts with a \
                  context are refused. Resolve them on the console's conflicts page, or with a put without a context"
             ),
-            // These come once for each key, which is too often for a log. The stream of events has them.
+            // Events about single keys are too frequent for the log, and appear only in the stream of events.
             ClusterEvent::HintStored { .. }
             | ClusterEvent::HintDelivered { .. }
             | ClusterEvent::Repaired { .. }
@@ -111,7 +110,7 @@ impl Inner {
         }
     }
 
-    /// Every read of the chunk meets the same fault, so the lines are limited.
+    /// Logs a fault of a chunk's pieces, with a rate limit, because every read of the chunk meets the same fault.
     fn log_piece_fault(&self, event: &ClusterEvent) {
         let allow = |cause| self.log_limiter.allow(cause);
         match event {

@@ -1,4 +1,4 @@
-//! Reads copies and data fragments of this node's disk without the core, and takes what the core reads from the
+//! Reads copies and data fragments from this node's disk without the core. Also serves the core's own reads from the
 //! page cache without the store's threads.
 //!
 //! A read without the core needs no trust in the disk (rules S1, S2). A chunk never changes, so even an old copy of a
@@ -24,7 +24,7 @@ use crate::cluster::{LocalChunks, StripeState};
 /// Carries out a read of the core in a task. If the range is cached, another member gets it without a thread
 /// switch, and does not wait behind slow reads. Returns `false` if the store's threads must do the read.
 pub(super) fn spawn_read(inner: &Weak<Inner>, token: ChunkToken, range: ChunkSlice) -> bool {
-    // Whole chunks are read for background work, which must not take time from requests.
+    // Whole chunks are left to the store's threads: they are background work, which must not slow down requests.
     let (Ok(runtime), 1..=RANGE_BYTES) = (Handle::try_current(), range.length) else {
         return false;
     };
@@ -65,7 +65,7 @@ pub(super) fn spawn_piece_read(inner: &Weak<Inner>, token: ChunkToken, range: Pi
     true
 }
 
-/// The stripe of a chunk and its slots. `None`: the layout wants copies.
+/// The stripe of a chunk and its slots, or `None` if the layout stores the chunk as copies.
 fn stripe_of<'a>(layout: &'a Layout, read: &ReadChunk) -> Option<(Stripe, Placement<'a>)> {
     let chunk_length = read.chunk_length.filter(|_| layout.has_codes())?;
     let placement = Placement::of_chunk(layout, read.id, read.settings.copies()).with_length(chunk_length, BLOCK_BYTES);
@@ -78,7 +78,7 @@ fn stripe_of<'a>(layout: &'a Layout, read: &ReadChunk) -> Option<(Stripe, Placem
 }
 
 impl Inner {
-    /// Where this disk would have a range. `None`: it lies in the fragments of other members.
+    /// Where this disk would hold a range of a chunk, or `None` if the range lies in the fragments of other members.
     fn own_range(&self, read: &ReadChunk) -> Option<PieceRange> {
         let layout = self.layout();
         let (piece, from) = match stripe_of(&layout, read) {
@@ -120,7 +120,7 @@ impl LocalChunks for Inner {
     }
 
     fn read_cached(&self, read: &ReadChunk) -> CachedRead {
-        // The core sees nothing of a long download, and the node would count as idle.
+        // A local read counts as activity, or a long download that bypasses the core would leave the node idle.
         self.timer.note_activity();
         match self.own_range(read).map(|range| self.engine.read_piece_cached(range)) {
             Some(CachedRead::Hit(slice)) => CachedRead::Hit(slice.bytes),

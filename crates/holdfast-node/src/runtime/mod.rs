@@ -85,7 +85,7 @@ use members::changes::Departure;
 use members::list::MemberList;
 use parking_lot::{Mutex, RwLock};
 
-/// Requests in flight. Further ones are refused as overloaded (promise P8).
+/// The most requests in flight on a node. Further ones are refused as overloaded (promise P8).
 const REQUESTS_MAX: usize = 8_192;
 
 /// Events buffered for a slow subscriber: about what the busiest node makes in a second. A larger
@@ -107,9 +107,9 @@ struct Inner {
     engine: Engine,
     old_copy: Mutex<refill::OpenOldCopy>,
     read_only: read_only_disks::ReadOnlyDisks,
-    /// For loads that end on another thread.
+    /// A weak reference to this struct, for loads of rows that end on another thread.
     itself: Weak<Self>,
-    /// For tasks that a thread of the store begins.
+    /// The tokio runtime, in which threads of the store can spawn tasks.
     runtime: tokio::runtime::Handle,
     peers: OnceLock<PeerConnections>,
     client: OnceLock<WeakClusterClient>,
@@ -140,7 +140,7 @@ struct Inner {
     entries_unreadable: AtomicU64,
     cluster: ClusterSpec,
     data: PathBuf,
-    /// Follows `layout` a moment later.
+    /// The member list of the identity directory. It is updated a moment after `layout`.
     member_list: Mutex<MemberList>,
     departure: watch::Sender<Departure>,
     address_book: Arc<AddressBook>,
@@ -168,7 +168,7 @@ struct Inner {
 struct Core {
     node: Node,
     store: BufferedStore,
-    /// How long the lock was held for inputs.
+    /// How long the core's lock has been held for inputs since the start.
     held: Duration,
 }
 
@@ -205,7 +205,7 @@ impl RunningNode {
             config.disk_lost,
             completions.clone(),
         )?;
-        // The lock of the store comes first, because a node that is still stopping may write the same file.
+        // The address book is opened under the store's lock, because a node that is still stopping may write its file.
         let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses.clone(), now_ms);
         let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
         let member_list = newest_members(&config.data, me, &cluster.layout, &engine)?;
@@ -380,7 +380,7 @@ impl RunningNode {
     #[must_use]
     pub fn freeable_bytes(&self) -> u64 {
         let noted = self.garbage().bytes + self.inner.engine.measure_dead_bytes();
-        // The homes of a key note all its chunks, also those on other members.
+        // The estimate is capped by the stored bytes, because a key's homes also count its chunks on other members.
         noted.min(self.inner.engine.gauge().stored_bytes().unwrap_or(u64::MAX))
     }
 
@@ -418,7 +418,7 @@ impl Inner {
         self.sync_moves();
     }
 
-    /// `None`: the node was dropped.
+    /// A handle of the running node, or `None` if the node was dropped.
     fn running(self: &Arc<Self>) -> Option<RunningNode> {
         let (inner, client) = (self.clone(), self.client.get()?.upgrade()?);
         Some(RunningNode { inner, client })
@@ -485,7 +485,7 @@ fn open_store(
     ))
 }
 
-/// The store has a newer layout than the identity directory if the last run ended between the two writes.
+/// Loads the member list, and updates it from the store, which is newer if the last run ended between the two writes.
 fn newest_members(data: &Path, me: NodeId, first: &Layout, engine: &Engine) -> Result<MemberList, StartError> {
     let mut list = MemberList::load(data, first).map_err(StartError::Identity)?;
     if stored_layout(engine)

@@ -1,4 +1,4 @@
-//! Words the core's notices for the log.
+//! Turns the core's notices into log lines.
 
 use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
 use holdfast_core::layout::{Layout, LayoutRefusal};
@@ -79,7 +79,7 @@ fn obstacle_text(obstacle: &DutyObstacle, layout: &Layout, me: NodeId, predecess
     }
 }
 
-/// Operators paste the command into a shell.
+/// Quotes a name for a shell if need be, because operators paste the logged commands into one.
 fn shell_word(name: &str) -> String {
     if name
         .chars()

@@ -10,7 +10,7 @@ use tracing::{error, warn};
 
 use super::{Inner, RunningNode};
 
-/// The old rows that stay open between two pages, with their index.
+/// The old copy of the store that stays open between two pages of old records, with its index.
 pub(super) type OpenOldCopy = Option<(usize, OldStore)>;
 
 impl RunningNode {

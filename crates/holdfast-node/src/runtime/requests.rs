@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use super::{Inner, REQUESTS_MAX, RunningNode};
 use crate::cluster::{ClusterSize, LocalChunks, RequestHandler};
 
-/// Chord lookups in flight.
+/// The most Chord lookups in flight on a node.
 const LOOKUPS_MAX: usize = 256;
 
 /// Removes a waiting client when it stops waiting early.
@@ -158,7 +158,7 @@ impl RunningNode {
             }
             lookups.insert(token, sender);
         }
-        // A lookup always ends, and its end removes the entry, even if the client has gone.
+        // The entry in `lookups` needs no guard: a lookup always ends and removes it, even if the client has gone.
         self.inner.feed(Input::Find(ClientToken(token), to));
         answer.await.ok()
     }

@@ -1,4 +1,4 @@
-//! Tells whose an old disk was, and hands the core the offers from it (rule R6).
+//! Identifies the member that an old disk belonged to, and hands the core the offers from that disk (rule R6).
 
 use std::path::Path;
 use std::sync::Arc;

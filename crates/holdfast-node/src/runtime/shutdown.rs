@@ -56,7 +56,7 @@ impl RunningNode {
         self.stop_because(EndCause::Operator).await
     }
 
-    /// Like [`Self::stop`]. After a failure the members are not told, so they hold this node down (rule K2).
+    /// Like [`Self::stop`]. After a failure the members are not notified, so they consider this node down (rule K2).
     pub async fn stop_because(&self, cause: EndCause) -> Result<(), StopError> {
         self.inner.stopping.store(true, Ordering::Release);
         let mut last_effects = Vec::new();
@@ -78,7 +78,7 @@ impl RunningNode {
             .for_each(|effect| self.inner.apply_effect(effect));
         last_sync(&self.inner.store_events, seq).await?;
         let engine = self.inner.engine.clone();
-        // The end is clean without the mark, so a data disk that hangs must not hold it up.
+        // Marking the end has a timeout: the end is clean without the mark, so a hung data disk must not delay it.
         let _ = tokio::time::timeout(END_MARK_MAX, tokio::task::spawn_blocking(move || engine.mark_end())).await;
         Ok(())
     }
@@ -98,16 +98,16 @@ impl RunningNode {
 }
 
 impl RunningNode {
-    /// Stops the core. `None`: another thread is using it.
+    /// Stops the core, and returns its last write, or `None` if another thread holds the core's lock.
     fn stop_core(&self, cause: EndCause, last_effects: &mut Vec<Effect>) -> Result<Option<WriteSeq>, StopError> {
         let mut core = match self.inner.core.try_lock() {
             Ok(core) => core,
             Err(TryLockError::WouldBlock) => return Ok(None),
-            // Its memory may contradict its disk, so it must not mark this end as clean.
+            // A core that has panicked may contradict its disk, so it must not mark this end as clean.
             Err(TryLockError::Poisoned(_)) => return Err(StopError::CorePanicked),
         };
         let Core { node, store, .. } = &mut *core;
-        // The disk may also fail while a requested stop waits for running requests.
+        // The cause is checked again, because the disk may fail while a requested stop waits for running requests.
         let cause = if self.inner.engine.has_failed() {
             EndCause::Failure
         } else {

@@ -43,7 +43,6 @@ pub enum StartError {
     Gossip {
         /// The address of the node port.
         address: std::net::SocketAddr,
-        /// What the operating system said.
         error: std::io::Error,
     },
 }
@@ -59,7 +58,7 @@ impl StartError {
         )
     }
 
-    /// What the operator should do about it.
+    /// What the operator should do about this error.
     #[must_use]
     pub fn advice(&self) -> String {
         match self {

@@ -17,7 +17,7 @@ use super::Inner;
 /// write out and release its memory (twice its `idle_flush_after`), because the
 /// program returns that memory to the system when it hears that the node is idle.
 const IDLE_AFTER_US: u64 = 12_000_000;
-/// No time is set.
+/// The wake-up time that stands for "not set".
 const NEVER: u64 = u64::MAX;
 
 /// When to wake the core, in its monotonic microseconds.
@@ -26,9 +26,9 @@ pub(super) struct WakeupTimer {
     core_us: AtomicU64,
     /// When the runtime has work of its own.
     runtime_us: AtomicU64,
-    /// When the task will wake. A later time need not be signalled.
+    /// When the timer task will wake by itself. A wake-up time later than this need not be signalled.
     sleeping_us: AtomicU64,
-    /// Something has happened since the task last checked.
+    /// Whether the node was active since the timer task last checked.
     has_activity: AtomicBool,
     /// The core waits for more than gossip.
     is_busy: AtomicBool,
@@ -81,7 +81,7 @@ impl WakeupTimer {
     }
 }
 
-/// Runs until the node stops or is dropped.
+/// The timer task, which wakes the core and detects idleness. It runs until the node stops or is dropped.
 pub(super) async fn run(inner: Weak<Inner>) {
     let mut is_idle = false;
     // When to check whether the node has become idle.
@@ -89,14 +89,14 @@ pub(super) async fn run(inner: Weak<Inner>) {
     loop {
         let Some(node) = inner.upgrade() else { return };
         if node.stopping.load(Ordering::Acquire) {
-            // The core takes no further input, so whatever is due would stay due for ever.
+            // The timer task ends: a stopping core takes no input, so whatever is due would stay due for ever.
             return;
         }
         let due_us = node.timer.due_us();
         node.timer.sleeping_us.store(due_us, Ordering::SeqCst);
         let changed = node.timer.changed.clone();
         let now_us = node.mono_us();
-        // A time that was set between the load and the store would be missed.
+        // The due time is read again, because one that was set before `sleeping_us` was stored would be missed.
         if node.timer.due_us() < due_us {
             continue;
         }
@@ -115,7 +115,7 @@ pub(super) async fn run(inner: Weak<Inner>) {
             idle_check_us = None;
             is_idle = !node.timer.has_activity.swap(false, Ordering::AcqRel);
             if is_idle {
-                // Freeing a large cache takes too long for the task that keeps the core's time.
+                // Memory is freed on a blocking thread, because a large cache would take too long for the timer task.
                 tokio::task::spawn_blocking(move || {
                     buffers::release();
                     node.engine.enter_idle();

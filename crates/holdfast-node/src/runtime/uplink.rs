@@ -16,8 +16,8 @@ use super::Inner;
 use crate::cluster::Overbooked;
 use crate::peer::Ticket;
 
-/// A message that would be held back for longer is dropped. Its operation might time out before it has crossed (rule Z1),
-/// and each retry would book the link again.
+/// The longest that a message is held back for the uplink; beyond this it is dropped. Its operation might time out
+/// before it has crossed (rule Z1), and each retry would book the link again.
 const HELD_MAX: Duration = Duration::from_micros(TRANSIT_US_MAX / 2);
 
 /// The bytes that have been booked and may not have left yet. They are kept as bytes, so that a new limit applies to them.
@@ -55,7 +55,7 @@ fn leaves_zone(layout: &Layout, [from, to]: [NodeId; 2]) -> bool {
     (layout.member(from).zip(layout.member(to))).is_some_and(|(from, to)| from.zone != to.zone)
 }
 
-/// The bytes that a member may send in a second. `None`: there is no limit.
+/// A member's share of its zone's uplink, in bytes per second, or `None` if there is no limit.
 fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
     let limit = Some(layout.settings().zones.uplink_bytes_per_s).filter(|limit| *limit > 0)?;
     let zone = &layout.member(node)?.zone;
@@ -63,8 +63,8 @@ fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
     Some(limit as f64 / senders.count().max(1) as f64)
 }
 
-/// One copy in another zone usually completes a write's quorum. The other zones take turns to get that one, so that the
-/// client's wait does not include the rest (rule Z1).
+/// Whether a write's quorum can do without this copy. One copy in another zone usually completes it, and the other
+/// zones take turns to get that one, so that the client need not wait for the remainder (rule Z1).
 fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bool {
     let [own, other] = [from, to].map(|node| layout.member(node).map(|member| member.zone.as_str()));
     let zones = layout.serving().map(|member| Some(member.zone.as_str()));
@@ -84,7 +84,7 @@ impl Inner {
         Ok((!wait.is_zero()).then(|| now + wait))
     }
 
-    /// The ticket of a message with bytes of objects. That of background work for another zone may hold it back.
+    /// The ticket of a message with bytes of objects. Background work for another zone gets one that may hold it back.
     pub(super) fn ticket_for(
         &self,
         to: NodeId,

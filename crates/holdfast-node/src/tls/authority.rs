@@ -80,7 +80,7 @@ pub fn public_key(key_der: &[u8]) -> Result<Vec<u8>, AuthorityError> {
     Ok(KeyPair::try_from(key_der)?.public_key_raw().to_vec())
 }
 
-/// An uncompressed P-256 point. No other form is accepted.
+/// The length of a node's public key, an uncompressed P-256 point. No other form is accepted.
 const PUBLIC_KEY_BYTES: usize = 65;
 
 /// The public key of another node, for its certificate.
@@ -153,7 +153,8 @@ impl Authority {
     pub(crate) fn cross_sign(&self, successor: &Self) -> Result<Vec<u8>, AuthorityError> {
         let mut params = authority_params(self.cluster);
         params.use_authority_key_identifier_extension = true;
-        // The default is that of the successor's own certificate, whose issuer has the same name.
+        // The serial number is set, as the default would repeat that of the successor's own certificate, whose issuer
+        // has the same name.
         params.serial_number = Some(fingerprint(&successor.certificate)[..16].to_vec().into());
         let issuer = Issuer::new(authority_params(self.cluster), &self.key);
         Ok(params.signed_by(&successor.key, &issuer)?.der().to_vec())
@@ -220,7 +221,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         if let Some(valid_s) = valid_s {
-            // A clock may show a year that no certificate can name.
+            // Dates are capped, because a wrong clock may show a year that no certificate can hold.
             let date = |unix_s: u64| date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_s.min(1 << 37));
             (params.not_before, params.not_after) = (date(valid_s.start), date(valid_s.end));
         }
@@ -230,15 +231,15 @@ impl Authority {
     }
 }
 
-/// The contents of the authority's certificate follow from the cluster id and the key. So it need
-/// not be parsed again to sign with it.
+/// The contents of the authority's certificate. They follow from the cluster id, so signing needs no parsing of that
+/// certificate.
 fn authority_params(cluster: ClusterId) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params
         .distinguished_name
         .push(DnType::CommonName, format!("Holdfast cluster {cluster}"));
-    // The one authority below this one is its successor.
+    // The path length is 1, because the only authority below this one is its cross-signed successor.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

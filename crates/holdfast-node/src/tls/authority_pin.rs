@@ -26,9 +26,9 @@ pub struct WrongAuthority;
 /// Which authorities a joining node accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum TrustedAuthority {
-    /// Only the one with this fingerprint, and the successor that it signed.
+    /// Only the authority with this fingerprint, and the successor that it signed.
     Pinned([u8; 32]),
-    /// Any. Both sides prove afterwards which one they saw.
+    /// Any authority. Both sides prove afterwards which one they saw.
     Any,
 }
 
@@ -63,7 +63,7 @@ impl ServerCertVerifier for TrustedAuthority {
                 .build()
                 .map_err(|error| Error::General(error.to_string()))?
                 .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now),
-            // The cluster's name is not known yet, so it cannot be checked.
+            // Only the certificate's signature is verified, because the cluster's name is not known yet.
             Self::Any => {
                 let node = ParsedCertificate::try_from(end_entity)?;
                 verify_server_cert_signed_by_trust_anchor(&node, &roots, &[], now, algorithms.all)?;

@@ -11,7 +11,7 @@ use holdfast_core::types::ids::ClusterId;
 pub struct GatewayTerms {
     /// How often the gateway token had been replaced before this token was made.
     pub generation: u64,
-    /// Unix seconds. 0: no end.
+    /// When the certificate expires, in Unix seconds, or 0 if it never does.
     pub until_s: u64,
 }
 

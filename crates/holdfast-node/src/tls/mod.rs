@@ -49,7 +49,7 @@ pub struct TlsCredentials {
     pub authority: Vec<u8>,
     /// The node's certificate.
     pub certificate: Vec<u8>,
-    /// Its private key, PKCS #8.
+    /// The node's private key, in PKCS #8.
     pub key: Vec<u8>,
 }
 
@@ -68,7 +68,7 @@ impl std::fmt::Debug for TlsCredentials {
 pub struct CredentialsError(String);
 
 impl CredentialsError {
-    /// What the operator should do about it.
+    /// What the operator should do about this error.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         "restore the identity directory from a backup"
@@ -90,18 +90,18 @@ impl TlsCredentials {
         )
     }
 
-    /// The settings for these credentials alone.
+    /// The TLS settings that use these credentials, and trust only their authority.
     pub(crate) fn tls(&self) -> Result<MemberTls, CredentialsError> {
         MemberTls::new(self, vec![self.authority.clone()], &[])
     }
 
-    /// Accepts members with a certificate, and clients without one, who may only register or ask
-    /// for admission.
+    /// The TLS server settings. They accept members, and clients without a certificate, who may only ask to be
+    /// admitted.
     pub fn server(&self) -> Result<Arc<ServerConfig>, CredentialsError> {
         Ok(self.tls()?.accepting)
     }
 
-    /// Dials members.
+    /// The TLS client settings for dialling members.
     pub fn client(&self) -> Result<Arc<ClientConfig>, CredentialsError> {
         Ok(self.tls()?.dialling)
     }
@@ -116,7 +116,7 @@ pub(crate) struct MemberTls {
 }
 
 impl MemberTls {
-    /// Trusts `authorities`, and shows `link` after its own certificates when it accepts.
+    /// Builds TLS settings that trust `authorities`. As a server, they present `link` after the node's own chain.
     pub(crate) fn new(
         own: &TlsCredentials,
         authorities: Vec<Vec<u8>>,
@@ -163,17 +163,17 @@ impl MemberTls {
         })
     }
 
-    /// Dials a member to send messages.
+    /// The TLS settings for dialling a member to send messages.
     pub(crate) fn dialling(&self) -> Arc<ClientConfig> {
         self.dialling.clone()
     }
 
-    /// Dials a member to offer keys.
+    /// The TLS settings for dialling a member to offer keys.
     pub(crate) fn offering(&self) -> Arc<ClientConfig> {
         self.dialling_for(ALPN_KEYS)
     }
 
-    /// Dials a node to compare lists of members.
+    /// The TLS settings for dialling a node to compare lists of members.
     pub(crate) fn comparing_members(&self) -> Arc<ClientConfig> {
         self.dialling_for(ALPN_MEMBERS)
     }

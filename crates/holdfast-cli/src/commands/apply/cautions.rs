@@ -170,7 +170,7 @@ fn of_role(entry: &EntryDifference, old: &RoleFields, new: &RoleFields, exists: 
     }
 }
 
-/// A new provider gives no rights until a role trusts it, or its groups name policies.
+/// The cautions for an OpenID provider. A new one gives no rights until a role trusts it, or its groups name policies.
 fn of_provider(old: &ProviderFields, new: &ProviderFields, exists: bool) -> Cautions {
     let [before, after] = [old, new].map(|it| [&it.issuer, &it.client_id, &it.groups_claim, &it.keys, &it.ca]);
     let accepts_more = before != after
@@ -184,7 +184,7 @@ fn of_provider(old: &ProviderFields, new: &ProviderFields, exists: bool) -> Caut
     }
 }
 
-/// Each side is an erasure code, with the number of copies that applies without one.
+/// The cautions for a change of erasure code. Each side is a code, and the number of copies that applies without one.
 fn of_code(old: (&Option<String>, u8), new: (&Option<String>, u8), exists: bool) -> Cautions {
     let losses_survived = |(code, copies): (&Option<String>, u8)| {
         (code.as_deref().and_then(named_code)).map_or(copies.saturating_sub(1), |code| code.m())
@@ -275,7 +275,7 @@ fn is_replaced<T: Default + PartialEq>(old: &T, new: &T) -> bool {
     old != new && *old != T::default()
 }
 
-/// Whether a list has an item that the other lacks.
+/// Whether `list` has an item that `other` lacks.
 fn has_more<T: PartialEq>(list: &[T], other: &[T]) -> bool {
     list.iter().any(|item| !other.contains(item))
 }

@@ -78,7 +78,7 @@ impl EntryReader<'_> {
                 found.push(Mistake::new(section, name, spelling, wrong));
             }
         }
-        // These limits are part of the policy that `rights` replaces, so leaving one out lifts it.
+        // Null limits are refused: `rights` replaces the whole policy, so a limit that is left out would be lifted.
         if !given["rights"].is_null() && given["rights"] != "all" {
             let limits = short_forms::limits_of(section)
                 .iter()
@@ -131,7 +131,7 @@ impl EntryReader<'_> {
                 let variable = check_variable_name(place()?)?;
                 match (self.variables)(variable).filter(|value| !value.trim().is_empty()) {
                     Some(value) => value.trim().into(),
-                    // Whether the secret is needed depends on what the cluster has.
+                    // An unset secret is no mistake yet, because only the cluster's state shows whether it is needed.
                     None if field.kind.is_secret() => {
                         entry.unset.insert(name, shown_variable(variable, spelling));
                         return Ok(());
@@ -156,12 +156,12 @@ impl EntryReader<'_> {
             policy_file::text(&path)
         };
         let advice = "name a readable text file; a relative path begins at the directory of this file";
-        // A checkout on Windows must not differ from one elsewhere.
+        // Line endings are normalised, so that a checkout on Windows declares the same values as any other.
         (text.map(|text| text.replace("\r\n", "\n"))).map_err(|failure| (failure.what, advice.to_owned()))
     }
 }
 
-/// The message does not quote the name, because it may be the secret itself.
+/// Checks the name of an environment variable. The error does not quote the name, which may be a pasted secret.
 fn check_variable_name(name: &str) -> Result<&str, Wrong> {
     if name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
         return Ok(name);
@@ -172,7 +172,7 @@ fn check_variable_name(name: &str) -> Result<&str, Wrong> {
     )
 }
 
-/// A secret that was pasted in place of a name may be a valid name, so only names of the usual form are quoted.
+/// Names a variable in a message. Only a conventional name is quoted, since any other may be a pasted secret.
 fn shown_variable(name: &str, spelling: &str) -> String {
     const WORD_CHARS_MAX: usize = 15;
     let is_upper_case = name.chars().all(|c| matches!(c, 'A'..='Z' | '0'..='9' | '_'));
@@ -212,7 +212,7 @@ fn check_entry(section: Section, name: &str, given: &Value) -> Result<(), Wrong>
     Ok(())
 }
 
-/// The field of this spelling, and the suffix that follows its name.
+/// Finds the field that `spelling` names, and the suffix (`_env`, `_file` or none) after the field's name.
 fn find_field(section: Section, spelling: &str, given: &Value) -> Result<(&'static FieldSpec, &'static str), Wrong> {
     let spellings = || {
         let fields = section.fields().iter();

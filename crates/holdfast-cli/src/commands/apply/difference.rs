@@ -31,24 +31,24 @@ pub enum EntryAction {
     NotInFile,
 }
 
-/// What becomes of one entry.
+/// How one entry, such as a bucket or a key, differs between the cluster and the file, and what to do about it.
 pub struct EntryDifference {
     pub section: Section,
     pub name: String,
     pub action: EntryAction,
-    /// All fields before. Those of a new entry are the defaults.
+    /// The entry's fields before the change. A new entry has the defaults here.
     pub old: EntryFields,
-    /// All fields afterwards.
+    /// The entry's fields after the change.
     pub new: EntryFields,
     /// The fields that only pruning would reset.
     pub not_in_file: Vec<&'static str>,
     /// Why the entry is not pruned.
     pub kept_because: Option<String>,
-    /// The secrets whose variable is not set, with the words that name it.
+    /// The secret fields whose environment variable is not set, each with the phrase that names the variable.
     pub unset: BTreeMap<&'static str, String>,
     /// The owner of each bucket that the entry declares or reaches, unless the file names that owner.
     pub unnamed_owners: BTreeMap<String, String>,
-    /// `identities::relate` fills in this and the next field.
+    /// The policies and groups that the entry gains or loses. `identities::relate` fills this and `new_operators`.
     pub references: Vec<ChangedReference>,
     /// The users that this change makes operators.
     pub new_operators: Vec<String>,
@@ -56,11 +56,11 @@ pub struct EntryDifference {
 
 /// A named policy or a group that a user, group or role gains or loses.
 pub struct ChangedReference {
-    /// The section of the policy or group. The field that lists it has the same name.
+    /// `Policies` or `Groups`. The entry lists the reference in the field that is named after this section.
     pub section: Section,
     pub name: String,
     pub is_added: bool,
-    /// Whether the policy or group has a statement with `Allow`, before or afterwards.
+    /// Whether the policy or group has a statement with `Allow`, before or after the change.
     pub allows: bool,
     pub denies: bool,
 }
@@ -82,7 +82,7 @@ impl EntryDifference {
         }
     }
 
-    /// What the cluster calls the entry. That is the id of a key, if it is known.
+    /// The entry's name in the cluster. For an access key that is its id, if known.
     pub fn id(&self) -> &str {
         (KeyFields::of(&self.new).and_then(|key| key.id.as_ref())).unwrap_or(&self.name)
     }
@@ -102,7 +102,7 @@ impl EntryDifference {
         self.old.paired_with(&self.new)
     }
 
-    /// The fields before and afterwards, if the entry belongs to the section of `T`.
+    /// The entry's old and new fields, if the entry belongs to the section of `T`.
     pub fn of<T: TableFields>(&self) -> Option<(&T, &T)> {
         T::of(&self.old).zip(T::of(&self.new))
     }
@@ -171,14 +171,14 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
     if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
 }
 
-/// In a file of release 0.3.0, `[users]` lists only quotas, so pruning by such a file must not delete a user.
+/// Whether the file manages users, so that pruning may delete them. In files of 0.3.0, `[users]` lists only quotas.
 fn declares_identities(declared: &Sections) -> bool {
     declared.contains_key(&Section::Groups)
         || declared.contains_key(&Section::Policies)
         || entries::<UserFields>(declared).any(|(_, user)| user.kind.is_some())
 }
 
-/// The fields that the entries of a section have after these changes. Keys are named by their ids, where known.
+/// The fields of a section's entries after `changes`. Access keys are indexed by their ids, where known.
 pub fn afterwards<'a, T: TableFields>(changes: &'a [EntryDifference], live: &'a LiveState) -> BTreeMap<&'a str, &'a T> {
     let mut all = BTreeMap::from_iter(entries(&live.sections));
     let of_section = || changes.iter().filter(|entry| entry.section == T::SECTION);
@@ -192,7 +192,7 @@ pub fn afterwards<'a, T: TableFields>(changes: &'a [EntryDifference], live: &'a 
     all
 }
 
-/// The names of a section that other entries still refer to after these changes, each with the title of one of those.
+/// The names in `section` that are still referred to after `changes`, each with the title of one referring entry.
 fn uses(section: Section, changes: &[EntryDifference], live: &LiveState) -> BTreeMap<String, String> {
     let mut uses = BTreeMap::new();
     let mut add = |referring: Section, name: &str, targets: &[String]| {
@@ -225,12 +225,13 @@ fn uses(section: Section, changes: &[EntryDifference], live: &LiveState) -> BTre
     uses
 }
 
-/// Any user can create a bucket under a name that an operator is about to declare, and then read what is written there.
+/// The owners, unless the file names them, of the buckets that an entry declares or gets rights in. Any user can create
+/// a bucket under a name that an operator is about to declare, and then read what is written there.
 fn unnamed_owners(entry: &EntryDifference, declared: &Sections, live: &LiveState) -> BTreeMap<String, String> {
     let buckets = match (entry.section, entry.changed_policy()) {
         (Section::Buckets, _) if live.is_operator => vec![entry.name.as_str()],
         (Section::Keys | Section::Roles, Some(policy)) => {
-            // Rights in all buckets rely on no name, and would mark every bucket of every user.
+            // The pattern `*` is skipped: it relies on no bucket's name, and would flag every bucket of every user.
             let mut patterns = allowed_buckets(policy);
             patterns.retain(|pattern| pattern != "*");
             let names = entries::<BucketFields>(&live.sections).map(|(name, _)| name);
@@ -254,14 +255,14 @@ pub fn allowed_buckets(policy: &Value) -> Vec<String> {
     let allowed = statements(policy)
         .into_iter()
         .filter(|statement| statement["Effect"] == "Allow");
-    // A statement without `Resource` has `NotResource`.
+    // A statement without `Resource` has `NotResource`, and counts as allowing all buckets.
     let resources = allowed.flat_map(|statement| list(&statement["Resource"]).unwrap_or_else(|_| vec!["*".to_owned()]));
     resources
         .filter_map(|arn| Some(arn.trim_start_matches(ARN).split('/').next()?.to_owned()))
         .collect()
 }
 
-/// The statements of a policy without their ids, which mean nothing.
+/// The statements of a policy without their `Sid`s, which do not affect rights.
 pub fn statements(policy: &Value) -> Vec<Value> {
     let mut all = match &with_usual_case(policy, "Statement")["Statement"] {
         Value::Array(all) => all.iter().map(|one| with_usual_case(one, "Effect")).collect(),
@@ -271,7 +272,7 @@ pub fn statements(policy: &Value) -> Vec<Value> {
     all
 }
 
-/// MinIO's dialect reads the names of elements in any case, so `effect` must count as `Effect`.
+/// Spells the key `element` in its usual case. MinIO's dialect ignores case, so `effect` must count as `Effect`.
 fn with_usual_case(object: &Value, element: &str) -> Value {
     let Some(fields) = object.as_object() else {
         return object.clone();
@@ -289,7 +290,7 @@ pub fn name_and_user<'a>(table: &'a str, key: &'a KeyFields) -> (&'a str, Option
     (key.name.as_deref().unwrap_or(table), key.user.as_deref())
 }
 
-/// The id for each declared key that has one, or that exists.
+/// Maps the table name of each declared key to its id: the declared id, or that of the matching key in the cluster.
 fn match_keys<'a>(file: &'a Sections, live: &'a Sections, mistakes: &mut Vec<Mistake>) -> BTreeMap<&'a str, &'a str> {
     let claimed = BTreeSet::from_iter(entries::<KeyFields>(file).filter_map(|(_, key)| key.id.as_deref()));
     let mut by_name = BTreeMap::<_, Vec<&str>>::new();
@@ -317,7 +318,7 @@ fn match_keys<'a>(file: &'a Sections, live: &'a Sections, mistakes: &mut Vec<Mis
     matched
 }
 
-/// Sets a field, and counts it as named, unless the file names it already.
+/// Sets a field that other fields imply, and marks it as declared, unless the file declares that field itself.
 macro_rules! imply {
     ($named:ident, $wanted:ident.$field:ident = $value:expr) => {
         if $named.insert(stringify!($field)) {
@@ -338,13 +339,13 @@ fn compare_entry(
     let old = live.map_or_else(|| wanted.defaults(), |live| live.fields.clone());
     match (&mut wanted, &old) {
         (EntryFields::Buckets(wanted), EntryFields::Buckets(old)) => imply_in_bucket(name, wanted, &mut named, old),
-        // A log that is off has no options.
+        // A disabled audit log has no options, so all of them are reset.
         (EntryFields::Audit(audit), _) if named.contains("enabled") && !audit.enabled => {
             wanted = wanted.defaults();
             named.extend(section.fields().iter().map(|field| field.name));
         }
         (EntryFields::Audit(wanted), _) if !named.is_empty() => imply_in_audit(wanted, &mut named),
-        // No route renames a key, and its name means nothing to the cluster.
+        // An existing key keeps its name: the API cannot rename a key, and the name is only a label.
         (EntryFields::Keys(wanted), EntryFields::Keys(old)) if live.is_some() => wanted.name.clone_from(&old.name),
         (EntryFields::Keys(wanted), _) => imply!(named, wanted.name = Some(name.to_owned())),
         // `rights` stands for a policy in AWS's dialect, also if it replaces one in MinIO's.
@@ -390,7 +391,7 @@ fn imply_in_audit(wanted: &mut AuditFields, named: &mut BTreeSet<&str>) {
     }
 }
 
-/// Adds what follows from the declared fields of a bucket, so that the preview shows it.
+/// Adds the settings that a bucket's declared fields imply, so that the preview shows them.
 fn imply_in_bucket(name: &str, wanted: &mut BucketFields, named: &mut BTreeSet<&str>, old: &BucketFields) {
     if wanted.retention.is_some() {
         imply!(named, wanted.object_lock = true);
@@ -398,7 +399,7 @@ fn imply_in_bucket(name: &str, wanted: &mut BucketFields, named: &mut BTreeSet<&
     if wanted.object_lock {
         imply!(named, wanted.versioning = VersioningState::Enabled);
     }
-    // Versioning never returns to off.
+    // Versioning can never return to off, so `versioning = false` suspends it.
     if wanted.versioning == VersioningState::Off && old.versioning != VersioningState::Off {
         wanted.versioning = VersioningState::Suspended;
     }
@@ -406,7 +407,7 @@ fn imply_in_bucket(name: &str, wanted: &mut BucketFields, named: &mut BTreeSet<&
         imply!(named, wanted.read_quorum = Some(wanted.majority()));
         imply!(named, wanted.write_quorum = Some(wanted.majority()));
     }
-    // Only `public = false` is still named here, because the other values were expanded to a policy.
+    // A named `public` means `public = false`, because its other values were expanded to a policy.
     let is_private = named.contains("public");
     if is_private && is_public_policy(name, &old.policy) {
         imply!(named, wanted.policy = Value::Null);

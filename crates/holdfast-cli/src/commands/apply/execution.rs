@@ -22,10 +22,10 @@ use super::requests::{self, changed};
 use super::steps::{EntrySteps, phases};
 use super::tables::{BucketFields, EntrySides, KeyFields, SecretField, Section, TableFields};
 
-/// Each change waits for a round among the nodes, so several buckets or keys change at once.
+/// How many buckets or keys change concurrently, because each change waits for a Paxos round.
 const ENTRIES_AT_ONCE: usize = 8;
 
-/// The one change of the layout for all copies and codes and for the cluster's settings, if any is needed.
+/// Combines all changes of copies, erasure codes and cluster settings into one layout change, if any is needed.
 pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> Option<ChangeWithZones> {
     let mut whole: Option<ChangeWithZones> = None;
     for entry in all.into_iter().filter(|entry| changes_layout(entry)) {
@@ -47,7 +47,7 @@ pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> 
     whole
 }
 
-/// A new bucket is created with its copies, but only the layout has its code.
+/// Whether an entry needs a layout change. A new bucket needs one only for its erasure code, not for its copies.
 fn changes_layout(entry: &EntryDifference) -> bool {
     match entry.action {
         EntryAction::Change => entry.changed_fields().any(|field| field.is(FieldRule::Layout)),
@@ -56,7 +56,7 @@ fn changes_layout(entry: &EntryDifference) -> bool {
     }
 }
 
-/// Entries are told apart by their address: a pruned key is named by its id, which may be the name of a declared one.
+/// Identifies an entry by its address, because a pruned key is named by its id, which may be a declared key's name.
 type EntryId = *const EntryDifference;
 
 struct Execution<'a> {
@@ -106,7 +106,7 @@ pub async fn run(rest: &RestClient, all: &[EntryDifference], out: Printer) -> Re
 }
 
 impl Execution<'_> {
-    /// The first Ctrl-C counts as a failure, so that the entries under way finish. Returns at the second.
+    /// Handles Ctrl-C. The first counts as a failure, so that only running entries finish; the second ends this future.
     async fn interrupts(&self) -> Failure {
         let _ = tokio::signal::ctrl_c().await;
         let failure = Failure::new("interrupted", "keep any secret that is printed above").exit(Exit::Interrupted);
@@ -122,7 +122,7 @@ impl Execution<'_> {
 
     async fn all_phases(&self, phases: &[Vec<EntrySteps<'_>>], all: &[EntryDifference]) -> Result<(), Failure> {
         for phase in phases {
-            // All webhooks share one row of the registry, and so do all providers.
+            // Webhooks and providers change one at a time, because all entries of each kind share one registry row.
             let has_own_row = |planned: &EntrySteps<'_>| {
                 matches!(
                     planned.entry.section,
@@ -193,7 +193,7 @@ impl Execution<'_> {
 }
 
 impl ExecutionProgress {
-    /// Prints what the cluster has chosen. A secret that the file has named is not printed.
+    /// Prints the id and secret that the cluster has generated for a new key. A secret from the file is not printed.
     fn print_credentials(
         &mut self,
         entry: &EntryDifference,

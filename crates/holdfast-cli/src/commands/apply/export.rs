@@ -54,7 +54,7 @@ pub async fn run(args: ExportArgs, json: bool) -> Result<(), Failure> {
     outcome
 }
 
-/// The file as TOML and as JSON.
+/// Renders the cluster's state as a file for `apply`, both as TOML and as JSON.
 pub fn file_of(live: &LiveState) -> (String, Value) {
     let (mut text, mut tree, mut variables) = (HEAD.to_owned(), json!({}), BTreeSet::new());
     let key_tables = key_tables(live);
@@ -68,7 +68,7 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
             tables.push((renamed.copied().unwrap_or(name), entry));
         }
         tables.sort_by_key(|(name, _)| *name);
-        // An empty table tells `--prune` that there shall be none of these.
+        // An empty section is written too, because it tells `--prune` that the section must have no entries.
         tree[section.name()] = json!({});
         if tables.is_empty() {
             text += &format!("\n\n[{}]", section.name());
@@ -114,7 +114,7 @@ fn written_fields(
     let is_off = (section.fields().iter()).any(|field| field.is(FieldRule::Switch) && fields.get(field).is_null());
     for field in section.fields() {
         let value = &fields.get(field);
-        // Pruning does not reset such a field, so `--check` finds its drift only if the file names even its default.
+        // A `Kept` field is written even at its default: pruning skips it, so `--check` would miss its drift.
         let is_kept = field.is(FieldRule::Kept) && !field.kind.is_secret();
         let is_left_out = field.is(FieldRule::Unexported)
             || (field.is(FieldRule::Identities) && live.lacks_identities)
@@ -132,7 +132,7 @@ fn written_fields(
             let mut variable = variable
                 .to_ascii_uppercase()
                 .replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-            // The webhooks `a-b` and `a.b` must not share their secrets.
+            // Variable names are made unique, so that webhooks such as `a-b` and `a.b` do not share their secrets.
             while !variables.insert(variable.clone()) {
                 variable.push('_');
             }
@@ -145,12 +145,12 @@ fn written_fields(
     all
 }
 
-/// Documents stay JSON, so that they can be copied from and to AWS's manuals and tools.
+/// Formats a value as TOML. Policies and configurations stay JSON, to be copied from and to AWS's manuals and tools.
 fn toml_value(section: Section, field: &str, value: &Value) -> String {
     let known = section.fields().iter().find(|known| known.name == field);
     match (known.map(|known| known.kind), value) {
         (Some(FieldKind::Policy | FieldKind::Configuration(_)), Value::Object(_)) => {
-            // Apostrophes occur only within JSON's strings, where an escape means the same.
+            // `'''` would end the TOML string. It occurs only within JSON strings, where it can be escaped.
             let text = format!("{value:#}").replace("'''", "\\u0027\\u0027\\u0027");
             let lines: Vec<String> = text
                 .lines()
@@ -171,9 +171,9 @@ fn inline(value: &Value) -> String {
                 .map(|(name, value)| format!("{} = {}", toml_key(name), inline(value)));
             format!("{{ {} }}", fields.collect::<Vec<_>>().join(", "))
         }
-        // TOML's integers have a sign.
+        // TOML's integers are signed, so a number that is no `i64` is written as a string.
         Value::Number(number) if !number.is_i64() => format!("\"{number}\""),
-        // JSON's escapes are TOML's, too.
+        // Other values are written as JSON, whose escapes are valid in TOML, too.
         _ => escape_control_in_json(&value.to_string()).to_string(),
     }
 }

@@ -5,14 +5,14 @@ use holdfast_s3::configuration::ConfigurationKind;
 #[derive(Clone, Copy)]
 pub enum FieldKind {
     Flag,
-    /// Bytes.
+    /// A size in bytes.
     Size,
     Count,
     /// A number of copies.
     Copies,
     /// An erasure code or `off`. It is null if a bucket follows the default.
     Code,
-    /// Seconds.
+    /// A duration in seconds.
     Duration,
     Days,
     Time,
@@ -67,7 +67,7 @@ impl FieldKind {
     }
 }
 
-/// Each field has one of the first three rules, and may have others.
+/// How `apply` and `export` treat a field. Each field is `Pruned`, `Kept` or `Fixed`, and may have more rules.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum FieldRule {
     /// If the file leaves the field out, `--prune` resets it.
@@ -80,7 +80,7 @@ pub enum FieldRule {
     Required,
     /// Only an operator may change this field of a bucket.
     Operator,
-    /// A change of the cluster's layout carries the field.
+    /// The field is set through a change of the cluster's layout.
     Layout,
     /// Only a server with groups and named policies knows the field.
     Identities,
@@ -169,7 +169,7 @@ macro_rules! tables {
                 }
             }
 
-            /// `value` must come from [`Self::get`] or from `values::parse`, which give it the type of the field.
+            /// Sets a field. `value` must have the field's type, as it does from [`Self::get`] or `values::parse`.
             pub fn set(&mut self, field: &FieldSpec, value: Value) {
                 match self {
                     $(Self::$section(table) => match field.name {
@@ -179,7 +179,7 @@ macro_rules! tables {
                 }
             }
 
-            /// What the cluster gives each field that nobody has set. Some defaults depend on the fields of `self`.
+            /// The cluster's default for each field. Some defaults depend on the fields of `self`.
             #[expect(clippy::redundant_closure_call, reason = "each closure is an argument of the macro")]
             pub fn defaults(&self) -> Self {
                 match self {

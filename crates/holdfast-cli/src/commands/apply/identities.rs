@@ -142,8 +142,8 @@ impl<'a> IdentityView<'a> {
     }
 }
 
-/// The users that become operators, by the title of each entry that may cause it: the user's own if that changes, and
-/// else those of its groups and policies.
+/// The users that become operators, indexed by the title of each entry that may cause this: the user's own entry if it
+/// changes, or else the changed entries of its groups and policies.
 fn new_operators(
     all: &[EntryDifference],
     before: &IdentityView<'_>,
@@ -183,7 +183,7 @@ fn changed_references(
     for ((section, old), (_, new)) in old.lists().into_iter().zip(new.lists()) {
         let [old, new] = [old, new].map(BTreeSet::from_iter);
         for &name in old.symmetric_difference(&new) {
-            // The same file may change what the name stands for, so both states count.
+            // The file may also change the referenced policy or group, so its old and new effects both count.
             let states = before
                 .named(section, name)
                 .into_iter()

@@ -45,7 +45,7 @@ const BUCKETS_AT_ONCE: usize = 8;
 
 pub struct LiveReader<'a> {
     pub rest: &'a RestClient,
-    /// Only what this file needs is read. Without a file, everything is.
+    /// The file to apply, which limits what is read from the cluster. With `None`, everything is read.
     pub declared: Option<&'a Sections>,
     pub prunes: bool,
     pub json: bool,
@@ -53,7 +53,7 @@ pub struct LiveReader<'a> {
 
 impl LiveReader<'_> {
     pub async fn read(&self) -> Result<LiveState, Failure> {
-        // Wrong credentials must fail here, so that they are not taken for those of a user below.
+        // Buckets are listed first, so that wrong credentials fail here and are not mistaken for a non-operator's.
         let listed = self.rest.buckets().await?;
         let following = serde_json::from_value(listed.json()["following_default"].clone()).unwrap_or_default();
         let buckets = listed.into_typed().buckets;
@@ -79,7 +79,7 @@ impl LiveReader<'_> {
                     Failure::new(what, "keep only buckets in it, or set HOLDFAST_ADMIN_TOKEN").exit(Exit::Denied),
                 );
             }
-            // Other sections are read to check the names that refer to them.
+            // Sections that the file lacks are read too, to check references to them. Only an operator can read them.
             if !is_operator || (section == Section::Users && !self.needs_users()) {
                 continue;
             }
@@ -115,7 +115,8 @@ impl LiveReader<'_> {
         self.declared.is_none_or(|declared| declared.contains_key(&section))
     }
 
-    /// Reading users takes long, because their buckets are measured. Most files need only the names that keys have.
+    /// Whether the file needs the cluster's users, which are slow to read because their buckets are measured. Most
+    /// files need only the user names that keys have.
     fn needs_users(&self) -> bool {
         let mut keys = self.declared.into_iter().flat_map(entries::<KeyFields>);
         [Section::Users, Section::Groups, Section::Policies].into_iter().any(|section| self.wants(section))
@@ -123,7 +124,7 @@ impl LiveReader<'_> {
             || keys.any(|(_, key)| key.id.is_some() && key.id == key.user)
     }
 
-    /// The secrets are left absent here. [`Self::add_secrets`] fills them in.
+    /// Reads one section from the cluster, without its secrets. [`Self::add_secrets`] fills those in.
     async fn section(&self, section: Section, live: &mut LiveState) -> Result<Entries, Error> {
         let (rest, mut entries) = (self.rest, Entries::new());
         let mut add = |name: String, fields: EntryFields| drop(entries.insert(name, fields.into()));
@@ -258,7 +259,7 @@ impl LiveReader<'_> {
             Ok::<_, Error>((bucket.name, entry))
         });
         let mut entries: Entries = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
-        // While copies are made, a bucket still shows its old number. A gateway does not know the layout.
+        // The layout has the new number of copies while a bucket still shows its old one. A gateway has no layout.
         if live.is_operator
             && let Ok(layout) = self.rest.layout_status().await
         {
@@ -279,8 +280,8 @@ impl LiveReader<'_> {
         Ok(entries)
     }
 
-    /// A bucket that was created with three copies and follows the cluster's default of five matches a file with either
-    /// number. Otherwise the second run of a file would take away the copies that the first one gave.
+    /// Makes a bucket that was created with three copies, and follows a cluster default of five, match a file with
+    /// either number. Without this, a file's second run would remove the copies that its first run added.
     fn use_declared_quorums(&self, entries: &mut Entries, following: BTreeMap<String, DeclaredQuorums>) {
         for (name, DeclaredQuorums { n, r, w }) in following {
             let in_file = self.declared.and_then(|file| file[&Section::Buckets].get(&name));
@@ -306,7 +307,7 @@ impl LiveReader<'_> {
         denied.extend(stored_policy.is_none().then_some(BucketProperty::Policy));
         denied.extend(acl.is_none().then_some(BucketProperty::Acl));
         denied.extend(switches.is_none().then_some(BucketProperty::PublicAccessBlock));
-        // A grant to a user who has become the owner means nothing, and cannot be set again.
+        // Grants to the bucket's owner are dropped: they have no effect, and cannot be set again.
         let mut acl = acl.unwrap_or_default();
         for grantees in acl.values_mut() {
             grantees.retain(|grantee| Some(grantee) != ownership.user.as_ref());
@@ -316,14 +317,14 @@ impl LiveReader<'_> {
         let mut documents = BTreeMap::new();
         for kind in KINDS {
             let answer = match self.rest.configuration(name, kind.name).await {
-                // A node of an earlier release does not know all kinds.
+                // Skips the kinds of configuration that a node of an earlier release does not know.
                 Err(error) if error.has_code("bad_request") => continue,
                 answer => unless_denied(answer)?,
             };
             denied.extend(answer.is_none().then_some(kind.property));
             let stored = answer.as_ref().and_then(|answer| answer.configuration.clone());
             let stored = stored.filter(Value::is_object).unwrap_or_default();
-            // S3's own calls store some spellings that ours would normalise.
+            // Documents are normalised before the comparison, because the S3 API stores some other spellings.
             documents.insert(kind.name, configuration(kind, &stored).unwrap_or(stored));
         }
         let mut document = |kind: &ConfigurationKind| documents.remove(kind.name).unwrap_or_default();
@@ -331,7 +332,7 @@ impl LiveReader<'_> {
         let tags = tags["TagSet"].as_array().into_iter().flatten();
         let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone())));
         let ([expire, keep_versions, abort_uploads], lifecycle) = split_lifecycle(&document(LIFECYCLE));
-        // The versioning of a replica belongs to its origin.
+        // A replica's versioning is ignored, because its origin controls that setting.
         let versions = if bucket.replica {
             VersioningJson::default()
         } else {
@@ -339,7 +340,7 @@ impl LiveReader<'_> {
         };
         let mut entry = Entry::from(EntryFields::Buckets(BucketFields {
             copies: Some(bucket.n),
-            // Only the layout tells whether the code is the bucket's own, so the caller adds it.
+            // The caller adds the erasure code, because only the layout shows whether it is the bucket's own.
             erasure: None,
             read_quorum: Some(bucket.r),
             write_quorum: Some(bucket.w),
@@ -375,7 +376,7 @@ impl LiveReader<'_> {
         Ok(entry)
     }
 
-    /// Why the server would refuse to delete a bucket. We find that out first, so that the preview is right.
+    /// Why the server would refuse to delete a bucket. It is checked in advance, so that the preview is right.
     async fn reason_to_keep(&self, bucket: &BucketJson) -> Result<Option<String>, Error> {
         if bucket.importing || bucket.restoring || bucket.replica {
             return Ok(Some("it is being filled from elsewhere".to_owned()));
@@ -398,7 +399,7 @@ impl LiveReader<'_> {
         Ok((!is_empty).then(|| "it holds objects or old versions".to_owned()))
     }
 
-    /// Gives each secret of the cluster the declared value if they are equal, and marks it as unknown if not.
+    /// Compares the cluster's secrets with the declared ones by fingerprint, and marks those that differ as unknown.
     async fn add_secrets(&self, live: &mut LiveState) -> Result<(), Failure> {
         let sections = [Section::Oidc, Section::Webhooks, Section::Remotes];
         let is_needed = |section: &Section| live.sections.get(section).is_some_and(|all| !all.is_empty());
@@ -418,7 +419,7 @@ impl LiveReader<'_> {
             answer => Some(answer?.into_typed()),
         };
         for section in sections.into_iter().chain([Section::Keys]) {
-            // A key is declared under any name, so its id is tried first, and then its name and user.
+            // A key's table may have any name, so keys are matched by id first, and then by name and user.
             let by_name = BTreeMap::from_iter(declared(section).map(|(name, entry)| match &entry.fields {
                 EntryFields::Keys(key) => (key.id.as_deref().ok_or(name_and_user(name, key)), entry),
                 _ => (Ok(name.as_str()), entry),
@@ -479,7 +480,7 @@ fn key_fields(key: Key) -> EntryFields {
 }
 
 fn user_fields(mut user: UserDetails) -> EntryFields {
-    // An older server names no kind, and restricts no user.
+    // An older server reports no kind of user, and gives every user full access.
     if user.kind.is_empty() {
         user.policies = vec![FULL_ACCESS.to_owned()];
     }
@@ -538,7 +539,7 @@ fn inline_policies(texts: BTreeMap<String, String>) -> BTreeMap<String, Value> {
     BTreeMap::from_iter(texts.into_iter().map(|(name, text)| (name, policy(Some(&text)))))
 }
 
-/// A text that is no JSON stays a text, so that it cannot pass for "no policy".
+/// Parses a stored policy. Invalid JSON stays a string, so that it cannot be mistaken for "no policy".
 fn policy(text: Option<&str>) -> Value {
     text.map_or(Value::Null, |text| {
         serde_json::from_str(text).unwrap_or_else(|_| text.into())
@@ -552,7 +553,7 @@ fn unless_denied<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// A gateway, or a node of an earlier release, lacks some routes.
+/// Whether the server lacks the route, as a gateway or a node of an earlier release may.
 fn is_unsupported(error: &Error) -> bool {
     error.has_code("not_implemented") || error.has_code("no_such_resource")
 }

@@ -42,7 +42,7 @@ use self::live::LiveReader;
 use self::source::Source;
 use self::state::Mistake;
 
-/// More mistakes are only counted, so that the first ones stay on the screen.
+/// How many mistakes are printed. The remainder is only counted, so that the first ones stay on the screen.
 const MISTAKES_SHOWN_MAX: usize = 10;
 
 /// Make the buckets, keys, users and settings of the cluster match a file, after a preview
@@ -105,7 +105,7 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
     if args.check && work > 0 {
         return Err(Failure::already_reported(Exit::Differs));
     }
-    // The cluster can judge the code of a new bucket only once it exists.
+    // The layout preview omits new buckets, because the cluster can judge a bucket's code only once it exists.
     let existing = all
         .iter()
         .filter(|entry| entry.action != difference::EntryAction::Create);

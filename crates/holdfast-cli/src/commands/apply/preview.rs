@@ -14,13 +14,13 @@ use super::short_forms::written;
 use super::tables::{EntryFields, Section};
 use super::values;
 
-/// Longer values are shown as indented JSON, line by line.
+/// The longest value that the preview prints on one line. A longer one is shown as indented JSON.
 const INLINE_CHARS_MAX: usize = 90;
-/// More unchanged entries are only counted, so that they do not bury the changes.
+/// The most unchanged entries that the preview lists. With more it only counts them, so as not to bury the changes.
 const UNCHANGED_LISTED_MAX: usize = 20;
 const CONTEXT_LINES: usize = 2;
 
-/// Each action with its own word, and its words in the summary.
+/// Each action, with its label in the preview and its phrase in the summary.
 const ACTIONS: [(EntryAction, &str, &str); 5] = [
     (EntryAction::Create, "create", "to create"),
     (EntryAction::Change, "change", "to change"),
@@ -154,7 +154,7 @@ fn text_lines(fields: Vec<(&str, Value)>) -> Vec<String> {
     text.join("\n").lines().map(str::to_owned).collect()
 }
 
-/// Leaves out the lines that both texts begin and end with, apart from the first one and some context.
+/// A diff of two texts. It omits their common head and tail, apart from the first line and some context.
 fn changed_lines(old: &[String], new: &[String]) -> Vec<String> {
     let head = old.iter().zip(new).take_while(|(old, new)| old == new).count();
     let tails = old[head..].iter().rev().zip(new[head..].iter().rev());

@@ -1,4 +1,4 @@
-//! Shows how many of many things are done: as a bar on a terminal, and as an occasional line in a log.
+//! Shows the progress of a count, such as of buckets read: as a bar on a terminal, or as occasional log lines.
 
 use std::cell::Cell;
 use std::io::{IsTerminal, stderr};
@@ -14,7 +14,7 @@ pub struct CountProgress {
     total: usize,
     done: Cell<usize>,
     board: StatusBoard,
-    /// When the last line was printed. `None`: no lines are wanted.
+    /// When the last progress line was printed, or `None` if no lines are wanted.
     noted_at: Cell<Option<Instant>>,
 }
 

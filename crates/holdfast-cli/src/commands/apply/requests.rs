@@ -21,7 +21,7 @@ use super::steps::ChangeStep;
 use super::tables::{BucketFields, EntrySides, IdentityGrants, KeyFields, Section};
 use crate::commands::buckets::versioning;
 
-/// The parts of an answer that are shown to the person.
+/// The parts of a step's response that `apply` prints: warnings, and the credentials of a new key.
 #[derive(Default)]
 pub struct StepOutcome {
     pub warnings: Vec<String>,
@@ -44,7 +44,7 @@ fn rights(policy: &Value) -> KeyRights {
     }
 }
 
-/// `name` is what the cluster calls the entry. For a key that is its id.
+/// Sends the request of one step. `name` is the entry's name in the cluster, which for an access key is its id.
 pub async fn send(
     rest: &RestClient,
     entry: &EntryDifference,
@@ -55,7 +55,7 @@ pub async fn send(
     match (entry.sides(), step) {
         (_, ChangeStep::Set) => outcome.warnings = set(rest, entry).await?,
         (EntrySides::Users(..), ChangeStep::Delete) => match rest.delete_user(name).await {
-            // A tenant that only its keys implied has gone with them.
+            // A missing user is no error: a tenant that only its keys implied was deleted with those keys.
             Err(error) if error.has_code("no_such_user") => {}
             answer => outcome.warnings = answer?.into_typed().warnings,
         },
@@ -92,7 +92,7 @@ pub async fn send(
             named.dialect.clone_from(dialect);
             named.description = changed(&old.description, &new.description).map(Option::unwrap_or_default);
             let policies = rest.set_policy(name, &named).await?.into_typed().policies;
-            // Warnings about an interim text would name statements that the file does not have.
+            // Warnings about an interim policy are dropped, since they would name statements that the file lacks.
             if *policy == new.policy {
                 outcome.warnings = policies.into_iter().flat_map(|policy| policy.warnings).collect();
             }
@@ -127,7 +127,7 @@ async fn create_key(rest: &RestClient, new: &KeyFields, policy: &Value) -> Resul
         disabled: new.disabled,
         ..NewKey::default()
     };
-    // A shared user that was deleted and is created again needs the key of its own name again.
+    // A key named after its shared user may reuse a deleted id, because a recreated user needs that key again.
     if new.user.is_some() && new.id == new.user {
         return Ok(rest.create_key_reusing_id(&key).await?.into_typed());
     }
@@ -305,12 +305,12 @@ async fn change_bucket(
                 .await?;
             return Ok(answer.into_typed().warnings);
         }
-        // The file has its own field for unsigned writes, so they must not follow the policy.
+        // Only the policy is set: unsigned writes have their own field in the file, and must not follow the policy.
         ChangeStep::Policy(policy) => {
             let policy = (!policy.is_null()).then(|| NewBucketPolicy {
                 policy: document(policy),
                 public_prefix: None,
-                // The preview has marked a public policy.
+                // A public policy counts as confirmed, because the preview has shown a caution for it.
                 confirm_public: true,
             });
             let answer = rest.set_only_bucket_policy(name, policy.as_ref()).await?;

@@ -42,7 +42,7 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
             replace(fields, "notify", "notification", notification)?;
             replace(fields, "replicate_to", "replication", replication)?;
             replace(fields, "log_to", "logging", logging)?;
-            // Whoever writes the whole document means all rules, so the short forms beside it are off unless given.
+            // A `lifecycle` document declares all rules, so the short forms that it and the file omit are off.
             if let Some(document) = take(fields, "lifecycle") {
                 let (days, other_rules) = split_lifecycle(&document);
                 for (field, days) in DAY_FIELDS.into_iter().zip(days) {
@@ -72,7 +72,7 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
     Ok(())
 }
 
-/// The fields that narrow `rights`. A role has an end of its own, whereas that of a key is a statement of its policy.
+/// The fields that narrow `rights`. `until` is one only for keys, because a role has it as a field of its own.
 pub const fn limits_of(section: Section) -> &'static [&'static str] {
     match section {
         Section::Keys => &["buckets", "prefix", "until"],
@@ -111,7 +111,7 @@ fn replace(
 fn public_policy(bucket: &str, given: &Value) -> Result<Value, Wrong> {
     let prefix = match given {
         Value::Bool(true) => "",
-        // Without the slash, an unset template variable or a quoted "false" would open the bucket.
+        // A prefix must end in a slash, or an unset template variable or a quoted "false" would open the bucket.
         Value::String(prefix) if prefix.ends_with('/') => prefix,
         _ => return Err(unusable(given, "write true, false, or a folder such as \"web/\"")),
     };
@@ -155,7 +155,7 @@ fn logging(given: &Value) -> Result<Value, Wrong> {
     }
 }
 
-/// An empty limit is refused, because an unset template variable must not lift it.
+/// Expands `rights` and its limits to a policy. Refuses an empty limit, which may be an unset template variable.
 fn rights_policy(rights: &Value, scope: &Value) -> Result<Value, Wrong> {
     if rights == "all" {
         return Ok(Value::Null);
@@ -242,7 +242,7 @@ fn rules_document(rules: Vec<Value>) -> Value {
     json!((!rules.is_empty()).then(|| json!({ "Rules": rules })))
 }
 
-/// The fields that a person would write for this value.
+/// The fields that declare a value in a file: its short form if one expands to exactly that value, or else itself.
 pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -> Vec<(&'static str, Value)> {
     let after = |text: &Value, start: &str| text.as_str().unwrap_or_default().replacen(start, "", 1);
     let guesses = match (section, field.name) {
@@ -312,7 +312,7 @@ pub fn scope_of(policy: &Value) -> Option<KeyScope> {
     is_found.then_some(scope)
 }
 
-/// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
+/// Whether a new policy may allow more than the old one. Only short forms can be proved narrower. Null is no limit.
 pub fn may_allow_more(old: &Value, new: &Value) -> bool {
     if old.is_null() || old == new {
         return false;

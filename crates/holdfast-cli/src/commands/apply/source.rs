@@ -12,9 +12,9 @@ use toml::de::DeTable;
 
 use super::state::{Mistake, toml_key};
 
-/// Room for ten thousand buckets with policies. A wrong path must not fill the memory.
+/// The largest file to read. It fits 10,000 buckets with policies, and keeps a wrong path from filling the memory.
 const FILE_BYTES_MAX: u64 = 32 << 20;
-/// A table, an entry and a field.
+/// How deep the offsets of names are recorded: a table, an entry and a field.
 const PATH_DEPTH_MAX: usize = 3;
 /// The short form that a file may have used for a field.
 const SHORT_FORMS: [(&str, &str); 5] = [
@@ -25,12 +25,12 @@ const SHORT_FORMS: [(&str, &str); 5] = [
     ("replication", "replicate_to"),
 ];
 
-/// The byte offset of each name.
+/// The byte offset in the file of each table, entry and field, by its path.
 type Offsets = BTreeMap<Vec<String>, usize>;
 
 pub struct Source {
     pub tree: Value,
-    /// Where the files are that it names.
+    /// The directory in which the file's relative paths begin.
     pub directory: PathBuf,
     name: String,
     text: String,
@@ -38,7 +38,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// The path `-` is standard input.
+    /// Reads and parses a declared file. The path `-` is standard input.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let (name, text) = if path == Path::new("-") {
             let text = text_file::read_from(std::io::stdin(), FILE_BYTES_MAX);
@@ -77,7 +77,7 @@ impl Source {
         })
     }
 
-    /// Where the field of a mistake is written, or else its entry.
+    /// The byte offset in the file of the field that a mistake blames, or else of its entry.
     pub fn offset_of(&self, mistake: &Mistake) -> usize {
         let Some((field, entry)) = mistake.path.split_last() else {
             return 0;
@@ -122,7 +122,7 @@ fn line_at(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// An error has its line and its cause.
+/// A parsed file's tree and offsets, or the line and the cause of a syntax error.
 type Parsed = Result<(Value, Offsets), (usize, String)>;
 
 fn parse_toml(text: &str) -> Parsed {
@@ -150,7 +150,7 @@ fn json_of(value: toml::Value) -> Value {
     match value {
         toml::Value::String(text) => text.into(),
         toml::Value::Integer(number) => number.into(),
-        // JSON would make null of these, which means "left out".
+        // NaN and infinity become strings, because JSON would turn them into null, which means "left out".
         toml::Value::Float(number) if !number.is_finite() => number.to_string().into(),
         toml::Value::Float(number) => number.into(),
         toml::Value::Boolean(truth) => truth.into(),
@@ -160,11 +160,11 @@ fn json_of(value: toml::Value) -> Value {
     }
 }
 
-/// Also refuses a name that stands twice in one object, of which the parser would silently keep the last.
+/// Parses a JSON file. Refuses duplicate names in an object, of which `serde_json` would silently keep the last.
 fn parse_json(text: &str) -> Parsed {
     let tree = serde_json::from_str(text).map_err(|error| (error.line(), error.to_string()))?;
     let (mut offsets, mut at) = (Offsets::new(), 0);
-    // For each open object: its names so far, and the last of them.
+    // For each open JSON object: the field names seen so far, and the last of those names.
     let mut open: Vec<(BTreeSet<String>, String)> = Vec::new();
     let mut last_string = (0, String::new());
     while let Some(found) = text[at..].find(['"', '{', '}', ':']) {

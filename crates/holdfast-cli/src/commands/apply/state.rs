@@ -22,7 +22,7 @@ impl Section {
     }
 }
 
-/// Quotes a name unless TOML takes it bare.
+/// Formats a name as a TOML key, in quotes unless it is a valid bare key.
 pub fn toml_key(name: &str) -> String {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     if !name.is_empty() && name.chars().all(is_bare) {
@@ -31,13 +31,13 @@ pub fn toml_key(name: &str) -> String {
     escape_control_in_json(&Value::from(name).to_string()).into_owned()
 }
 
-/// A bucket, a key, a role, or the like.
+/// One entry of a file or a cluster, such as a bucket, a key or a role.
 #[derive(Clone)]
 pub struct Entry {
     pub fields: EntryFields,
-    /// In a file: the fields that it names. The others are off in `fields`, but stay as they are in the cluster.
+    /// The fields that the file declares. Undeclared ones are off in `fields`, but stay unchanged in the cluster.
     pub named: BTreeSet<&'static str>,
-    /// In a file: the secrets whose variable is not set, with the words that name it.
+    /// The file's secret fields whose environment variable is not set, each with the phrase that names the variable.
     pub unset: BTreeMap<&'static str, String>,
     /// In a file: the fields that are written as null.
     pub nulls: Vec<&'static str>,
@@ -66,7 +66,7 @@ impl From<EntryFields> for Entry {
 /// Entries by name. The keys of a cluster are named by their ids.
 pub type Entries = BTreeMap<String, Entry>;
 
-/// A section that the file lacks, or that was not read from the cluster, is absent.
+/// Entries by section. A section that the file lacks, or that was not read from the cluster, is absent.
 pub type Sections = BTreeMap<Section, Entries>;
 
 /// The name and the fields of each entry in the section of `T`.
@@ -75,7 +75,7 @@ pub fn entries<T: TableFields>(sections: &Sections) -> impl Iterator<Item = (&st
     all.filter_map(|(name, entry)| Some((name.as_str(), T::of(&entry.fields)?)))
 }
 
-/// What a cluster has.
+/// The cluster's present state, to which the file is compared.
 #[derive(Default)]
 pub struct LiveState {
     pub sections: Sections,
@@ -83,9 +83,9 @@ pub struct LiveState {
     pub is_operator: bool,
     /// Whether the server's release has no groups and named policies yet.
     pub lacks_identities: bool,
-    /// The root key is no entry, because nothing of it can be changed.
+    /// The id of the root key, which has no entry, because none of its fields can be changed.
     pub root_key_id: Option<String>,
-    /// The default erasure code. Only an operator who asks a node learns this and the next field.
+    /// The default erasure code. It and `serving_members` are known only to an operator who asks a node.
     pub default_erasure: Option<String>,
     pub serving_members: Option<usize>,
 }
@@ -93,7 +93,7 @@ pub struct LiveState {
 /// Why a file cannot be applied.
 #[derive(Debug)]
 pub struct Mistake {
-    /// The table, the entry and the field, as far as they are known.
+    /// Where in the file the mistake is: the table, the entry and the field, as far as they are known.
     pub path: Vec<String>,
     pub why: String,
     pub advice: String,
@@ -106,14 +106,14 @@ pub fn wrong<T>(why: impl Into<String>, advice: impl Into<String>) -> Result<T, 
     Err((why.into(), advice.into()))
 }
 
-/// Null is what an empty value in YAML or an unset template variable becomes.
+/// The mistake of a null limit. It is refused because an empty YAML value or unset template variable becomes null.
 pub fn null_limit() -> Wrong {
     let advice = "give it a value, or leave the field out if there shall be no limit";
     ("it is null, which would set no limit".to_owned(), advice.to_owned())
 }
 
 impl Mistake {
-    /// An empty `field` blames the whole entry.
+    /// Creates a mistake in one field of an entry. An empty `field` blames the whole entry.
     pub fn new(section: Section, name: &str, field: &str, (why, advice): Wrong) -> Self {
         let path = [section.name(), name, field]
             .into_iter()
@@ -126,7 +126,7 @@ impl Mistake {
     }
 }
 
-/// "did you mean …?" if one of the known words is close, and else the list of them.
+/// Advice for an unknown word: "did you mean …?" if a known word is close, or else the list of known words.
 pub fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     const LISTED_MAX: usize = 40;
     let known: Vec<&str> = known.into_iter().collect();
@@ -137,7 +137,7 @@ pub fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> S
     }
 }
 
-/// The known word of which this one is probably a misspelling.
+/// The known word of which `word` is probably a misspelling.
 pub fn close_word<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.to_lowercase().chars().take(200).collect();
     let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &word);
@@ -151,7 +151,7 @@ pub fn strings(list: &Value) -> Vec<String> {
     items.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// Null for false, and for an empty list or table.
+/// Turns false, an empty list and an empty table into null, which stands for a disabled setting.
 pub fn or_null(value: Value) -> Value {
     match &value {
         Value::Bool(false) => Value::Null,

@@ -42,11 +42,11 @@ const USER_BUCKETS_DEFAULT: u64 = 1_000;
 /// One request. The values that a step does not carry come from the entry's new fields.
 #[derive(PartialEq, Debug)]
 pub enum ChangeStep {
-    /// Creates or replaces an entry that the cluster takes whole.
+    /// Creates or replaces an entry whose fields are all sent in one request.
     Set,
     Delete,
     CreateBucket,
-    /// Creates a key with this policy.
+    /// Creates an access key with the given policy.
     CreateKey(Value),
     Secret,
     Policy(Value),
@@ -55,11 +55,11 @@ pub enum ChangeStep {
     Enabled(bool),
     /// Creates a user or group.
     CreateIdentity,
-    /// Gives a user or group these values, in those of its fields that the file changes.
+    /// Sets the grants of a user or group to the given values, but only in the fields that the file changes.
     Grants(IdentityGrants),
-    /// Stores this policy, in this dialect, as a named one.
+    /// Stores a named policy with the given text and dialect.
     NamedPolicy(Value, Option<String>),
-    /// Sets a user's quota, with this limit on buckets.
+    /// Sets a user's quota. The value is the limit on the number of buckets.
     UserQuota(Option<u64>),
     UserKeyLimit,
     Versioning,
@@ -79,7 +79,7 @@ pub struct EntrySteps<'a> {
     pub steps: Vec<ChangeStep>,
 }
 
-/// The entries of one phase do not depend on each other. Changes of the layout are no steps.
+/// Groups all steps into ordered phases, each of independent entries. Layout changes are not among the steps.
 pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     let waits =
         (all.iter()).any(|entry| changes_bucket_access(entry) || changes_mixed_reference(entry) || changes_role(entry));
@@ -134,7 +134,7 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
         phase(&[Section::Policies], &early),
         phase(&[Section::Groups], &creation_steps),
         phase(&holders, &|holder| grants_steps(holder, 0)),
-        // A key of a user that does not exist yet would imply a tenant.
+        // Users are created before keys, because the key of an unknown user would implicitly create a tenant.
         phase(&[Section::Users], &creation_steps),
         phase(&[Section::Keys], &early),
         phase(&[Section::Users], &early),
@@ -182,7 +182,7 @@ pub fn changes_mixed_reference(entry: &EntryDifference) -> bool {
         && entry.references.iter().any(|one| one.allows && one.denies)
 }
 
-/// Whether an existing role gets other rights, or trusts others.
+/// Whether the rights or the trust list of an existing role change.
 pub fn changes_role(entry: &EntryDifference) -> bool {
     let role = entry.of::<RoleFields>().filter(|_| entry.action == EntryAction::Change);
     role.is_some_and(|(old, new)| old.trust != new.trust || old.policy != new.policy || old.policies != new.policies)
@@ -229,21 +229,21 @@ impl<'a> NeededNames<'a> {
     }
 }
 
-/// The steps before the buckets change, and those afterwards. With `waits`, a key gains nothing before then.
+/// A key's steps before and after the buckets change. With `waits`, the key gains rights only in the later ones.
 fn key_steps(action: EntryAction, old: &KeyFields, new: &KeyFields, waits: bool, needed: &NeededNames) -> SplitSteps {
     let (mut before, mut after) = SplitSteps::default();
     let (create, last) = (ChangeStep::CreateKey, ChangeStep::Policy(new.policy.clone()));
     match action {
-        // Buckets may name the key, so it must exist first.
+        // The key is created early, because buckets may name it, but denies everything until they have changed.
         EntryAction::Create if waits && !new.policy.is_null() => return (vec![create(deny_all())], vec![last]),
-        // The file names no policy, so a second run would not remove an interim one.
+        // A key without a policy is created late, because a second run would not remove an interim policy.
         EntryAction::Create if waits && !needed.include(new) => return (before, vec![create(Value::Null)]),
         EntryAction::Create => return (vec![create(new.policy.clone())], after),
         EntryAction::Delete => return (vec![ChangeStep::Enabled(false)], after),
         _ => {}
     }
     before.extend((!old.disabled && new.disabled).then_some(ChangeStep::Enabled(false)));
-    // Whoever has the old secret must not get the new rights.
+    // The secret changes before the policy, because whoever has the old secret must not get the new rights.
     before.extend((old.secret != new.secret).then_some(ChangeStep::Secret));
     if old.policy != new.policy && (waits || old.user != new.user) {
         let interim = interim_limit(&old.policy, &new.policy);
@@ -257,7 +257,7 @@ fn key_steps(action: EntryAction, old: &KeyFields, new: &KeyFields, waits: bool,
     (before, after)
 }
 
-/// A key's policy or a boundary that allows only what both allow. Null sets no limit.
+/// A key's policy or a boundary that allows only what both `old` and `new` allow. Null sets no limit.
 fn interim_limit(old: &Value, new: &Value) -> Value {
     match (old, new) {
         (Value::Null, only) | (only, Value::Null) => only.clone(),
@@ -267,7 +267,7 @@ fn interim_limit(old: &Value, new: &Value) -> Value {
     }
 }
 
-/// The steps before all other rights change, and those afterwards. With `waits`, the policy gains nothing before then.
+/// A named policy's steps before and after all other rights change. With `waits`, only the later ones widen it.
 fn policy_steps(action: EntryAction, old: &PolicyFields, new: &PolicyFields, waits: bool) -> SplitSteps {
     let step = |policy: Value| ChangeStep::NamedPolicy(policy, new.dialect.clone());
     let last = vec![step(new.policy.clone())];
@@ -275,9 +275,9 @@ fn policy_steps(action: EntryAction, old: &PolicyFields, new: &PolicyFields, wai
         EntryAction::Delete => return SplitSteps::default(),
         _ if !waits => return (last, Vec::new()),
         EntryAction::Create => interim_named_policy(&old.policy, &new.policy),
-        // The file may not name the text, so a second run could not restore it after an interim one.
+        // A change of dialect alone gets no interim policy: the file may lack the text that a second run must restore.
         _ if old.policy == new.policy && old.dialect != new.dialect => return (Vec::new(), last),
-        // The statements of two dialects cannot stand in one text.
+        // One policy cannot mix two dialects, so a change of dialect goes through a policy that only denies.
         _ if old.dialect != new.dialect => {
             let first = ChangeStep::NamedPolicy(between_dialects(old), Some("aws".to_owned()));
             return (vec![first], last);
@@ -292,15 +292,15 @@ fn policy_steps(action: EntryAction, old: &PolicyFields, new: &PolicyFields, wai
     (Vec::from_iter((interim != old.policy).then(|| step(interim))), last)
 }
 
-/// A named policy that allows only what both allow.
+/// A named policy that allows only what both `old` and `new` allow.
 fn interim_named_policy(old: &Value, new: &Value) -> Value {
     Some(narrower_than_both(old, new))
         .filter(Value::is_object)
         .unwrap_or_else(allow_nothing)
 }
 
-/// A policy in AWS's dialect that denies all of S3 and STS, and elsewhere only what the old one denies. A `Deny` of
-/// everything would end the rights of an operator that holds the policy, and it may be the one that applies the file.
+/// The interim policy for a change of dialect. It denies all of S3 and STS, and elsewhere only what `old` denies. A
+/// `Deny` of everything could lock out the operator who applies the file, if that operator holds the policy.
 pub(super) fn between_dialects(old: &PolicyFields) -> Value {
     let stop = json!({ "Effect": "Deny", "Action": ["s3:*", "sts:*"], "Resource": "*" });
     let mut kept = Vec::new();
@@ -368,7 +368,8 @@ fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
     Vec::from_iter((states[stage] != *next).then(|| ChangeStep::Grants(next.clone())))
 }
 
-/// A lower limit on buckets comes afterwards, because it would keep the user from getting its declared buckets.
+/// A user's steps before and after the buckets change. A lower limit on buckets is set afterwards, because it could
+/// keep the user from getting its declared buckets.
 fn user_steps(old: &UserFields, new: &UserFields) -> SplitSteps {
     let is_lower = new.max_buckets.unwrap_or(USER_BUCKETS_DEFAULT) < old.max_buckets.unwrap_or(USER_BUCKETS_DEFAULT);
     let interim = if is_lower { old.max_buckets } else { new.max_buckets };
@@ -382,7 +383,7 @@ fn user_steps(old: &UserFields, new: &UserFields) -> SplitSteps {
 
 fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields) -> Vec<ChangeStep> {
     let BucketFields {
-        // `CreateBucket` and the change of the layout carry these.
+        // Copies, code, quorums and mode need no step here: `CreateBucket` and the layout change carry them.
         copies: _,
         erasure: _,
         read_quorum: _,
@@ -391,7 +392,7 @@ fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields
         conflict: _,
         sloppy: _,
         replica: _,
-        // These are part of `documents`.
+        // The fields from `quota` to `logging` are compared through `documents`.
         quota: _,
         quota_objects: _,
         encryption: _,
@@ -406,7 +407,7 @@ fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields
         notification: _,
         replication: _,
         logging: _,
-        // The steps below compare these.
+        // Ownership, versioning and access are compared by the steps below.
         owner,
         versioning,
         object_lock,
@@ -443,7 +444,7 @@ fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields
         interim_policy = narrower_than_both(&old.policy, policy);
         add(interim_policy != old.policy, ChangeStep::Policy(interim_policy.clone()));
     }
-    // An ACL that is to go must not outlast the change of the owner.
+    // An ACL is removed before the owner changes, so that its grants never apply under the new owner.
     add(*acl != old.acl && acl.is_empty(), ChangeStep::Acl);
     add(*owner != old.owner, ChangeStep::User);
     add(*object_ownership != old.object_ownership, ChangeStep::ObjectOwnership);
@@ -466,8 +467,8 @@ fn logging_steps(old: &BucketFields, new: &BucketFields) -> Vec<ChangeStep> {
     Vec::from_iter((old.logging != new.logging).then(|| ChangeStep::Configuration(LOGGING.name, new.logging.clone())))
 }
 
-/// The document of each kind, in the order in which they are stored. Lifecycle comes last, so that nothing is deleted if
-/// another document is refused.
+/// A bucket's configuration documents, in the order in which they are stored. Lifecycle comes last, so that nothing is
+/// deleted if another document is refused.
 fn documents(bucket: &BucketFields) -> [(&'static ConfigurationKind, Value); KINDS.len()] {
     let limits = [("Bytes", bucket.quota), ("Objects", bucket.quota_objects)];
     let limits = limits.into_iter().filter_map(|(name, limit)| Some((name, limit?)));
@@ -486,7 +487,7 @@ fn documents(bucket: &BucketFields) -> [(&'static ConfigurationKind, Value); KIN
     ]
 }
 
-/// The documents to store. Null removes one.
+/// The bucket's configuration documents that change, with their new values. Null removes a document.
 pub fn changed_configurations(old: &BucketFields, new: &BucketFields) -> Vec<(&'static ConfigurationKind, Value)> {
     let pairs = documents(old).into_iter().zip(documents(new));
     pairs
@@ -505,7 +506,7 @@ pub fn switches_in_the_way(name: &str, old: &BucketFields, new: &BucketFields) -
         .collect()
 }
 
-/// All switches that are on before or afterwards, as far as they allow the other steps.
+/// The public access block while a bucket changes: all old and new switches, except those that would refuse a step.
 fn interim_block(name: &str, old: &BucketFields, new: &BucketFields) -> Vec<String> {
     let either = || old.block_public_access.iter().chain(&new.block_public_access);
     let in_the_way = switches_in_the_way(name, old, new);
@@ -517,7 +518,7 @@ fn deny_all() -> Value {
     json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Deny", "Action": "*", "Resource": "*" }] })
 }
 
-/// A policy needs a statement. A `Deny` would also end what the other policies of its users allow.
+/// A policy whose one required statement never applies. A `Deny` would also cancel its users' other policies.
 fn allow_nothing() -> Value {
     let never = json!({ "DateLessThan": { "aws:CurrentTime": "2000-01-01T00:00:00Z" } });
     let statement =
@@ -525,7 +526,7 @@ fn allow_nothing() -> Value {
     json!({ "Version": "2012-10-17", "Statement": [statement] })
 }
 
-/// A policy with what both allow, and with what either denies. It is null if no statement is left.
+/// A policy with what both `old` and `new` allow, and what either denies. It is null if no statement is left.
 fn narrower_than_both(old: &Value, new: &Value) -> Value {
     let (of_old, of_new) = (statements(old), statements(new));
     let denies = |statement: &Value| statement["Effect"] != "Allow";

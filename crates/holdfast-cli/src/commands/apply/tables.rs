@@ -72,7 +72,7 @@ tables! {
         expire: Option<u64> = Kind::Days, Pruned;
         keep_versions: Option<u64> = Kind::Days, Pruned;
         abort_uploads: Option<u64> = Kind::Days, Pruned;
-        // This field has the lifecycle rules that the three above do not stand for.
+        // The lifecycle rules other than those of `expire`, `keep_versions` and `abort_uploads`.
         lifecycle: Value = Kind::Configuration(LIFECYCLE), Pruned;
         tags: BTreeMap<String, Value> = Kind::Tags, Pruned;
         cors: Value = Kind::Configuration(CORS), Pruned;
@@ -175,7 +175,7 @@ tables! {
     EncryptionKeys("encryption_keys") => EncryptionKeyFields {}
 }
 
-/// The struct of one section.
+/// Implemented by the struct that holds the fields of one section, such as `BucketFields`.
 pub trait TableFields: 'static {
     const SECTION: Section;
     fn of(fields: &EntryFields) -> Option<&Self>;

@@ -31,7 +31,7 @@ pub fn is_off(given: &Value) -> bool {
     *given == false || given.as_str().is_some_and(|text| text.eq_ignore_ascii_case("off"))
 }
 
-/// `auto` is no value, because its choice changes with the members, and a file must always mean the same.
+/// Parses an erasure code, `off` or `default`. Refuses `auto`, with which a file's meaning would follow the members.
 fn code(given: &Value) -> Option<Value> {
     if is_off(given) {
         return Some(json!("off"));
@@ -49,7 +49,7 @@ pub fn named_code(text: &str) -> Option<Code> {
     Code::new(k.trim().parse().ok()?, m.trim().parse().ok()?)
 }
 
-/// The value to compare. It is null if the setting is off.
+/// Parses a field's value into the one form in which it is compared. The result is null if the setting is off.
 pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
     let is_name = matches!(kind, FieldKind::Text | FieldKind::User);
     if !kind.needs_value() && (*given == false || (is_off(given) && !is_name)) {
@@ -185,7 +185,7 @@ pub fn unusable(given: &Value, advice: &str) -> Wrong {
     )
 }
 
-/// A message of S3, as a part of a sentence.
+/// Trims an S3 error message, so that it can be part of a sentence.
 fn sentence(message: &str) -> String {
     let message = message.trim_end_matches('.');
     message.trim_end_matches("; nothing was changed").to_owned()
@@ -196,7 +196,7 @@ pub fn refused(error: S3Error) -> Wrong {
     (sentence(&error.message), advice.to_owned())
 }
 
-/// Helm writes a large number as `5e+06`, and people put numbers in quotes.
+/// Parses a whole number, also from a float or a string: Helm writes `5e+06`, and people put numbers in quotes.
 fn whole_number(given: &Value) -> Option<u64> {
     const EXACT_FLOAT_MAX: f64 = (1_u64 << 53) as f64;
     let is_whole = |number: &f64| number.fract() == 0.0 && (0.0..=EXACT_FLOAT_MAX).contains(number);
@@ -216,7 +216,7 @@ pub fn word(given: &Value, words: &[&'static str]) -> Result<&'static str, Wrong
     known.ok_or_else(|| unusable(given, &suggestion(text, words.iter().copied())))
 }
 
-/// One text counts as a list of one.
+/// Parses a list of strings. A single string counts as a list of one.
 pub fn list(given: &Value) -> Result<Vec<String>, Wrong> {
     match given {
         Value::String(one) => Ok(vec![one.clone()]),
@@ -243,7 +243,7 @@ pub fn retention_days(DefaultRetentionJson { days, years, .. }: DefaultRetention
     u64::from(days.unwrap_or(0)) + 365 * u64::from(years.unwrap_or(0))
 }
 
-/// Checks only the syntax. A policy that an earlier release has stored must not fail while it stays the same.
+/// Parses a policy as JSON only, so that an unchanged policy which an earlier release has stored never fails.
 fn policy(given: &Value) -> Result<Value, Wrong> {
     const ADVICE: &str = "write a policy in JSON, or name its file in the field that ends in _file";
     let Some(text) = given.as_str() else {
@@ -272,7 +272,7 @@ fn inline_policies(given: &Value) -> Result<Value, Wrong> {
     Ok(or_null(parsed.into()))
 }
 
-/// The document as the cluster will return it.
+/// Normalises a bucket's configuration document to the form in which the cluster returns it.
 pub fn configuration(kind: &ConfigurationKind, given: &Value) -> Result<Value, Wrong> {
     let is_document = |text: &str| text.trim_start().starts_with(['{', '[', '<']);
     let encrypted = |key| json!({ "Rules": [{ "ApplyServerSideEncryptionByDefault": default_encryption(key) }] });

@@ -15,7 +15,7 @@
 use crate::cluster::bodies::window::DiskPace;
 use crate::cluster::fair_pool::FairPool;
 
-/// The smallest pool for each direction. With less, no large body could pass.
+/// The smallest memory pool for uploads or for downloads. A smaller one could not hold a large body's buffers.
 const BYTES_MIN: u64 = 16 << 20;
 /// One tenant may take three quarters of a pool, because many clusters have only one.
 const SHARE_FACTOR: usize = 3;
@@ -28,13 +28,13 @@ const LARGE_BODY_BYTES: usize = 10 << 20;
 
 /// Memory for bodies in transit.
 pub(in crate::cluster) struct BodyMemory {
-    /// For uploads.
+    /// The memory pool for uploads.
     pub(in crate::cluster) incoming: FairPool,
-    /// For downloads.
+    /// The memory pool for downloads.
     pub(in crate::cluster) outgoing: FairPool,
     /// Limits how much of `outgoing` is used to read more than one range ahead.
     pub(in crate::cluster) far_ahead: FairPool,
-    /// These decide how much of the pools one body tries to reserve.
+    /// The disks' recent latency for reads. With `write_pace`, it decides how much memory a body tries to reserve.
     pub(super) read_pace: DiskPace,
     pub(super) write_pace: DiskPace,
 }
@@ -44,7 +44,7 @@ impl BodyMemory {
         self.incoming.is_short_of(LARGE_BODY_BYTES) || self.outgoing.is_short_of(LARGE_BODY_BYTES)
     }
 
-    /// Memory for bodies of this many bytes together.
+    /// Splits `bytes_max` evenly between uploads and downloads.
     pub(in crate::cluster) fn new(bytes_max: u64) -> Self {
         let half = usize::try_from((bytes_max / 2).max(BYTES_MIN)).unwrap_or(usize::MAX);
         Self {

@@ -26,7 +26,7 @@ impl StripeState {
     }
 }
 
-/// What is still wanted of one chunk. It is never empty.
+/// The byte range of one chunk that remains to be read. It is never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ChunkRange {
     pub(super) id: ChunkId,
@@ -38,7 +38,7 @@ pub(super) struct ChunkRange {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Cut {
     pub(super) length: u32,
-    /// What it takes in memory, with the fragments from which it is rebuilt.
+    /// The memory that the read needs, including the fragments from which its bytes are rebuilt.
     pub(super) memory_bytes: u32,
 }
 
@@ -82,7 +82,7 @@ impl ChunkRange {
 
     fn rebuilt(&self, stripe: Stripe, length: u32) -> Cut {
         let wanted = self.range.start..self.range.start + length;
-        // A range across fragments has the end of one and the start of the next, and so may need all offsets.
+        // A range that spans fragments has the end of one and the start of the next, so it may need whole sources.
         let source_bytes = if stripe.cut(wanted).count() > 1 {
             stripe.fragment_length(0)
         } else {

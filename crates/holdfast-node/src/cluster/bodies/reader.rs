@@ -35,15 +35,15 @@ use crate::cluster::requests::NO_REQUEST_ID;
 
 /// How long to try to read a range of a chunk, in milliseconds.
 const RANGE_DEADLINE_MS: u32 = 20_000;
-/// Bytes that are read at first from a disk or another node while the client takes earlier ones. They cover a
-/// chunk, so the next chunk's node or disk is at work before this one's is done.
+/// A download's initial read-ahead, in bytes. It covers a chunk, so that the next chunk's node or disk starts before
+/// the current chunk is done.
 const AHEAD_BYTES: usize = CHUNK_BYTES as usize;
 /// Bytes taken from the page cache at a time. They stay in the processor's cache from the read over
 /// the checksum to the socket.
 const CACHED_BYTES: u32 = 256 * 1024;
-/// How long this disk may give no range at all. The core waits as long before it asks another node.
+/// How long a download waits for a local disk that completes no reads. The core waits as long for a node.
 const DISK_WAIT: Duration = Duration::from_millis(400);
-/// How long it may take for one range while it gives others.
+/// How long a download waits for one range from the local disk while that disk completes other reads.
 const QUEUE_WAIT: Duration = Duration::from_secs(2);
 /// The pauses before a range is asked for again after a refusal for overload. Together they stay far below the 60 s
 /// for which botocore waits for the next bytes.
@@ -55,7 +55,7 @@ const LAST_RESORT_TIME: Duration = Duration::from_secs(15);
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
-    /// `None`: the layout wants copies of the chunk.
+    /// The chunk's stripe and its unreachable fragments, or `None` if the layout stores the chunk as copies.
     fn stripe_state(&self, read: &ReadChunk) -> Option<StripeState>;
 
     /// Reads a range at once, if the page cache has it. An empty range only tests for its first byte.
@@ -72,10 +72,10 @@ enum Reading {
     Core(JoinHandle<Option<Answer>>),
 }
 
-/// A range after the one that the client takes.
+/// A range that is read ahead of the one that is being sent to the client.
 struct Ahead {
     read: ReadChunk,
-    /// `None`: the page cache has the range, so it is best read just before it is sent.
+    /// The running read, or `None` if the range is in the page cache and is best read just before it is sent.
     reading: Option<Reading>,
     memory: [Option<PoolShare>; 2],
     is_rebuilt: bool,
@@ -108,18 +108,18 @@ pub struct BodyReader {
     tenant: Tenant,
     settings: BucketSettings,
     wanted: VecDeque<ChunkRange>,
-    /// An inline body, the rest of a long range, or an error.
+    /// What `next` returns without reading: an inline body, the remainder of a long range, or an error.
     ready: Option<Result<Bytes, ReadFault>>,
-    /// The ranges before those in `wanted`.
+    /// The ranges that are being read ahead. They precede those in `wanted`.
     ahead: VecDeque<Ahead>,
     window: StreamWindow,
-    /// This disk was slow, so the rest of the body does not wait for it.
+    /// Whether the local disk was slow, so that the remainder of the body is requested from the core.
     avoids_disk: bool,
     /// Bytes have been returned, so a failure can only cut the response off.
     has_begun: bool,
-    /// Memory for the range that is read. Reserved with the first one.
+    /// Memory for the current range. It is reserved before the body's first range is read.
     memory: Option<PoolShare>,
-    /// Further memory, while that range is one that is rebuilt.
+    /// Additional memory while the current range is rebuilt from fragments.
     rebuild_memory: Option<PoolShare>,
     on_loss: Option<Box<dyn FnOnce(ReadChunk) + Send + Sync>>,
 }
@@ -187,7 +187,7 @@ impl BodyReader {
         self.on_loss = Some(Box::new(report));
     }
 
-    /// The next bytes, at most [`RANGE_BYTES`] of them. `None`: the end. Nothing follows after an error.
+    /// The body's next bytes, at most [`RANGE_BYTES`], or `None` at the end. Nothing follows after an error.
     pub async fn next(&mut self) -> Option<Result<Bytes, ReadFault>> {
         let mut result = match self.ready.take() {
             Some(ready) => ready,
@@ -228,7 +228,7 @@ impl BodyReader {
             self.ahead.push_back(ahead);
         }
         let result = self.finish_or_retry(&read, reading).await;
-        // A chunk that only read-only disks can supply is still lost to the cluster.
+        // The loss is reported first: a chunk that only read-only disks can supply is still lost to the cluster.
         if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
             report(read.clone());
         }
@@ -281,7 +281,7 @@ impl BodyReader {
         local.stripe_state(&self.request(wanted, 0))
     }
 
-    /// Takes the range that is due although it was not read ahead. Without further memory it is a small one.
+    /// Plans the next read when nothing was read ahead. The read is a small one unless more memory is free.
     fn take_due(&mut self) -> Option<ReadChunk> {
         let wanted = self.wanted.front()?;
         let state = self.stripe_state(wanted);
@@ -296,7 +296,7 @@ impl BodyReader {
         Some(read)
     }
 
-    /// Notes that a read has taken the first bytes of what is wanted.
+    /// Removes the `length` bytes that a read covers from the front of `wanted`.
     fn advance(&mut self, length: u32) {
         self.wanted.pop_front_if(|wanted| {
             wanted.range.start += length;
@@ -346,7 +346,7 @@ impl BodyReader {
         }
     }
 
-    /// Begins to read the next range, unless it is cached. `None`: there is none, or no memory for it.
+    /// Starts reading the next range ahead, unless it is cached. Returns `None` at the end, or if no memory is free.
     fn read_ahead(&self) -> Option<Ahead> {
         let wanted = self.wanted.front()?;
         let cut = wanted.best_cut(self.stripe_state(wanted));
@@ -377,7 +377,7 @@ impl BodyReader {
         })
     }
 
-    /// Overload refuses a download only at its first range. Later the client could not get a 503, and would start over.
+    /// Awaits a range, and retries on overload unless it is the first: later, a client gets no 503 and must start over.
     async fn finish_or_retry(&mut self, read: &ReadChunk, mut reading: Reading) -> Result<Bytes, ReadFault> {
         let has_begun = std::mem::replace(&mut self.has_begun, true);
         let mut pauses_ms = RETRY_PAUSES_MS.into_iter();
@@ -423,12 +423,13 @@ impl BodyReader {
         }
     }
 
-    /// `None`: the core must read the range. A disk that works is waited for, because the core would read it again.
+    /// Awaits a read of the local disk, or returns `None` if the core must read the range. A disk that is only busy
+    /// gets more time, because the core would read it again.
     async fn await_disk(&mut self, mut bytes: oneshot::Receiver<Bytes>) -> Option<Bytes> {
         let begun = Instant::now();
         while !self.avoids_disk {
             if let Ok(result) = tokio::time::timeout(KEEPS_UP, &mut bytes).await {
-                // A chunk that is damaged or absent says nothing about the next one.
+                // A failed read does not set `avoids_disk`: a damaged or absent chunk says nothing about the next.
                 return result.ok().inspect(|_| self.pace().note_own_read());
             }
             self.pace().note_lag();
@@ -438,7 +439,7 @@ impl BodyReader {
         bytes.try_recv().ok()
     }
 
-    /// The request is spawned, so that it continues while the client takes earlier bytes.
+    /// Requests a range from the core in a spawned task, which runs while the client receives earlier bytes.
     fn ask_core(&self, read: ReadChunk) -> JoinHandle<Option<Answer>> {
         let (client, request) = (self.client.clone(), Request::ReadChunk(read));
         tokio::spawn(async move {

@@ -13,24 +13,25 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The windows that have grown share this many bytes. It is half of a member's queue of large messages.
+/// The bytes that all grown stream windows share. It is half of a member's queue of large messages.
 const GROWN_BYTES_MAX: usize = 32 << 20;
-/// A shorter wait comes from scheduling or from a fast disk, and a larger window would only cost memory.
+/// The shortest wait that grows a stream's window. A shorter one comes from scheduling or from a fast disk, and a
+/// larger window would only cost memory.
 const STALL: Duration = Duration::from_millis(10);
 /// The disks keep up while the average request takes less than this.
 pub(super) const KEEPS_UP: Duration = Duration::from_millis(200);
-/// TCP needs about so many round trips for a chunk on a connection that was idle.
+/// Round trips allowed on top of [`KEEPS_UP`]. TCP needs about this many for a chunk on a connection that was idle.
 const ROUND_TRIPS_ALLOWED: u32 = 10;
-/// From this average on windows are halved, and from twice as much they are quartered.
+/// The average request latency at which stream windows are halved. At twice this latency they are quartered.
 const LONG_QUEUE: Duration = Duration::from_millis(400);
-/// What was measured holds for this long.
+/// How long a measured latency, lag or stall stays valid.
 const REMEMBERED: Duration = Duration::from_secs(5);
 
 /// How fast the disks have lately served the downloads of this process, or its uploads.
 #[derive(Default)]
 pub(in crate::cluster) struct DiskPace {
     times: Mutex<PaceTimes>,
-    /// Each window that has grown holds a clone.
+    /// Counts the stream windows that have grown: each holds a clone of this `Arc`.
     grown: Arc<()>,
 }
 
@@ -40,7 +41,7 @@ struct PaceTimes {
     measured: Option<Instant>,
     /// When the disks last failed to keep up.
     lagged: Option<Instant>,
-    /// When the own disk last gave a range without the core.
+    /// When the local disk last completed a read that bypassed the core.
     own_read: Option<Instant>,
 }
 
@@ -116,7 +117,7 @@ impl StreamWindow {
         }
     }
 
-    /// The stream must still reserve memory for what it has in flight.
+    /// The window's present size in bytes. The stream must still reserve memory for what it has in flight.
     pub(super) fn bytes(&self, pace: &DiskPace, round_trip: Duration) -> usize {
         let average = pace.times.lock().average();
         if average >= KEEPS_UP + ROUND_TRIPS_ALLOWED * round_trip {

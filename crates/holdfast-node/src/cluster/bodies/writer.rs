@@ -31,7 +31,8 @@ const CHUNKS_IN_FLIGHT: usize = 2;
 const CHUNK_DEADLINE_MS: u32 = 60_000;
 /// An imported or restored object may take this many times as long as one body, which makes eight days (rule D10).
 const COPIED_PART_COMMIT_FACTOR: u64 = 8;
-/// A faster body is committed before a collection of its chunks could pass the gate, whatever the clocks say (rule G1).
+/// Uploads that take longer than this also check their deadline against the cluster's time. A faster body is committed
+/// before a collection of its chunks could pass the gate, whatever the clocks say (rule G1).
 const SLOW_BODY: Duration = Duration::from_millis(2 * MESSAGE_LIFE_MS);
 
 /// Memory that an upload needs in addition to the chunk that fills up: pieces that are being hashed,
@@ -49,7 +50,7 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// Whether the stored time is past a deadline. Sweeps go by that time, and this server's clock may be behind it (rule J2).
+/// Whether the cluster's trusted time is past a deadline. Sweeps use that time, and our clock may lag (rule J2).
 async fn has_cluster_passed(client: &ClusterClient, deadline_ms: u64) -> bool {
     let setting = client.setting(TIME_SETTING).await.ok().flatten();
     TrustedTime::parse(setting.as_ref()).is_some_and(|time| time.reached_ms() > deadline_ms)
@@ -65,10 +66,10 @@ pub struct ChunkedWriter {
     begun: Instant,
     /// Whether a small body may stay in memory, to be stored in the object's row.
     may_inline: bool,
-    /// The length that the client announced. `u64::MAX`: none.
+    /// The body's length as the client announced it, or `u64::MAX` if it is unknown.
     length: u64,
     chunk: BodyBuffer,
-    /// A body that arrived in one piece, unchanged.
+    /// The body while it consists of a single received buffer, which then need not be copied.
     whole: Option<Bytes>,
     size: u64,
     next_index: u32,
@@ -145,7 +146,7 @@ impl ChunkedWriter {
         }
     }
 
-    /// The id of the part, if this is one of a multipart upload.
+    /// The id of the part, or `None` if the writer stores a plain object.
     #[must_use]
     pub fn upload_part(&self) -> Option<PartId> {
         (!self.may_inline).then_some(self.part)
@@ -166,8 +167,8 @@ impl ChunkedWriter {
         Ok(())
     }
 
-    /// A function that reports whether another body waits for memory, of this tenant or of one that
-    /// holds no more.
+    /// A function that reports whether another body waits for memory, of this tenant or of one that holds no more than
+    /// it.
     pub fn is_memory_wanted(&self) -> impl Fn() -> bool + Send + use<> {
         let (incoming, tenant) = (self.client.inner.bodies.incoming.clone(), self.tenant);
         move || incoming.is_wanted_from(tenant)
@@ -219,7 +220,7 @@ impl ChunkedWriter {
             self.send_chunk(rest).await?;
         }
         self.wait_for_chunks().await?;
-        // A sweep may have taken the first chunks. Homes refuse a late object, but the row of a part has no deadline.
+        // A late part fails here, as a sweep may have removed its chunks. Homes check the deadline only of objects.
         let is_late = !self.may_inline && unix_ms() > self.commit_deadline_ms;
         if is_late
             || self.begun.elapsed() > SLOW_BODY && has_cluster_passed(&self.client, self.commit_deadline_ms).await
@@ -297,7 +298,7 @@ impl ChunkedWriter {
             self.with_parity(write.body.len() as u32),
         );
         let mut more = incoming.try_reserve(self.tenant, bytes);
-        // A window that has outgrown the memory waits for one chunk, and not for all.
+        // If memory is short, the upload waits for one chunk in flight at a time, and not for all of them.
         while more.is_none()
             && self.uploads.len() >= CHUNKS_IN_FLIGHT
             && let Some(oldest) = self.uploads.pop_front()
@@ -307,7 +308,7 @@ impl ChunkedWriter {
         }
         let is_alone = more.is_none();
         let client = self.client.clone();
-        // Spawned, so that it continues while the client's next bytes are awaited.
+        // The chunk is written in a spawned task, which runs while the client's next bytes are awaited.
         let task = tokio::spawn(async move {
             // The chunk may be sent even if the client goes away, so its memory stays reserved.
             let _memory = (own, more);
@@ -318,7 +319,7 @@ impl ChunkedWriter {
                 _ => Err(unchanged(WriteFault::Overloaded)),
             }
         });
-        // On a thin link, the retry of a client that has timed out would wait behind its first attempt (rule Z1).
+        // On a slow link, an abandoned upload is aborted, or the client's retry would queue behind it (rule Z1).
         let abort = (!round_trip.is_zero()).then(|| AbortOnDrop(task.abort_handle()));
         self.uploads.push_back(Box::pin(async move {
             let _abort = abort;

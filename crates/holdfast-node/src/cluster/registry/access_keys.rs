@@ -25,7 +25,7 @@ impl ClusterClient {
             CachedEntry::Known(known) if is_leased => Some(known),
             CachedEntry::Known(known) => self.leased_row(&row_key, known).await?,
             CachedEntry::Expired => lookups.known(&row_key, read()).await?,
-            // A key with a chosen id is created by `change_access_key`, so every holder of a lease has it.
+            // Under a lease, an uncached chosen id needs no read: `change_access_key` gave its key to all holders.
             CachedEntry::Unknown if self.inner.handler.is_worth_reading(id) || (!is_leased && is_valid_key_id(id)) => {
                 lookups.unknown(&row_key, read()).await?
             }
@@ -118,12 +118,10 @@ fn key_in(entry: Option<&RegistryEntry>) -> Option<AccessKey> {
     }
 }
 
-/// The access key that founding makes.
+/// The root access key, which is made when the cluster is founded.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RootKey {
-    /// Access key id.
     pub id: String,
-    /// Secret key.
     pub secret: String,
 }
 

@@ -19,7 +19,7 @@ use super::buckets::existing;
 use crate::cluster::ClusterClient;
 use crate::cluster::registry::ENTRY_READS_MAX;
 
-/// The ETag and the bucket by the key of their row. `None`: the bucket is deleted.
+/// The ETag and the bucket of each registry row, by row key. The bucket is `None` if it is deleted.
 type Rows = HashMap<String, (String, Option<Arc<Bucket>>)>;
 
 #[derive(Default)]

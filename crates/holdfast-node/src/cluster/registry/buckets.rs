@@ -25,18 +25,18 @@ use crate::random::random_u128;
 /// A deletion that has stalled for this long is resumed by the next request for its bucket.
 const DELETION_STALLED_MS: u64 = 60_000;
 
-/// Settings of a new bucket. `None`: the default.
+/// Settings of a new bucket. A field that is `None` gets the default.
 #[derive(Clone, Debug, Default)]
 pub struct CreateBucket {
-    /// Access key id of its creator.
+    /// The access key id of the bucket's creator.
     pub owner: String,
-    /// Its user and its ACL.
+    /// The user that owns the bucket, and the bucket's ACL.
     pub ownership: BucketOwnership,
-    /// Replicas.
+    /// N, the number of replicas.
     pub n: Option<u8>,
-    /// Replicas that a read asks.
+    /// R, the number of replicas that a read asks.
     pub r: Option<u8>,
-    /// Synced replicas that a write needs.
+    /// W, the number of synced replicas that a write needs.
     pub w: Option<u8>,
     /// What happens to concurrent writes.
     pub conflict: Conflict,
@@ -44,20 +44,19 @@ pub struct CreateBucket {
     pub sloppy: Option<bool>,
     /// Whether every operation is linearizable (rule C5).
     pub strict: bool,
-    /// Whether it keeps versions, and whether they can be locked.
+    /// Whether the bucket keeps versions, and whether they can be locked.
     pub versioning: Versioning,
     /// The retention of new versions. It needs object lock.
     pub default_retention: Option<DefaultRetention>,
-    /// What fills it. A bucket that existed before could have tombstones, which would hide imported keys.
+    /// Whether an import fills the bucket. It is set at creation, as earlier tombstones would hide imported keys.
     pub import: ImportState,
 }
 
 /// The outcome of creating a bucket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreateBucketOutcome {
-    /// The bucket.
     pub bucket: Arc<Bucket>,
-    /// False: it existed before.
+    /// Whether this call created the bucket, rather than finding an existing one.
     pub created: bool,
     /// The node that coordinated the write, or the read that found the bucket.
     pub coordinator: NodeId,
@@ -73,7 +72,7 @@ impl ClusterClient {
         {
             return Ok(Some(bucket));
         }
-        // The future is boxed, or else that of every request would grow by the size of a deletion.
+        // The read is boxed, or else every request's future would grow by the size of a bucket deletion.
         self.read_bucket(name).boxed().await
     }
 
@@ -84,7 +83,7 @@ impl ClusterClient {
             return Ok(Some(bucket));
         }
         let row_key = bucket_row_key(name);
-        // A member holds all buckets. A change that makes one public waits for every member.
+        // An uncached bucket is not read: members hold all buckets, and making one public waits for every member.
         if self.inner.handler.cached_entry(&row_key) == CachedEntry::Unknown {
             return Ok(None);
         }
@@ -112,7 +111,7 @@ impl ClusterClient {
             && bucket.state == BucketState::Deleting
             && row.tick.millis() + DELETION_STALLED_MS < unix_ms()
         {
-            // The row, which is read again, has the outcome of the deletion.
+            // The deletion's result is ignored, because the bucket's row is read again and shows the outcome.
             let _ = self.delete_bucket(&bucket).await;
             (row, _) = self.read_entry(bucket_row_key(name)).await?;
         }
@@ -144,7 +143,7 @@ impl ClusterClient {
         };
         let mut changed = self.change_entry(bucket_row_key(name), &change).await?;
         if existing(changed.entry.as_ref()).is_some_and(|bucket| bucket.state == BucketState::Deleting) {
-            // This ends a deletion that has stalled.
+            // Reading the bucket finishes its deletion if that has stalled, so the creation is tried again.
             self.read_bucket(name).boxed().await.map_err(unread)?;
             changed = self.change_entry(bucket_row_key(name), &change).await?;
         }
@@ -160,7 +159,7 @@ impl ClusterClient {
             fault: WriteFault::BucketDeleting,
         })?;
         if is_written && bucket.deletions > 0 {
-            // A server that has cached the deleted bucket would apply its policy and settings to the new one.
+            // A recreated bucket waits for all lease holders, or one could apply the deleted bucket's policy to it.
             self.await_holders(&bucket_row_key(name), tick).await;
         }
         Ok(CreateBucketOutcome {
@@ -206,7 +205,7 @@ impl ClusterClient {
         Ok(self.change_bucket_row(bucket, change).await?.0)
     }
 
-    /// Returns the bucket as it is afterwards, and the tick of its last write.
+    /// Updates a bucket's registry row. Returns the bucket afterwards, and the tick of the row's last write.
     async fn change_bucket_row(
         &self,
         bucket: &Bucket,
@@ -219,7 +218,7 @@ impl ClusterClient {
             let mut changed = Bucket::clone(&stored);
             change(&mut changed);
             let is_changed = changed != *stored;
-            // A higher version would tell homes that a deletion in progress was called off (rule B5).
+            // The version rises only for a live bucket, or homes would think its deletion was called off (rule B5).
             changed.settings.version += u64::from(changed.state == BucketState::Live);
             is_changed.then_some(RegistryEntry::Bucket(changed))
         };
@@ -246,7 +245,7 @@ impl ClusterClient {
                     .await;
                 let answer = answer.ok_or(DeleteBucketFault::Read(ReadFault::Overloaded))?;
                 if let Some(result) = deletion.answered(answer) {
-                    // A deletion that has failed may have read the row long before its last request.
+                    // Only a successful deletion caches the row: a failed one may have read it long before `sent_at`.
                     if result.is_ok() {
                         let entry = RegistryEntry::Bucket(deletion.bucket().clone());
                         client.inner.handler.note_entry(&entry, sent_at);
@@ -264,7 +263,7 @@ impl ClusterClient {
 }
 
 impl CreateBucket {
-    /// Its settings, under an id and a number of shards that are chosen last.
+    /// The new bucket's settings, with the id and the number of index shards that the caller has chosen.
     #[must_use]
     pub fn settings(&self, id: BucketId, shards: u16) -> BucketSettings {
         let n = self.n.unwrap_or(N_DEFAULT);
@@ -285,7 +284,7 @@ impl CreateBucket {
 
     fn entry(&self, name: &str, deleted: Option<&Bucket>, size: &ClusterSize) -> RegistryEntry {
         let deletions = deleted.map_or(0, |old| old.deletions);
-        // Orphans of the deleted bucket are found by this number, whatever the members are by now.
+        // A recreated bucket keeps its predecessor's number of shards, by which that bucket's orphans are found.
         let shards = deleted.map_or_else(
             || default_shards(size.members, size.partitions),
             |old| old.settings.shards,

@@ -26,17 +26,17 @@ use crate::cluster::{CachedEntry, ClusterClient, LEASE};
 
 /// How long requests wait for the lease of the registry before they read their rows instead.
 const RENEWAL_WAIT: Duration = Duration::from_millis(100);
-/// Where members are far, a lease is renewed for this long after its last use. A request would otherwise wait for that.
+/// Where members are far, how long an unused lease is still renewed, so that the next request need not wait for it.
 const KEPT_WARM: Duration = Duration::from_secs(300);
 /// The pause after a renewal has failed. It leaves time for a second attempt before the lease ends.
 const RETRY_AFTER: Duration = Duration::from_millis(400);
-/// An older lease is renewed before it is passed on, so that its next holder can use it for a while.
+/// The age from which a lease is renewed before it is passed on, so that its next holder can use it for a while.
 const RENEWED_TO_PASS_ON: Duration = Duration::from_millis(500);
-/// An older lease is not passed on, because its next holder would ask again at once.
+/// The age from which a lease is not passed on, because its next holder would ask again at once.
 const PASSED_ON_AGE_MAX: Duration = Duration::from_millis(750);
 /// How long a request waits for a majority to confirm a row. A gateway tries a second node sooner.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
-/// Expired leases of rows are evicted once there are this many.
+/// The number of per-row leases from which the expired ones are evicted.
 const LEASES_TIDIED_FROM: usize = 10_000;
 
 /// What leases have cost this server since it started.
@@ -61,12 +61,12 @@ impl ClusterClient {
         if lease != Lease::Fresh {
             self.begin_renewal();
         }
-        // The future is boxed, or else that of every request would grow by the size of a timer.
+        // The wait is boxed, or else every request's future would grow by the size of a timer.
         (lease != Lease::Ended || self.await_lease().boxed().await) && self.inner.handler.is_covered(row_key)
     }
 
-    /// While this number stays the same, so do all values that [`Self::leased_setting`] has returned since it was
-    /// taken. `None`: the lease of the registry has ended. This does not renew it, whereas every lookup of a key does.
+    /// A version number of the leased registry: while it stays the same, so do the results of [`Self::leased_setting`].
+    /// It is `None` once the lease has ended. This call does not renew the lease, whereas every lookup of a key does.
     #[must_use]
     pub fn leased_version(&self) -> Option<u64> {
         if self.registry_lease() == Lease::Ended {
@@ -81,7 +81,7 @@ impl ClusterClient {
 
     /// Renews the lease in the background, unless a renewal is running or has just failed.
     fn begin_renewal(&self) {
-        // A renewal may pass through the first member, and so take two round trips.
+        // Requests wait two round trips longer, because a renewal may be relayed through the first member.
         let (now, round_trip) = (Instant::now(), self.inner.handler.farthest_round_trip());
         let begin = |renewal: &mut Renewal| renewal.begin(now, RENEWAL_WAIT + 2 * round_trip);
         if self.inner.leases.renewal.send_if_modified(begin) {
@@ -128,7 +128,7 @@ impl ClusterClient {
             .await;
     }
 
-    /// The start of this node's lease, for a member or gateway that asks for the rest of it.
+    /// The start of this node's lease, for a member or gateway that asks to share its remaining time.
     pub(crate) async fn lease_to_pass_on(&self) -> Option<Instant> {
         let younger_than = |age| self.inner.handler.lease_start().filter(|start| start.elapsed() < age);
         if younger_than(RENEWED_TO_PASS_ON).is_none() {
@@ -169,7 +169,7 @@ impl ClusterClient {
     /// Returns the given entry while the lease of its row lasts, and otherwise reads the row from a majority.
     pub(in crate::cluster) async fn leased_row(&self, row_key: &str, known: RegistryEntry) -> EntryRead {
         let lookups = &self.inner.lookups;
-        // The future is boxed, or else that of every request would grow by the size of a read.
+        // The read is boxed, or else every request's future would grow by its size.
         let confirm = |known| self.clone().confirm(known).boxed();
         match self.inner.leases.of_row(row_key) {
             Lease::Fresh => Ok(Some(known)),
@@ -205,13 +205,13 @@ impl ClusterClient {
                 }
                 leases.grant(row_key.clone(), asked_at);
             }
-            // A majority may be up, and may have revoked the entry.
+            // Overload fails the request, because a majority may be up and may have revoked the cached entry.
             Ok(Err(ReadFault::Overloaded)) => return Err(ReadFault::Overloaded),
-            // No lease: the next request asks again, and may find the connections restored.
+            // Other failures use the cached entry without a lease, so the next request asks the majority again.
             Ok(Err(_)) => {}
             // The timeout came from a freeze of this process, so it does not show that other members hang.
             Err(_) if asked_at.elapsed() > CONFIRMATION_WAIT + LEASE / 4 => {}
-            // Requests must not wait for members that hang, not even during the next attempt.
+            // After a timeout, requests stop waiting for the members that hang, also during the next attempt.
             Err(_) => leases.waive_until(Some(Instant::now() + CONFIRMATION_WAIT + LEASE)),
         }
         Ok(match self.inner.handler.cached_entry(&row_key) {
@@ -225,7 +225,7 @@ impl ClusterClient {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Lease {
     Fresh,
-    /// The lease may be used while it is renewed.
+    /// The lease is in its second half: it is still valid, and is renewed in the background.
     Ending,
     Ended,
 }
@@ -246,7 +246,7 @@ enum Renewal {
     #[default]
     Idle,
     Running {
-        /// Requests without a lease wait until then. They do not wait for a retry, which is likely to fail too.
+        /// Until when requests without a lease wait for this renewal. They never wait for a retry, which may fail too.
         awaited_until: Option<Instant>,
     },
     Failed {
@@ -255,7 +255,7 @@ enum Renewal {
 }
 
 impl Renewal {
-    /// Returns whether the caller is to renew the lease.
+    /// Marks a renewal as running, unless one is running or has just failed. Returns whether the caller must renew.
     fn begin(&mut self, now: Instant, wait: Duration) -> bool {
         let awaited_until = match *self {
             Self::Idle => Some(now + wait),

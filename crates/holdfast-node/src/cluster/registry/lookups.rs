@@ -23,20 +23,19 @@ use tokio::time::timeout;
 
 use crate::cluster::LEASE;
 
-/// Unknown ids read at a time. A key is unknown here only once, so few reads are needed, and
-/// made-up ids cannot cause more.
+/// The most concurrent reads of uncached key ids. Real keys miss only once, so this bounds the load of invented ids.
 const UNKNOWN_READ_MAX: usize = 16;
-/// Unknown ids that are read or wait for their turn. Further ones are refused as overloaded.
+/// The most lookups of uncached ids that may be running or queued. Further ones are refused as overloaded.
 const UNKNOWN_MAX: usize = 256;
-/// How long an id waits for its turn. Reads take milliseconds, so a longer wait would not end.
+/// How long the lookup of an uncached id may be queued. Reads take milliseconds, so a longer wait is hopeless.
 const TURN_MAX_WAIT: Duration = Duration::from_secs(2);
 /// How long a missing key is remembered after its read began. It spares the cluster a client that keeps
 /// using a deleted key. It must stay below the lease, so that a bucket that was made public is found.
 const MISSING_FOR: Duration = Duration::from_secs(1);
-/// Missing keys that are remembered.
+/// The most ids in the negative cache of missing keys.
 const MISSING_MAX: usize = 1_024;
 
-/// What a majority says about an id.
+/// The result of reading a registry row from a majority.
 pub(in crate::cluster) type EntryRead = Result<Option<RegistryEntry>, ReadFault>;
 
 type Reading = BoxFuture<'static, EntryRead>;
@@ -60,7 +59,7 @@ struct LookupState {
     readings: BTreeMap<String, (WeakShared<Reading>, Instant)>,
     /// The negative cache: ids without a key, each with its expiry.
     missing: BTreeMap<String, Instant>,
-    /// When a change was last reported. What an earlier read found missing may exist now.
+    /// When a row was last reported as changed. Reads that began earlier do not fill the negative cache.
     forgotten_at: Option<Instant>,
 }
 
@@ -75,7 +74,7 @@ impl Default for RowLookups {
 }
 
 impl RowLookups {
-    /// Reads a key that was known before.
+    /// Reads a row that was cached before. It bypasses the queue of unknown ids.
     pub(in crate::cluster) async fn known(
         &self,
         id: &str,
@@ -144,7 +143,7 @@ impl RowLookups {
         read: impl Future<Output = EntryRead> + Send + 'static,
     ) -> (Shared<Reading>, bool) {
         let mut state = self.0.state.lock();
-        // A read that is older than a lease may have missed a change that is answered by now.
+        // Only reads younger than a lease are joined: an older one may have missed a change that was acknowledged.
         let recent = state.readings.get(id).filter(|(_, began)| began.elapsed() < LEASE);
         if let Some(reading) = recent.and_then(|(reading, _)| reading.upgrade()) {
             return (reading, false);
@@ -168,7 +167,7 @@ impl RowLookups {
         if state.missing.len() >= MISSING_MAX {
             state.missing.retain(|_, until| now < *until);
         }
-        // A client that makes up this many ids uses none of them twice.
+        // A full negative cache takes no more ids, because a client that invents so many uses none of them twice.
         if state.missing.len() < MISSING_MAX && state.forgotten_at < Some(asked_at) {
             state.missing.insert(id, asked_at + MISSING_FOR);
         }

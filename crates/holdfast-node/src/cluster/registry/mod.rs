@@ -32,10 +32,10 @@ use crate::random::random_u128;
 /// compared with all other requests.
 pub(in crate::cluster) const ENTRY_READS_MAX: usize = 32;
 
-/// A row after a change.
+/// The state of a registry row after an attempt to change it.
 pub(in crate::cluster) struct ChangedEntry {
     pub(in crate::cluster) entry: Option<RegistryEntry>,
-    /// False: the change left the row as it was.
+    /// Whether the row was written. It is false if the change left the row as it was.
     pub(in crate::cluster) is_written: bool,
     /// The tick of the row's last write.
     pub(in crate::cluster) tick: Tick,

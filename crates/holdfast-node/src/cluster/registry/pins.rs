@@ -23,18 +23,18 @@ use crate::cluster::ClusterClient;
 /// The setting that holds the cluster's encryption keys.
 pub const CLUSTER_KEYS: &str = "encryption/cluster-keys";
 
-/// The beginning of the setting of each named encryption key.
+/// The name prefix of the settings that hold named encryption keys.
 pub const NAMED_KEYS: &str = "encryption/key/";
 
-/// Each pin is this byte and the id of a bucket.
+/// The first byte of each pin in a row's extensions. The id of the pinning bucket follows.
 const PIN_TAG: u8 = 1;
 
 const PIN_BYTES: usize = 9;
 
-/// More pins would make the row large. The next one stands for all lock buckets.
+/// The most pins in a setting's row, to keep the row small. One further pin stands for all lock buckets.
 const PINS_MAX: usize = 1_000;
 
-/// No bucket has this id.
+/// The pin that stands for all lock buckets. No real bucket has this id.
 const ALL_LOCK_BUCKETS: BucketId = BucketId(0);
 
 fn pins_in(extensions: &[u8]) -> impl Iterator<Item = BucketId> {
@@ -82,7 +82,7 @@ impl ClusterClient {
                 return Ok(pinning);
             }
             let remove = |read: &mut RegistryRow| {
-                // A pin that was added since the check makes the row differ.
+                // The setting is removed only if its row is as it was checked, so a pin added since then prevents that.
                 let row = read
                     .row
                     .as_mut()

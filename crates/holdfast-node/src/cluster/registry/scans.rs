@@ -12,11 +12,11 @@ use holdfast_core::wire::request::ReadFault;
 
 use crate::cluster::ClusterClient;
 
-/// No row has this key. A gateway's lease covers only rows that it has read, so only that of a member covers this one.
+/// A row key that no row has. Only a member's lease covers it, since a gateway's covers just the rows it has read.
 const ANY_ROW: &str = "";
 
 impl ClusterClient {
-    /// The whole registry. `None` on a gateway, and on a member without a lease.
+    /// The whole registry from memory, or `None` on a gateway and on a member without a lease.
     async fn leased_registry(&self) -> Option<Arc<Registry>> {
         self.is_leased(ANY_ROW).await.then(|| self.registry())
     }

@@ -10,7 +10,7 @@ use holdfast_core::wire::request::{ReadFault, WriteError};
 
 use crate::cluster::{CachedEntry, ClusterClient, LEASE};
 
-/// Servers rewrite their files of secrets in the background, and a script may read one right after the answer.
+/// Delays the answer to a secret's change while servers rewrite their secret files, which a script may read at once.
 const SECRET_FILES_WAIT: Duration = Duration::from_millis(500);
 
 impl ClusterClient {
@@ -41,8 +41,7 @@ impl ClusterClient {
         }
     }
 
-    /// The value as a majority has it now. Without a majority this fails, whereas [`Self::setting`]
-    /// uses the cached value.
+    /// A setting's value as a majority has it now. Fails without a majority, whereas [`Self::setting`] uses the cache.
     pub async fn confirmed_setting(&self, name: &str) -> Result<Option<Arc<str>>, ReadFault> {
         Ok(value_in(self.clone().current_entry(setting_row_key(name)).await?.as_ref()).cloned())
     }

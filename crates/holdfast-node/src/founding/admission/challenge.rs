@@ -11,13 +11,13 @@ use holdfast_core::types::ids::ClusterId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Timeout of one message. It can be short, because each message fits into one packet.
+/// The timeout of one message of a registration. It can be short, because each message fits into one packet.
 pub const REGISTER_WITHIN: Duration = Duration::from_secs(5);
 
-/// The keys with which proofs are checked.
+/// The tokens and secrets against which a joining node's proof is checked.
 pub struct ProofKeys {
     pub cluster: ClusterId,
-    /// Fingerprint of the authority that this node shows.
+    /// The fingerprint of the certificate authority that this node presents in TLS.
     pub authority: [u8; 32],
     /// The token that the founder made for the founding.
     pub founding_token: Option<TokenSecret>,
@@ -25,11 +25,11 @@ pub struct ProofKeys {
     pub tokens: Vec<TokenSecret>,
     /// The secret that all nodes were given, if there is one.
     pub secret: Option<SharedSecret>,
-    /// Whether that secret also admits nodes that were not registered at the founding.
+    /// Whether the shared `secret` also admits nodes that were not registered at the founding.
     pub admits_by_secret: bool,
 }
 
-/// Why a token admits no node.
+/// The refusal that a node gets for an invalid or expired join token.
 pub const INVALID_TOKEN: &str = "the join token is not valid, or no longer; get one with `holdfast cluster token`, or \
                              from the founder of a cluster that is not founded yet";
 
@@ -38,11 +38,11 @@ const NO_SECRET: &str = "that node has no cluster secret to admit by; start it w
 
 /// Why a node was not registered.
 pub enum ChallengeFailure {
-    /// The node is told this reason.
+    /// The node is refused, and is sent this reason.
     Refused(String),
     /// The node has gone, or does not speak the protocol. Only the log gets the reason.
     Disconnected(String),
-    /// The node is told this reason, and tries again.
+    /// The node cannot be admitted now. It is sent this reason, and retries.
     Later(String),
 }
 
@@ -141,7 +141,8 @@ async fn receive_message(reader: &mut FrameReader) -> Result<JoinMessage, Challe
     }
 }
 
-/// Returns a node's newest format level, or refuses the node if that is below this one. A release that does not know the question disconnects.
+/// Returns a joining node's newest format level, or refuses the node if that is below `level_min`. A release that does
+/// not know the question disconnects.
 pub async fn require_level(
     level_min: u16,
     reader: &mut FrameReader,

@@ -20,10 +20,9 @@ use std::sync::{Arc, Weak};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{info, warn};
 
-/// Connections that have not proved anything yet.
+/// The most connections of joining nodes that have not authenticated yet. A further one evicts the oldest.
 const UNPROVED_MAX: usize = 32;
-/// All connections: nodes that wait for the founding, unproved ones, and as many again that are
-/// just being closed.
+/// The most connections in all: nodes that wait for the founding, unauthenticated ones, and as many being closed.
 const SERVED_MAX: usize = NODES_MAX + 2 * UNPROVED_MAX;
 
 /// A node that has proved that it knows a token or the secret, and that it has its key.
@@ -33,14 +32,14 @@ pub(crate) struct Applicant {
     pub(crate) entitlement: Entitlement,
 }
 
-/// What an applicant's proof is good for.
+/// What a joining node is entitled to, depending on the credential that it has proved.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Entitlement {
-    /// A valid token, or the secret at a node that admits by it.
+    /// The node may join: it has a valid token, or the shared secret where that admits nodes.
     Join,
-    /// After the founding, its token only repeats the answer to a member that missed it.
+    /// The founding's token. After the founding, it only gets a member the answer that it missed.
     FoundingToken,
-    /// After the founding, the secret does the same, and lets a node ask an operator for a member's place.
+    /// The shared secret where it admits no nodes. It gets a missed answer, or lets a node ask to replace a member.
     SecretOnly,
 }
 
@@ -48,7 +47,7 @@ pub(crate) enum Entitlement {
 #[async_trait]
 pub(crate) trait Admitter: Send + Sync + 'static {
     async fn proof_keys(&self) -> Result<ProofKeys, ChallengeFailure>;
-    /// Nodes whose newest format level is lower are refused (rule L8).
+    /// The format level that a joining node must understand, or be refused (rule L8).
     fn level_min(&self) -> u16;
 
     /// Records the format level of a node that is about to register.
@@ -66,7 +65,7 @@ pub(crate) struct JoinService {
     log_limiter: LogLimiter,
 }
 
-/// The connections that are served.
+/// The open connections of nodes that are registering.
 #[derive(Default)]
 struct Serving {
     tasks: JoinSet<()>,

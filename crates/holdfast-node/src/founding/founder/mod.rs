@@ -33,7 +33,7 @@ pub struct FoundConfig {
     pub data: PathBuf,
     /// How many nodes found the cluster, including this one.
     pub nodes: usize,
-    /// The founder itself.
+    /// The founder's own name and addresses.
     pub description: NodeDescription,
     /// The secret that all nodes were given beforehand, if there is one. The token admits nodes as
     /// well.
@@ -96,7 +96,7 @@ impl Founder {
         })
     }
 
-    /// Refuses nodes below this format level from now on. They could not read the payload, and would be members
+    /// Refuses nodes below this format level from now on. They could not read the first layout, and would be members
     /// that never start.
     pub fn require_level(&self, level_min: u16) {
         self.registrar.level_min.store(level_min, Ordering::Relaxed);
@@ -139,7 +139,7 @@ impl Founder {
             registration_handler: Some(JoinService::new(self.registrar.clone())),
             gateway_handler: None,
         };
-        // No member can connect yet. The limits for unauthenticated clients are the same as later.
+        // The node port listens without members, but with its usual limits for unauthenticated clients.
         let connections = PeerConnections::start(listening, listener, Arc::new(NoPeers))?;
         let mut reminder = interval_at(Instant::now() + LOG_EVERY, LOG_EVERY);
         loop {
@@ -209,8 +209,8 @@ pub fn found_together(
 /// The token and the nodes of the founding, kept for members that missed their answer. `None` on every
 /// node but the founder.
 pub(crate) fn finished_founding(data: &Path) -> Result<Option<FoundingState>, FoundingError> {
-    // The file is left over if this node was killed right after founding, or has given up a founding to
-    // join. It holds secrets.
+    // Removes a leftover `identity.founding`, which holds secrets. It remains if this node was killed right after
+    // founding, or has given up a founding to join.
     let before = path_before(data);
     files::remove_file(&before).map_err(|error| IdentityError::io(&before, &error))?;
     FoundingState::load(&path_after(data))
@@ -220,7 +220,7 @@ pub(super) fn no_nodes() -> FoundingError {
     SettingsError::new("a cluster needs at least one node", "name the nodes that found it").into()
 }
 
-/// Before the founding there are no peers.
+/// A receiver that ignores everything, because a node has no peers before the founding.
 struct NoPeers;
 
 impl PeerReceiver for NoPeers {

@@ -39,7 +39,7 @@ pub struct Registrar {
     progress: watch::Sender<FoundingProgress>,
     /// The lowest format level that a node may register with.
     pub(super) level_min: AtomicU16,
-    /// All nodes that have registered are known to have this format level.
+    /// A format level that all registered nodes are known to understand.
     pub lowest_level: AtomicU32,
 }
 
@@ -92,7 +92,7 @@ impl Admitter for Registrar {
     }
 
     async fn answer(&self, node: NodeId, _: &Applicant) -> Result<FoundedReply, ChallengeFailure> {
-        // The sender lives as long as `self`, so this cannot fail.
+        // The wait cannot fail, because the channel's sender lives as long as `self`.
         let _ = self.progress.subscribe().wait_for(|progress| progress.founded).await;
         self.reply(node).map_err(ChallengeFailure::later)
     }
@@ -101,7 +101,7 @@ impl Admitter for Registrar {
 impl Registrar {
     pub fn new(data: PathBuf, state: FoundingState, secret: Option<&SharedSecret>) -> Arc<Self> {
         let (progress, _) = watch::channel(FoundingProgress::of(&state));
-        // The levels of the nodes that registered before a restart are not stored.
+        // Nodes that registered before a restart count as format level 1, because their levels are not stored.
         let lowest_level = if state.registrations.len() > 1 { 1 } else { u32::MAX };
         Arc::new(Self {
             lowest_level: AtomicU32::new(lowest_level),
@@ -119,7 +119,7 @@ impl Registrar {
 
     /// Waits until all nodes that found the cluster are registered.
     pub async fn all_registered(&self) {
-        // The sender lives as long as `self`, so this cannot fail.
+        // The wait cannot fail, because the channel's sender lives as long as `self`.
         let _ = self
             .progress
             .subscribe()
@@ -176,7 +176,7 @@ impl Registrar {
                 return Err(refuse(format!("all {} nodes are registered already", state.expected)));
             }
             None => {
-                // Checks the key now, rather than when the certificate is made.
+                // A trial certificate checks the node's public key now, so that a bad key cannot fail the founding.
                 state
                     .authority
                     .admit(NodeId(0), &public_key)

@@ -32,18 +32,18 @@ pub struct FoundingState {
     pub expected: u32,
     /// The founder's own private key.
     pub key: Vec<u8>,
-    /// In the order in which they registered. The founder is the first.
+    /// The nodes in the order in which they registered. The founder is the first.
     pub registrations: Vec<Registration>,
-    /// What every member receives. `None` until the cluster is founded.
+    /// The first layout, which every member receives. It is `None` until the cluster is founded.
     pub payload: Option<Vec<u8>>,
 }
 
-/// The file while nodes register.
+/// The path of the founder's state file while nodes register.
 pub fn path_before(data: &Path) -> PathBuf {
     data.join("identity.founding")
 }
 
-/// The file once the cluster is founded.
+/// The path of the founder's state file once the cluster is founded.
 pub fn path_after(data: &Path) -> PathBuf {
     directory(data).join("founding")
 }
@@ -68,7 +68,7 @@ impl FoundingState {
         Ok(state)
     }
 
-    /// Reads a founding file. `None`: there is none.
+    /// Reads the founder's state file, or returns `None` if it does not exist.
     pub fn load(path: &Path) -> Result<Option<Self>, FoundingError> {
         let Some(bytes) = files::read_file(path).map_err(|error| IdentityError::io(path, &error))? else {
             return Ok(None);

@@ -88,7 +88,7 @@ pub struct RegisteredConnection {
     pub registered: u32,
     pub expected: u32,
     pub cluster: ClusterId,
-    /// Fingerprint of the authority that both sides proved.
+    /// The fingerprint of the certificate authority, which the proofs of both sides cover.
     pub authority: [u8; 32],
 }
 
@@ -119,8 +119,7 @@ pub async fn authenticate(
         sent_along,
         ..
     } = dial_tls(stream, tls, name).await?;
-    // An earlier message could arrive together with the end of the handshake, after which nothing
-    // may follow.
+    // The joiner awaits `Welcome` before it sends, because no data may arrive together with the end of the handshake.
     reader.expect(FrameKind::Welcome).await?;
     let seen = prove(credential, trusted, &sent_along, &mut reader, &mut writer).await?;
     Ok((reader, writer, seen))
@@ -164,7 +163,7 @@ pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<Register
     }
 }
 
-/// Each side proves that it knows the secret. Returns what both have seen.
+/// Exchanges the proofs that both sides know the secret. Returns the transcript that the proofs cover.
 async fn prove(
     credential: &JoinCredential,
     trusted: TrustedAuthority,
@@ -223,7 +222,7 @@ fn is_itself(stream: &TcpStream, node_address: &str) -> bool {
     }
 }
 
-/// What a message means if its sender has not proved itself.
+/// The error for an unexpected message from an unauthenticated peer. It is never fatal: the peer may be an impostor.
 fn denied(message: JoinMessage) -> RegisterError {
     match unexpected(message) {
         RegisterError::Fatal(error) => RegisterError::Denied(error),

@@ -19,7 +19,7 @@ pub enum CredentialSource {
     SecretFile(PathBuf),
 }
 
-/// The credential itself.
+/// The join token or shared secret that a joining node has read from its [`CredentialSource`].
 #[derive(Clone, Debug)]
 pub enum JoinCredential {
     Token(JoinToken),
@@ -43,7 +43,7 @@ impl CredentialSource {
         }
     }
 
-    /// Says why there is no credential yet.
+    /// Checks that the join credential can be read. The error says why there is none yet.
     pub fn check(&self) -> Result<(), SettingsError> {
         self.read().map(drop)
     }

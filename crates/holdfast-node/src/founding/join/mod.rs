@@ -34,12 +34,12 @@ use tracing::{info, warn};
 /// The file in the data directory that holds the node's key until it has an identity.
 pub const JOINING_KEY_FILE: &str = "identity.joining";
 
-/// Timeout for connection, TLS, proofs, registration and the founder's sync.
+/// The timeout of one attempt to register: connection, TLS, proofs, registration and the founder's sync.
 const REGISTER_WITHIN: Duration = Duration::from_secs(10);
 /// If an address has not answered after this long, the next one is tried at the same time.
 const NEXT_AFTER: Duration = Duration::from_millis(300);
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
-/// The retry interval is short, so that nodes join soon after the operator has started the founder.
+/// The longest pause between attempts to join. It is short, so that nodes join soon after the founder starts.
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// How often the log repeats what the node is waiting for.
 const LOG_EVERY: Duration = Duration::from_secs(30);
@@ -53,8 +53,7 @@ pub struct JoinConfig {
     pub seeds: Seeds,
     /// The founder's token, or the secret that all nodes were given.
     pub credential: CredentialSource,
-    /// This node. Its node port should already be open, because members dial it as soon as the
-    /// cluster is founded.
+    /// This node's description. Its node port should be open, as members dial it as soon as the cluster is founded.
     pub description: NodeDescription,
 }
 
@@ -67,7 +66,7 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
         return Err(SettingsError::new(problem, "start it without --join").into());
     }
     if holdfast_store::store_exists(&config.data.join("store")) {
-        // The rows of an old store could bring back objects that the cluster has deleted (rule G4).
+        // A node with an old store may not join, because its rows could bring back deleted objects (rule G4).
         let problem = "the data directory has a store but no identity, and a node joins only empty";
         return Err(SettingsError::new(problem, "restore `identity` from a backup, or move `store` away").into());
     }
@@ -175,7 +174,7 @@ fn load_or_make_key(path: &Path) -> Result<Vec<u8>, FoundingError> {
     match files::read_file(path).map_err(|error| IdentityError::io(path, &error))? {
         Some(bytes) => {
             let key = from_pem(path, PRIVATE_KEY_TAG, &bytes)?;
-            // Parsed here, where the error can name the path.
+            // The key is parsed here, so that the error for a damaged key can name its file.
             public_key(&key).map_err(|error| IdentityError::damaged(path, error.to_string()))?;
             Ok(key)
         }
@@ -281,7 +280,7 @@ async fn register_anywhere(
                 (address, registering.unwrap_or_else(|_| Err(late())))
             });
         }
-        // Dropping the set gives up the attempts that are still running.
+        // The first success returns and drops the `JoinSet`, which aborts the attempts that are still running.
         match timeout(NEXT_AFTER, tries.join_next()).await {
             Ok(Some(Ok((_, Ok(registered))))) => return Ok(registered),
             Ok(Some(Ok((address, Err(attempt))))) => failed.push((address, attempt)),
@@ -302,7 +301,7 @@ async fn wait_for_founding(
     let JoinMessage::Founded(founded) = answer else {
         return Err(unexpected(answer));
     };
-    // The founder is trusted, but its mistake must not become this node's identity.
+    // The founder is trusted, but its answer is checked, so that a mistake cannot become this node's identity.
     let is_listed = founded
         .members
         .iter()

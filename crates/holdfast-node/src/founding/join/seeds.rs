@@ -12,17 +12,17 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-/// A resolver that does not answer must not delay the other seeds for long.
+/// The timeout for resolving one seed, so that a silent DNS resolver does not delay the other seeds for long.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
-/// A longer file is not a list of seeds.
+/// The largest file of seeds that is read. A longer file is surely something else.
 const FILE_BYTES_MAX: u64 = 64 << 10;
-/// A founding cannot have more nodes than this, so more seeds are of no use.
+/// The most seed addresses that are tried. A founding cannot have more nodes than this.
 const ADDRESSES_MAX: usize = 1024;
 
 /// One seed, or a file of seeds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Seed {
-    /// `host:port`.
+    /// A seed of the form `host:port`.
     Address(String),
     /// A file with one seed in each line.
     File(PathBuf),
@@ -40,7 +40,7 @@ pub struct Seeds {
 pub struct SeedAddress {
     /// The seed as the operator wrote it.
     pub seed: String,
-    /// Its address at present.
+    /// The address to which the seed resolves at present.
     pub address: SocketAddr,
 }
 
@@ -80,8 +80,7 @@ impl Seeds {
         }
     }
 
-    /// All addresses of the seeds at present, in their order and without `own`. Also the reasons
-    /// why some seeds have none.
+    /// Resolves the seeds in their order, leaving out `own`. Also returns the reasons why some seeds have no address.
     pub async fn addresses(&self, own: &str) -> (Vec<SeedAddress>, Vec<String>) {
         let (mut seeds, mut problems) = (Vec::new(), Vec::new());
         for seed in &self.seeds {
@@ -105,7 +104,7 @@ impl Seeds {
                     if found.is_empty() {
                         problems.push(format!("{seed} has no address"));
                     }
-                    // Two names may have the same address.
+                    // Duplicate addresses are dropped, because two names may resolve to the same one.
                     let new = found.into_iter().filter(|address| known.insert(*address));
                     addresses.extend(new.map(|address| SeedAddress {
                         seed: seed.clone(),

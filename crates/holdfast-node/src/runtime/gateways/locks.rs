@@ -12,7 +12,7 @@ use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use crate::cluster::{CLUSTER_KEYS, NAMED_KEYS};
 use crate::runtime::RunningNode;
 
-/// A gateway that has only lost a race reads the row again after this fault, and then decides anew.
+/// The fault for a gateway's forbidden change. A gateway that only lost a race then rereads the row, and decides anew.
 const OUTDATED: WriteFault = WriteFault::Unmet(Unmet::OtherObject);
 
 impl RunningNode {
@@ -34,7 +34,7 @@ impl RunningNode {
         }
     }
 
-    /// A gateway has no layout, so it cannot know that W or object lock needs more parity (rule E1).
+    /// Whether a changed bucket's W and object lock fit its erasure code. A gateway has no layout to check (rule E1).
     fn suits_code(&self, stored: Option<&Bucket>, new: &Bucket) -> bool {
         let layout = self.layout();
         let fits = |bucket: &Bucket| bucket.state != BucketState::Live || layout.check_bucket(&bucket.settings).is_ok();

@@ -32,8 +32,8 @@ use crate::peer::Hello;
 use crate::runtime::leases::Requester;
 use crate::runtime::{Inner, RunningNode};
 
-/// Questions and registry requests of all gateways at a time. Further ones are dropped, and their
-/// gateways turn to another node.
+/// The most concurrent questions and registry requests of all gateways. Further ones are dropped, and their gateways
+/// turn to another node.
 pub(in crate::runtime) const GATEWAY_TASKS_MAX: usize = 1_024;
 
 impl Inner {
@@ -57,7 +57,7 @@ impl Inner {
         };
         match &envelope.message {
             Message::Forward { request, .. } if registry_filter::concerns_registry(&request.what) => {
-                // The gateway will trust what it reads, so changes must be reported to it (rule B4).
+                // The gateway will cache what it reads, so it is noted as a holder to notify of changes (rule B4).
                 self.leases.holders.lock().add(gateway, Instant::now());
                 self.spawn_for_gateway(|node| node.serve_registry(*hello, envelope));
             }
@@ -90,7 +90,8 @@ impl Inner {
 }
 
 impl RunningNode {
-    /// A node that cannot read the key stays silent, and the gateway asks another one.
+    /// Answers a gateway's question about a secret. A node that cannot read the key stays silent, and the gateway asks
+    /// another one.
     async fn answer_question(self, gateway: NodeId, message: QuestionMessage) {
         let answer = if let SecretQuestion::Sign(bucket, read) = &message.question {
             let signature = self.client.sign_for_gateway(*bucket, read).await;
@@ -176,7 +177,7 @@ impl RunningNode {
                 if role.name.starts_with(ROLE_PREFIX) && role.value.as_deref() != Some(IDENTITY_TOMBSTONE) =>
             {
                 let stored = self.client.confirmed_setting(&role.name).await?;
-                // A role that cannot be read may have named policies, too.
+                // A role that cannot be parsed counts as having named policies.
                 Ok(stored.is_some_and(|role| has_member(&role, "policies").unwrap_or(true)))
             }
             RegistryEntry::Setting(_) | RegistryEntry::Bucket(_) => Ok(false),

@@ -23,7 +23,7 @@ use crate::runtime::{Inner, RunningNode};
 const RENEWED_WITHIN: Duration = Duration::from_secs(10);
 
 impl RunningNode {
-    /// The gateway token as this node knows it. `None`: its setting cannot be read.
+    /// The gateway token as this node knows it, or `None` if its setting cannot be read.
     #[must_use]
     pub fn gateway_token(&self) -> Option<GatewayToken> {
         self.own_tokens().map(|tokens| self.token_with(tokens.current))
@@ -49,7 +49,7 @@ impl RunningNode {
         })?;
         let state = StateChange::Unknown;
         let unfinished = |error| WriteError { state, ..error };
-        // While the old gateways are served, they would read the new token key, too.
+        // The token key is replaced only once the old gateways are cut off, or they would read the new key, too.
         if keep_old.is_zero() {
             tokio::time::sleep(GATEWAY_CHECK_EVERY).await;
             self.client.replace_token_key().await.map_err(unfinished)?;
@@ -116,7 +116,7 @@ impl RunningNode {
     }
 }
 
-/// Every member admits gateways.
+/// Creates the handler by which this member admits gateways. Every member has one.
 pub(in crate::runtime) fn admission(inner: Weak<Inner>) -> Arc<GatewayAdmission> {
     GatewayAdmission::new(Box::new(move || admitting_node(inner.clone()).boxed()))
 }

@@ -15,8 +15,8 @@ pub(super) struct NodeCertificate {
 }
 
 impl NodeCertificate {
-    /// `now_s` is the time on the fastest clock among the members. The certificate is valid for all
-    /// clocks behind that one, so a wrong clock shuts no node out.
+    /// Issues this node's certificate. `now_s` is the time on the members' fastest clock. The certificate is valid for
+    /// all clocks behind that one, so a wrong clock shuts no node out.
     pub(super) fn issue(identity: &NodeIdentity, keyring: &Keyring, now_s: u64) -> Result<Self, CredentialsError> {
         let mut credentials = identity.credentials();
         // A node without the authority's key has only the certificate that it was given.
@@ -35,7 +35,7 @@ impl NodeCertificate {
         })
     }
 
-    /// Whether a day has passed, or a clock has jumped by as much.
+    /// Whether the certificate should be renewed: a day has passed since its issue, or a clock has jumped by as much.
     pub(super) const fn is_due(&self, now_s: u64) -> bool {
         self.issued_s.abs_diff(now_s) >= DAY_S
     }

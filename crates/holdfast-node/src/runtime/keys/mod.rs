@@ -30,12 +30,12 @@ use crate::peer::KeyHolder;
 use crate::runtime::keys::certificate::NodeCertificate;
 use crate::tls::MemberTls;
 
-/// The pause between steps, in which the datagrams and handshakes of the earlier step arrive.
+/// The pause between the steps of a key rotation, in which the earlier step's datagrams and handshakes arrive.
 const STEP_PAUSE: Duration = Duration::from_millis(500);
 /// How long a rotation may stall before this node drives it.
 const RESUME_AFTER: Duration = Duration::from_secs(3);
 
-/// A replacement did not finish.
+/// Why a replacement of the cluster secret or the authority did not finish.
 #[derive(Debug)]
 pub struct RotationError {
     /// Names the node that stands in the way, and why.
@@ -49,7 +49,7 @@ pub(super) struct NodeKeys {
     data: PathBuf,
     keyring: watch::Sender<Keyring>,
     certificate: Mutex<NodeCertificate>,
-    /// Held while a step takes effect.
+    /// A lock that is held while a step of a key rotation takes effect.
     stepping: tokio::sync::Mutex<()>,
 }
 
@@ -137,7 +137,7 @@ impl Inner {
 
     async fn offer(self: &Arc<Self>, member: NodeId, offer: &Keyring) -> Result<(), String> {
         if member == self.identity.node {
-            // A caller that goes away must not leave a step half taken.
+            // The step runs in a task of its own, so that a cancelled caller cannot leave it half taken.
             let taken = tokio::spawn(self.clone().take_offer(offer.clone())).await;
             return taken.map_err(|error| error.to_string())?;
         }
@@ -190,7 +190,7 @@ impl Inner {
         }
     }
 
-    /// In Unix seconds. Gossip reports the members' clocks, and works without a certificate.
+    /// The members' fastest clock, in Unix seconds. Gossip reports the clocks, and works without a certificate.
     fn fastest_clock_s(&self) -> u64 {
         let now = self.now();
         let members = self.lock_core().node.members(now);

@@ -20,7 +20,7 @@ const REPEAT_US: u64 = 600_000_000;
 pub(in crate::runtime) struct AutopilotTimes {
     measured_us: Option<u64>,
     logged_us: Option<u64>,
-    /// Another kind of obstacle is logged at once.
+    /// The kind of obstacle that was last logged. An obstacle of another kind is logged at once.
     logged_kind: Option<Discriminant<AutopilotObstacle>>,
 }
 
@@ -99,7 +99,7 @@ impl Inner {
             AutopilotObstacle::OnlyCopies => {
                 "the members that are away may hold the only copies of some writes. Start one if you can".to_owned()
             }
-            // Its notice has been logged with the reason.
+            // A refused take-over is not logged here, because its notice has been logged with the reason.
             AutopilotObstacle::TakeOverRefused => return,
             AutopilotObstacle::Refused => {
                 "the change is refused. `holdfast cluster remove --dry-run` says why".to_owned()

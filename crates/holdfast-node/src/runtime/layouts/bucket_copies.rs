@@ -11,8 +11,7 @@ use tracing::warn;
 
 use crate::runtime::{Inner, RunningNode};
 
-/// Each member waits this much longer than the one before it, so that only the first one that is up
-/// writes.
+/// How much longer each member waits than the one before it to update bucket rows, so that only the first writes.
 const TURN: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 

@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::{Inner, RunningNode};
 
-/// Takes the answer to a change of the layout.
+/// The channel on which an operator awaits the outcome of a layout change.
 pub(super) type ChangeWaiter = oneshot::Sender<Result<LayoutStamp, LayoutRefusal>>;
 
 impl RunningNode {
@@ -63,7 +63,7 @@ impl RunningNode {
         answer.await.unwrap_or(Err(LayoutRefusal::Undecided))
     }
 
-    /// How far this node's data have followed the layout.
+    /// This node's progress in moving data after a layout change.
     #[must_use]
     pub fn move_progress(&self) -> (HandoverStage, MoveStats) {
         self.inner.lock_core().node.move_progress()

@@ -58,8 +58,8 @@ impl Inner {
         true
     }
 
-    /// Waits until this node's registry has the write. False: the layout has another stamp, so the
-    /// members that were asked may not be all.
+    /// Waits until this node's registry has the write. Returns false if the layout has another stamp, because the
+    /// members that were asked may then not be all.
     async fn await_write(&self, stamp: LayoutStamp, row_key: &str, tick: Tick) -> bool {
         let mut changes = self.registry_changes.subscribe();
         loop {

@@ -10,7 +10,7 @@ use crate::cluster::LEASE;
 #[derive(Default)]
 pub(in crate::runtime) struct LeaseHolders {
     gateways: BTreeMap<NodeId, Instant>,
-    /// Until this time, there may be holders that no member would ask.
+    /// Until when leases may be held by servers that no member knows of, and so would not be asked to confirm.
     pub(super) unknown_until: Option<Instant>,
 }
 

@@ -26,11 +26,11 @@ use crate::peer::SendOutcome;
 use crate::runtime::{Inner, RunningNode};
 use holders::LeaseHolders;
 
-/// Requests about leases that are served at a time. Further ones are dropped.
+/// The most lease requests that a node serves concurrently. Further ones are dropped.
 const REQUESTS_MAX: usize = 4_096;
 
 pub(super) struct NodeLeases {
-    /// This node's registry has every change that was chosen before this time.
+    /// The start of this node's lease: its registry has every change that was chosen before this time.
     pub(super) start: RwLock<Option<Instant>>,
     pub(super) holders: Mutex<LeaseHolders>,
     calls: LeaseCalls,
@@ -45,7 +45,7 @@ pub(super) enum Requester {
 }
 
 impl NodeLeases {
-    /// `has_run_before`: an earlier run of this node may have passed on leases.
+    /// Creates a node's lease state. `has_run_before` says that an earlier run may have passed on leases.
     pub(super) fn new(has_run_before: bool) -> Self {
         let mut holders = LeaseHolders::default();
         if has_run_before {
@@ -91,7 +91,7 @@ impl Inner {
 }
 
 impl RunningNode {
-    /// `None`: the request is refused.
+    /// Answers a member's or gateway's lease request, or returns `None` to refuse it.
     async fn serve_lease_request(
         &self,
         from: NodeId,

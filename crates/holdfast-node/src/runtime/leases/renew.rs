@@ -1,9 +1,8 @@
-//! Renews a node's lease of the registry, and passes the rest of it on (rule B7).
+//! Renews a node's lease of the registry, and passes its remaining time on (rule B7).
 //!
-//! A node has the lease once its registry includes those of a majority. If each node asked a majority,
-//! the cluster's messages would grow with the square of its members. So only the first member that is up
-//! does, and the others ask it for the rest of its lease. That member has no authority: whoever gets
-//! no lease from it asks a majority itself.
+//! A node has the lease once its registry includes those of a majority. If each node asked a majority, the cluster's
+//! messages would grow with the square of its members. So only the first member that is up does, and the others share
+//! its lease. That member has no authority: whoever gets no lease from it asks a majority itself.
 
 use std::time::{Duration, Instant};
 
@@ -18,15 +17,15 @@ use crate::gateway::registry_filter::may_read;
 use crate::lease_protocol::{LeaseGrant, LeaseReply, LeaseRequest};
 use crate::runtime::{Inner, RunningNode};
 
-/// How long a node waits for the first member before it asks a majority.
+/// How long a node waits for a share of the first member's lease before it asks a majority itself.
 const SHARED_WITHIN: Duration = Duration::from_millis(200);
-/// How long it waits for a majority. Both timeouts together fit into the second half of a lease.
+/// How long a lease renewal waits for a majority. With [`SHARED_WITHIN`] it fits into the second half of a lease.
 const VOUCHED_WITHIN: Duration = Duration::from_millis(500);
-/// The pauses before a member is asked again. Registries differ while a change is in flight.
+/// The pauses before a lease request is retried, because registries differ while a change is in flight.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(40)];
 
 impl Inner {
-    /// Returns whether this node has a new lease.
+    /// Renews this node's lease from the first member or from a majority. Returns whether it got a new lease.
     pub(in crate::runtime) async fn renew_own_lease(&self) -> bool {
         let layout = self.layout();
         let mut start = None;
@@ -45,7 +44,7 @@ impl Inner {
         start.is_some()
     }
 
-    /// All members use the same order, so their requests cannot form a cycle.
+    /// The first voter before this node that is up. All members use the same order, so lease requests form no cycle.
     fn first_member_before_me(&self, layout: &Layout) -> Option<NodeId> {
         let mut earlier = layout.voters().take_while(|member| *member != self.identity.node);
         earlier.find(|member| self.lock_core().node.is_up(*member))
@@ -56,7 +55,7 @@ impl Inner {
         let LeaseReply::Granted(grant) = self.call_server(member, LeaseRequest::Share(stamp)).await else {
             return None;
         };
-        // During a lease from before this run, the last run may have confirmed a change and then lost it.
+        // A lease that began before this run is refused: the last run may have confirmed a change and then lost it.
         let start = asked_at.checked_sub(grant.age).filter(|start| *start >= self.started)?;
         self.includes(grant.digest).then_some(start)
     }
@@ -84,7 +83,8 @@ impl Inner {
         }
     }
 
-    /// After a failure of the store, requests are judged by an older registry than the core's.
+    /// Whether this node's registry includes a digest. It is false after a failure of the store, because requests are
+    /// then judged by an older registry than the core's.
     fn includes(&self, digest: RegistryDigest) -> bool {
         self.lock_core().node.registry_history().includes(digest) && !self.engine.has_failed()
     }
@@ -95,7 +95,7 @@ impl Inner {
     }
 }
 
-/// Both grants read the registry after the lease, because an earlier state may lack what the lease promises.
+/// Both kinds of grant read the registry after the lease, because an earlier state may lack what the lease promises.
 impl RunningNode {
     pub(super) async fn share_with_member(&self, stamp: LayoutStamp) -> Option<LeaseGrant> {
         let start = self.client.lease_to_pass_on().await?;

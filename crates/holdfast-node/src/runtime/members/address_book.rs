@@ -1,10 +1,10 @@
 //! The addresses of all members: those with which they joined, then those that each member announces.
 //!
-//! A member that starts at other addresses than the cluster knows tells every member that it can
-//! send to. Each of them can then send back, and in turn tells what other moves it knows. So two
-//! members that moved while neither could hear the other find each other through a third. Only the
-//! member itself announces a move, with a later timestamp than before, and the latest one counts.
-//! Every member keeps the moves on disk, because a member may have moved long ago and be down now.
+//! A member that starts at other addresses than the cluster knows announces this *move* to every member that it can
+//! send to. Each of them can then send back, and replies with the other moves that it knows. So two members that moved
+//! while neither could hear the other find each other through a third. Only the member itself announces a move, with a
+//! later timestamp than before, and the latest one counts. Every member keeps the moves on disk, because a member may
+//! have moved long ago and be down now.
 //!
 //! When all members move at once, seeds bring the first two together ([`crate::runtime::members::search`]).
 
@@ -25,25 +25,22 @@ use crate::peer::PeerAddress;
 use crate::runtime::Inner;
 use crate::runtime::cluster_spec::{MemberAddresses, TEXT_BYTES_MAX};
 
-/// First byte of an announcement and of the file. Messages of the core begin with their format
-/// level instead.
+/// The first byte of an address announcement and of its file. The core's messages begin with their format level.
 const MOVED: u8 = 0x6d;
 const _: () = assert!(MOVED as u16 != holdfast_core::wire::FORMAT_LEVEL);
 const VERSION: u8 = 1;
-/// Name of the file in the identity directory.
+/// The file in the identity directory that stores the members' changed addresses.
 const FILE: &str = "moved";
 
 /// The current addresses of all members.
 pub(in crate::runtime) struct AddressBook {
     me: NodeId,
     path: PathBuf,
-    /// The addresses include nodes that are not members yet, because an announcement may overtake their
-    /// layout.
+    /// Addresses by node, also of nodes that are not members yet, because an announcement may overtake their layout.
     members: Mutex<BTreeMap<NodeId, AddressRecord>>,
     /// The members of the layout.
     present: Mutex<BTreeSet<NodeId>>,
-    /// Held from the receipt of an announcement until everything that follows from it is done.
-    /// Otherwise the older of two announcements could overwrite the newer.
+    /// A lock that is held while an address announcement is applied, so that an older one cannot overwrite a newer.
     update_lock: Mutex<()>,
 }
 
@@ -51,16 +48,16 @@ pub(in crate::runtime) struct AddressBook {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct AddressRecord {
     at: MemberAddresses,
-    /// When the member came there, by its clock, in Unix milliseconds. 0: at the founding.
+    /// When the member moved to these addresses, by its clock, in Unix milliseconds. 0 stands for the founding.
     since_ms: u64,
 }
 
-/// What an announcement changed.
+/// What an announcement of members' addresses has changed in the address book.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Changes {
     /// Another member has moved.
     others_moved: bool,
-    /// Others have a wrong address of this node, so it must announce its own again.
+    /// Other members have a wrong address of this node, so it must announce its own again.
     contradicts_own: bool,
 }
 
@@ -113,7 +110,7 @@ impl AddressBook {
         let Some(known) = members.get_mut(&self.me).filter(|known| known.at != own) else {
             return false;
         };
-        // The addresses for clients change with each new container, which is not worth a line.
+        // Only a new node address is logged, because the addresses for clients change with each new container.
         if known.at.peer != own.peer {
             tracing::info!(
                 from = known.at.peer,
@@ -142,7 +139,7 @@ impl AddressBook {
         self.list().into_iter().map(|at| (at.node, at.peer)).collect()
     }
 
-    /// Takes the members of a layout, and forgets the nodes that have left.
+    /// Adopts the members of a layout, and forgets the nodes that have left.
     pub(in crate::runtime) fn set_members(&self, layout: &Layout, former: &BTreeSet<NodeId>) {
         let present: BTreeSet<NodeId> = layout.members().iter().map(|member| member.id).collect();
         let mut members = self.members.lock();
@@ -172,7 +169,7 @@ impl AddressBook {
         self.apply(decode(moves).unwrap_or_default());
     }
 
-    /// All moves since the founding as one message. `None`: no member has moved.
+    /// All changes of members' addresses since the founding as one message, or `None` if there are none.
     pub(in crate::runtime) fn moves_message(&self) -> Option<Vec<u8>> {
         let members = self.members.lock();
         let moved: Vec<&AddressRecord> = members.values().filter(|known| known.since_ms > 0).collect();
@@ -191,8 +188,8 @@ impl AddressBook {
             if moves.at == known.at {
                 known.since_ms = moves.since_ms;
             } else if moves.at.node == self.me {
-                // The announcement has former addresses of this node, which has lost the time of its
-                // move or whose clock was set back.
+                // An announcement of this node's former addresses is superseded with a later time. This node must have
+                // lost the time of its move, or its clock was set back.
                 known.since_ms = moves.since_ms + 1;
                 changes.contradicts_own = true;
             } else {
@@ -210,18 +207,18 @@ impl AddressBook {
 }
 
 impl Inner {
-    /// Tells a member about all moves, as soon as messages can be sent to it.
+    /// Sends a member all known changes of addresses, as soon as it is connected.
     pub(in crate::runtime) fn send_moves(&self, to: NodeId) {
         if let (Some(moved), Some(peers)) = (self.address_book.moves_message(), self.peers.get()) {
-            // If it is dropped, the next connection sends it again.
+            // A dropped announcement is harmless, because the next connection sends it again.
             peers.send(to, moved, Bytes::new());
         }
     }
 
-    /// Tells every member about the moves, and applies their own.
+    /// Sends every member the known changes of addresses, and applies those that members have announced.
     ///
-    /// Members may have connected before `peers` was set. They have not been told, and what they
-    /// announced has changed no connection.
+    /// Members may have connected before `peers` was set. They were sent nothing, and their announcements have changed
+    /// no connection.
     pub(in crate::runtime) fn sync_moves(&self) {
         let _update = self.address_book.update_lock.lock();
         let now = self.address_book.peers();
@@ -229,7 +226,7 @@ impl Inner {
         now.keys().for_each(|node| self.send_moves(*node));
     }
 
-    /// Handles the announcement of a member.
+    /// Handles a member's announcement of changed addresses.
     pub(in crate::runtime) fn receive_moves(&self, from: NodeId, message: &[u8]) {
         let moves = match decode(message) {
             Ok(moves) => moves,

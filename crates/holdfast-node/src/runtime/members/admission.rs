@@ -31,8 +31,8 @@ use crate::tls::authority::fingerprint;
 const HOUR_S: u64 = 3600;
 /// Whole hours for which a token is valid after the hour in which it was made.
 const TOKEN_LIFE_H: u64 = 24;
-/// After this timeout a member uses its own copy of the secrets, because its majority may depend on the
-/// very node that wants to join.
+/// How long an admission waits for a majority's secrets before it uses the member's own copy. That majority may depend
+/// on the very node that wants to join.
 const SECRETS_WITHIN: Duration = Duration::from_secs(2);
 
 const SECRET_ENDED: &str = "the cluster is founded, so its secret admits no further node; join with a token from \
@@ -72,7 +72,7 @@ impl RunningNode {
         for at in self.addresses().iter().filter(|at| self.is_up(at.node)) {
             let name = name_of(&layout, at.node);
             if same_address(&at.peer, &new.node_address) {
-                // The member may be this machine before it was wiped, which gossip has not marked as down yet.
+                // The joiner retries: the member may be this machine before a wipe, not yet marked as down by gossip.
                 return Err(ChallengeFailure::Later(format!(
                     "member {name} is up at {}; stop it, or give this node its own --advertise",
                     at.peer
@@ -143,7 +143,7 @@ fn token_of_hour(key: &[u8; 32], hour: u64) -> TokenSecret {
     TokenSecret(std::array::from_fn(|at| hash.as_bytes()[at]))
 }
 
-/// The next hour counts as well, because another member's clock may be a little ahead.
+/// The join tokens that are valid now. They include the next hour's, as another member's clock may be a little ahead.
 fn valid_tokens(key: &[u8; 32], now_s: u64) -> Vec<TokenSecret> {
     let hour = now_s / HOUR_S;
     (hour.saturating_sub(TOKEN_LIFE_H)..=hour + 1)
@@ -157,7 +157,7 @@ fn name_of(layout: &Layout, node: NodeId) -> String {
         .map_or_else(|| node.to_string(), |member| member.name.clone())
 }
 
-/// A wiped machine rejoins under its old name, while its old node id is still a member.
+/// Makes a name unique with a number, because a wiped machine rejoins while its old node id still has the name.
 fn free_name(layout: &Layout, wanted: &str) -> String {
     let (mut name, mut number) = (wanted.to_owned(), 1);
     while layout.members().iter().any(|member| member.name == name) {
@@ -191,13 +191,13 @@ impl AdmittingMember {
             .ok_or_else(|| ChallengeFailure::later("that node is stopping"))
     }
 
-    /// The founding whose answers this member repeats. A stolen backup of the founder has that token and a registered
-    /// key, and must not get new keys.
+    /// The founding whose answers this member repeats, until a key is replaced. A stolen backup of the founder has the
+    /// founding token and a registered key, and must not get new keys.
     fn open_founding(&self, node: &RunningNode) -> Option<&FoundingState> {
         (self.founding.as_ref()).filter(|_| node.inner.keys.keyring().is_as_founded())
     }
 
-    /// Judges a node that has proved the secret to a member that does not admit by it.
+    /// Decides on a node that has proved the shared secret to a member which does not admit nodes by that secret.
     fn check_secret_holder(&self, node: &RunningNode, id: NodeId, address: &str) -> Result<(), ChallengeFailure> {
         let (layout, now) = (node.layout(), std::time::Instant::now());
         let (is_member, is_founder) = (layout.role(id).is_some(), self.open_founding(node).is_some());
@@ -215,7 +215,7 @@ impl AdmittingMember {
                 name_of(&layout, former.node)
             ))),
             None if is_founder => Err(ChallengeFailure::Refused(SECRET_ENDED.into())),
-            // The founder may still repeat its answer, or another member may admit by the secret.
+            // The node retries, because the founder may repeat its answer, or another member may admit by the secret.
             None => Err(ChallengeFailure::later(SECRET_ENDED)),
         }
     }
@@ -248,7 +248,7 @@ impl Admitter for AdmittingMember {
 
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
         let (node, new) = (self.node()?, applicant.description.clone());
-        // An earlier release drew the ids of the founding members at random.
+        // A founding member keeps its registered id, because an earlier release drew those ids at random.
         let founders = self
             .founding
             .as_ref()

@@ -50,7 +50,7 @@ pub(in crate::runtime) async fn follow(inner: Weak<Inner>, mut layouts: watch::R
         };
         let following = node.inner.clone();
         let _ = tokio::task::spawn_blocking(move || following.follow_layout()).await;
-        // An idle gateway would not hear of new members before all that it knows have left.
+        // Gateways renew after a layout change, or an idle one might know only members that have left.
         if !node.layout().is_joint() {
             node.ask_gateways_to_renew();
         }
@@ -115,7 +115,7 @@ impl Inner {
             return;
         }
         if own.members().len() == 1 {
-            // Only this node can have chosen the next layout, so it must have lost its store.
+            // The only member stops as an old copy: it alone can have chosen the newer layout, so it lost its store.
             return match theirs.save(&self.data) {
                 Ok(()) => self.stop_by_itself(StopReason::OldCopy),
                 Err(error) => warn!(advice = error.advice(), "cannot store the members: {error}"),
@@ -139,7 +139,7 @@ impl Inner {
         self.feed(Input::Peer(from, Envelope { header, message }));
     }
 
-    /// Keeps a report from saying that this node may leave, while it has clients.
+    /// Keeps a drained node's handover report from saying that it may leave, while it still has clients.
     pub(in crate::runtime) fn delay_departure(&self, message: &mut Message) {
         let Message::LayoutReply {
             result: Ok(LayoutReply::Report(report)),

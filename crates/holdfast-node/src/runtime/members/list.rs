@@ -24,7 +24,7 @@ pub(in crate::runtime) struct MemberList {
     pub(in crate::runtime) layout: Arc<Layout>,
     /// The nodes that are known to have left. Their ids are never used again (rule G4).
     pub(in crate::runtime) former: BTreeSet<NodeId>,
-    /// An announcement of the address book. Empty: no member has moved.
+    /// The address book's announcement of changed addresses. It is empty if no member has moved.
     pub(in crate::runtime) moves: Vec<u8>,
 }
 
@@ -38,7 +38,7 @@ pub fn stored_eras(data: &Path, first: &Layout) -> Result<Vec<u32>, IdentityErro
 }
 
 impl MemberList {
-    /// The stored list, or that of the layout in which this node began.
+    /// Loads the stored member list, or else builds one from the layout in which this node began.
     pub(in crate::runtime) fn load(data: &Path, first: &Layout) -> Result<Self, IdentityError> {
         let path = directory(data).join(MEMBERS_FILE);
         match copies::read(&path, &is_as_new).map_err(|error| IdentityError::io(&path, &error))? {
@@ -57,7 +57,7 @@ impl MemberList {
         copies::write(&path, &self.encode(), PUBLIC).map_err(|error| IdentityError::io(&path, &error))
     }
 
-    /// Takes a layout if it is newer, and returns whether it was.
+    /// Adopts a layout if it is newer than the list's, and returns whether it was.
     pub(in crate::runtime) fn advance(&mut self, layout: Arc<Layout>) -> bool {
         let is_newer = layout.stamp() > self.layout.stamp();
         if is_newer {

@@ -14,7 +14,7 @@ use holdfast_core::types::ids::NodeId;
 
 use crate::runtime::RunningNode;
 
-/// A waiting node asks every three seconds. The rest of this time lets an admitted one start.
+/// How long a returning node's request stays listed. It asks every 3 s, and the remainder lets an admitted one start.
 const REQUEST_VALID_FOR: Duration = Duration::from_secs(30);
 /// An operator's approval stays valid for several join attempts, because our reply to the joining node may be lost.
 const APPROVAL_VALID_FOR: Duration = Duration::from_secs(120);
@@ -22,17 +22,17 @@ const APPROVAL_VALID_FOR: Duration = Duration::from_secs(120);
 /// A node that has proved the cluster secret, and has the address of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReturningNode {
-    /// The member that has this address.
+    /// The member whose address the returning node has.
     pub former: NodeId,
     /// The id under which the node would join.
     pub id: NodeId,
-    /// Whether an operator has admitted it.
+    /// Whether an operator has admitted the node.
     pub is_approved: bool,
 }
 
 #[derive(Default)]
 pub(in crate::runtime) struct ReturningNodes {
-    /// By the id of each node: its former member, and when it last asked.
+    /// For the id of each returning node: its former member, and when it last asked.
     requests: BTreeMap<NodeId, (NodeId, Instant)>,
     approvals: BTreeMap<NodeId, Instant>,
 }

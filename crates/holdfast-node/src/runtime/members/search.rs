@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::founding::{Seeds, same_address};
 use crate::runtime::RunningNode;
 
-/// The pause before each attempt. An ordinary start has connected before the first one.
+/// The pause before each search of the seeds. An ordinary start has connected before the first one.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
 const SEEDS_AT_ONCE: usize = 16;
 

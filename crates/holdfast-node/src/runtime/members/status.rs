@@ -75,7 +75,7 @@ impl Inner {
 /// How long a start waits for other members to confirm its disk: a little longer than the core
 /// waits for members that cannot be reached.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(6);
-/// How often the start polls for that confirmation.
+/// How often a starting node polls whether the members have confirmed its disk.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl RunningNode {
@@ -222,7 +222,7 @@ impl RunningNode {
         self.inner.feed(Input::Repair);
     }
 
-    /// Progress of that repair, or the result of the last one.
+    /// The progress of the running repair, or the result of the last one.
     #[must_use]
     pub fn repair_report(&self) -> holdfast_core::types::repair::RepairReport {
         self.inner.lock_core().node.repair().clone()

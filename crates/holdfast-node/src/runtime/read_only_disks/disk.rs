@@ -18,7 +18,7 @@ const CLOSE_AFTER_MIN: Duration = Duration::from_secs(5);
 /// An unused store stays open for this multiple of the time that it took to open, up to `CLOSE_AFTER_MAX`.
 const CLOSE_AFTER_OPENINGS: u32 = 4;
 const CLOSE_AFTER_MAX: Duration = Duration::from_secs(60);
-/// Once an operation has taken this long, later ones are refused at once instead of queueing behind it.
+/// How long an operation on a read-only disk may take before later ones are refused instead of queued behind it.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// The disk has not answered in time. It may hang, or its store is still being opened.
@@ -30,7 +30,7 @@ pub(super) struct ReadOnlyDisk {
     /// The store, or `None` while it is closed. An operation holds the lock from start to end.
     opened: Arc<tokio::sync::Mutex<Option<OpenedStore>>>,
     busy_since: Mutex<Option<Instant>>,
-    /// Held during a comparison of records, so that those block only one further thread.
+    /// A lock that is held while this disk's records are compared, so that comparisons block only one further thread.
     pub(super) comparison: Arc<tokio::sync::Mutex<()>>,
 }
 

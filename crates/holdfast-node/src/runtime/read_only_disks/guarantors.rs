@@ -27,13 +27,13 @@ use super::disk::ReadOnlyDisk;
 use crate::identity::is_removed;
 use crate::runtime::{Inner, RunningNode};
 
-/// Records that are compared at once. Each may be a request to the core, so this must stay far below its limit.
+/// How many records are compared at once. Each may be a request to the core, so this must stay far below its limit.
 const RECORDS_AT_ONCE: usize = 32;
 /// The pause before a page is compared again after a read of the half has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// So many failures in a row mean that the half cannot read a record at all.
+/// How often a page of records is compared before we conclude that the half cannot read one of them at all.
 const ATTEMPTS_MAX: usize = 30;
-/// A node is unready for at most this long because of a comparison, in microseconds. Most reads work without it.
+/// The longest that comparing lost disks keeps a node unready, in microseconds. Most reads work without that.
 const UNREADY_US_MAX: u64 = 10_000_000;
 
 /// Why a lost disk is no guarantor.
@@ -92,7 +92,7 @@ pub(super) async fn follow_half(inner: Weak<Inner>) {
     }
 }
 
-/// The comparison of one disk with the half that has agreed at `since_us`. All of it blocks.
+/// The comparison of one lost disk with the half that has agreed at `since_us`. All its methods block.
 struct Comparison {
     inner: Weak<Inner>,
     since_us: u64,
@@ -128,7 +128,7 @@ impl Comparison {
     }
 
     fn admit(&self, disk: &ReadOnlyDisk, member: NodeId) -> Result<(), Doubt> {
-        // A store that was opened for pieces may date from before the member's last run.
+        // The store is opened anew, because one that was opened for pieces may date from before the member's last run.
         let store = disk.open().ok_or(DAMAGED)?;
         let guarantor = Guarantor::read(member, |key| store.get(Space::Meta, key));
         let guarantor = guarantor.filter(|_| !is_removed(&disk.path));
@@ -168,7 +168,7 @@ impl Comparison {
                 .map(|(place, record)| node.half_holds(place, record));
             let answers = node.inner.runtime.block_on(join_all(reads));
             if answers.contains(&Some(false)) {
-                // A disk of the half may have failed during the reads.
+                // The half is checked again first, because one of its disks may have failed during the reads.
                 return self.node().and(Err(Doubt::Because("it has a write that they lack")));
             }
             if !answers.contains(&None) {
@@ -199,7 +199,7 @@ impl RunningNode {
         let registry = self.client.registry();
         let settings = match place.bucket {
             SYSTEM_BUCKET => system_settings(self.layout().members().len()),
-            // No client can read what is left of a bucket whose name was used again.
+            // Records of a bucket whose name was used again count as held, because no client can read them.
             bucket if registry.is_past(bucket) => return Some(true),
             bucket => registry.settings_of(bucket)?,
         };

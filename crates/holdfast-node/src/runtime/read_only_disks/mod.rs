@@ -25,14 +25,14 @@ use tokio::task::JoinSet;
 use super::{Inner, RunningNode};
 use disk::ReadOnlyDisk;
 
-/// Requests of members that may wait for these disks. Each holds at most one piece in memory.
+/// The most requests of members that may wait for the read-only disks. Each holds at most one piece in memory.
 const QUESTIONS_MAX: usize = 64;
 /// How often the disks are checked for idleness, and the core for a half.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct ReadOnlyDisks {
     disks: Mutex<Vec<Arc<ReadOnlyDisk>>>,
-    /// The tasks that poll these disks. Replacing the set ends them.
+    /// The tasks that poll the read-only disks. Replacing the set aborts them.
     tasks: Mutex<JoinSet<()>>,
     questions: Arc<Semaphore>,
     /// The agreement of a half for which all disks have been compared, by its time.
@@ -53,7 +53,7 @@ impl Default for ReadOnlyDisks {
 }
 
 impl ReadOnlyDisks {
-    /// The ranges of pieces that these disks have supplied.
+    /// How many ranges of pieces the read-only disks have supplied.
     pub(super) fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }

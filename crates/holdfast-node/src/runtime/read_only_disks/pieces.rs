@@ -70,7 +70,7 @@ impl Inner {
         let find = move |store: &OldStore| Some(Vec::from_iter(store.pieces_of(partition, chunk).iter().map(describe)));
         let disks = self.read_only.all().into_iter();
         let answers = join_all(disks.map(|disk| disk.read(SURVEY_TIMEOUT, find))).await;
-        // The read has failed with the own disk before, so its error need not be reported again.
+        // An error of the node's own disk is ignored, because the read has already failed with that error once.
         let mut held = own.unwrap_or(HeldPieces {
             chunk: None,
             is_busy: false,
@@ -138,7 +138,7 @@ fn read_range(store: &OldStore, range: PieceRange) -> Option<Result<PieceSlice, 
         let [from, to] =
             [range.from, range.from.saturating_add(range.length)].map(|at| body.bytes.len().min(at as usize));
         return Some(Ok(PieceSlice {
-            // A slice would keep the whole piece in memory, which the reader has not reserved.
+            // The range is copied: a slice would keep the whole piece in memory, which the reader has not reserved.
             bytes: Bytes::copy_from_slice(&body.bytes[from..to]),
             chunk_length: found.header().length,
             digest: body.checksums.of_chunk.digest(),

@@ -53,7 +53,7 @@ impl EntryCheck<'_> {
         let Some((name, target)) = new.bucket.as_deref().and_then(|name| self.buckets.get_key_value(name)) else {
             return;
         };
-        // The switches of a public access block may cancel a public grant. We leave that case to the server.
+        // A public access block may cancel a public grant, so the server judges buckets that have such a block.
         let is_public = target.block_public_access.is_empty()
             && (is_public_policy(name, &target.policy) || is_public_acl(&target.acl));
         let why = match &target.owner {
@@ -69,8 +69,8 @@ impl EntryCheck<'_> {
         );
     }
 
-    /// The layout changes last, so a new bucket or lock must fit the present code as well as the declared one. The
-    /// server previews all other changes of a code. `default` is the cluster's code afterwards.
+    /// Checks that a new bucket or object lock fits both the present erasure code and the declared one, because the
+    /// layout changes last. The server previews all other changes of a code. `default` is the cluster's new code.
     fn codes(&mut self, old: &BucketFields, new: &BucketFields, default: Option<&str>) {
         let (is_new, live) = (self.entry.action == EntryAction::Create, self.live);
         if !is_new && old.object_lock == new.object_lock {
@@ -131,7 +131,7 @@ impl EntryCheck<'_> {
             self.refuse("owner", "a shared user cannot own buckets", advice);
         }
         self.codes(old, new, default_erasure);
-        // A user's new bucket has no owner yet, and all buckets of a user get the same.
+        // Only an operator's log target is checked: a user's buckets all get one owner, which a new one lacks yet.
         if is_operator && old.logging != new.logging {
             self.log_target(new);
         }
@@ -148,7 +148,7 @@ impl EntryCheck<'_> {
                 kind.name
             };
             let mut checked = kind.document_of(&document.to_string());
-            // Only the server can tell which mistakes an existing bucket had before, and may keep.
+            // Only a new document is checked strictly: a stored one may keep old mistakes, which only the server knows.
             if (Section::Buckets.fields().iter()).any(|it| it.name == field && self.entry.old.get(it).is_null()) {
                 checked = checked.and_then(|new| kind.refuse_new_mistakes(&new, None).map(|()| new));
             }

@@ -34,7 +34,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    /// A user that the cluster lacks has a kind only if the file creates it. Otherwise a key must imply it.
+    /// Checks a user's entry. A new user needs a declared kind, or a key that belongs to the user and so implies it.
     pub(super) fn user(&mut self, new: &UserFields) {
         let entry = self.entry;
         if new.kind.is_some() {

@@ -31,7 +31,7 @@ use super::tables::{
 };
 use super::values::{refused, written};
 
-/// A suggestion compares a name with all others, so only the first mistakes get one.
+/// How many mistakes get a "did you mean" suggestion, each of which compares a name with all known names.
 const SUGGESTIONS_MAX: usize = 20;
 const POLICY_ADVICE: &str = "correct it; docs/reference/policy-language.md has the grammar";
 
@@ -50,7 +50,7 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
             users: &users,
             mistakes: &mut mistakes,
         };
-        // Pruning may delete what an unchanged entry refers to, so these checks run without a change, too.
+        // References are checked even in unchanged entries, because pruning may delete their targets.
         match entry.sides() {
             EntrySides::Buckets(old, new) if entry.action != EntryAction::NotInFile => {
                 check.bucket_references(old, new);
@@ -94,7 +94,7 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
     mistakes
 }
 
-/// Rights may name a bucket that is created later, so an unknown one is no mistake.
+/// Warns of rights that name an unknown bucket. They are no mistake, because the bucket may be created later.
 pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
     let known = names_afterwards(all, live)
         .remove(&Section::Buckets)
@@ -116,7 +116,7 @@ pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
     warnings
 }
 
-/// The names that exist after the change. A section that this client cannot read is absent.
+/// The entry names of each section once the file is applied. A section that this client cannot read is absent.
 type Names = BTreeMap<Section, BTreeSet<String>>;
 
 fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
@@ -150,7 +150,7 @@ struct EntryCheck<'a> {
     entry: &'a EntryDifference,
     live: &'a LiveState,
     names: &'a Names,
-    /// The fields that each bucket will have, and those of each user.
+    /// The fields that each bucket will have once the file is applied. `users` has the same for each user.
     buckets: &'a BTreeMap<&'a str, &'a BucketFields>,
     users: &'a BTreeMap<&'a str, &'a UserFields>,
     mistakes: &'a mut Vec<Mistake>,
@@ -169,7 +169,7 @@ impl EntryCheck<'_> {
         }
         match default_origins(&new.cors_origins) {
             Ok(spelled) if spelled == new.cors_origins => {}
-            // The cluster would store the other spelling, and then always differ from the file.
+            // Origins must be spelled as the cluster stores them, or the cluster would always differ from the file.
             Ok(spelled) => self.refuse(
                 "cors_origins",
                 "browsers spell these origins otherwise",
@@ -224,7 +224,7 @@ impl EntryCheck<'_> {
         let changes_copies = (entry.of::<BucketFields>()).is_some_and(|(old, new)| old.copies != new.copies);
         for field in entry.section.fields() {
             let (name, new) = (field.name, &entry.new.get(field));
-            // Only a key can change without its secret, because the other routes replace the whole entry.
+            // Only a key can change without its secret, because the API replaces all other entries as a whole.
             let needs_secret = entry.section != Section::Keys || entry.action == EntryAction::Create;
             if let Some(variable) = entry.unset.get(name).filter(|_| needs_secret) {
                 let advice = format!("set it; {name}_env takes the name of a variable, and not its value");
@@ -263,7 +263,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    /// Null leaves a field of an existing key, role or user as it is, but a new one would have no limit.
+    /// Refuses null as a limit of a new key, role or user. Null means "unchanged", which would leave it unlimited.
     fn null_limits(&mut self, declared: &Entry) {
         for &field in &declared.nulls {
             let limit = match field {
@@ -286,7 +286,7 @@ impl EntryCheck<'_> {
         let text = policy.to_string();
         match AccessPolicy::text_of(text.as_bytes()).and_then(|text| AccessPolicy::parse(text, holder)) {
             Ok(policy) if self.entry.section == Section::Buckets => {
-                // The cluster's own id is a principal, too. We leave that to the server.
+                // The cluster's own id is a valid principal, too, so the server judges names that look like one.
                 let is_cluster_id = |name: &str| name.len() >= 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
                 for name in policy.named_users() {
                     if !self.exists(Section::Keys, &name) && !is_cluster_id(&name) {
@@ -299,7 +299,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    /// Checks a reference that may be unchanged. That is a mistake only if pruning would delete its target.
+    /// Checks that a reference's target exists. An unchanged reference fails only if pruning would delete its target.
     fn lasting_reference(&mut self, field: &str, is_changed: bool, section: Section, name: &str) {
         if is_changed || (self.live.sections.get(&section)).is_some_and(|all| all.contains_key(name)) {
             self.reference(field, section, name);
@@ -328,7 +328,7 @@ impl EntryCheck<'_> {
     fn new_key(&mut self, new: &KeyFields) {
         let id = new.id.as_deref();
         let user = id.filter(|_| new.id == new.user && self.is_shared(id));
-        // Each function checks an id and a secret at once, so each of them is tried with a valid partner.
+        // The validators check an id and a secret at once, so the id and the secret each get a valid dummy partner.
         if let Some(Err(why)) = id.map(|id| check_key_of(user, id, "a valid secret", is_valid_key_id)) {
             self.refuse("id", why, "choose another, or leave it out");
         } else if id.is_some() && new.id == self.live.root_key_id {
@@ -384,7 +384,7 @@ impl EntryCheck<'_> {
         }
         let Some(url) = new.url.known() else { return };
         match WebhookSender::validate(&url, new.token.known().as_deref(), new.ca.as_deref()) {
-            // Without a `ca`, a failure to load authorities is about this machine, and not about the nodes.
+            // Without a `ca`, a failure to load root certificates is ignored: it concerns this machine, not the nodes.
             Err(WebhookError::Http(_)) if new.ca.is_none() => {}
             Err(why) => {
                 let why = format!("the webhook cannot be used: {why}");
