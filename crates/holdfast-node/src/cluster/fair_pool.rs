@@ -15,7 +15,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// How long a reservation waits. A burst is over by then, and a client should learn of a longer shortage.
+/// How long a reservation waits for the pool. A burst is over by then, and a client should learn of a longer shortage.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Whoever is charged for a resource. The default is the cluster itself.
@@ -55,7 +55,7 @@ pub struct PoolShare {
     pool: FairPool,
     tenant: Tenant,
     amount: usize,
-    /// The share's place in the queue, until its owner has seen the grant.
+    /// The share's place in the queue of waiters, until its owner has seen the grant.
     ticket: Option<u64>,
 }
 

@@ -85,8 +85,7 @@ pub trait RequestHandler: Send + Sync + 'static {
         holdfast_core::types::bucket::is_key_id(id)
     }
 
-    /// Notes a registry entry that was read from a majority or written to one. It was current at
-    /// `as_of` or later.
+    /// Caches a registry entry that was read from a majority or written to one. It was current at `as_of` or later.
     fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
         let _ = (entry, as_of);
     }
@@ -176,9 +175,9 @@ pub trait RequestHandler: Send + Sync + 'static {
 /// What is known of a row of the registry without a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CachedEntry {
-    /// The entry may be used while it has a lease, or when no majority answers.
+    /// The cached entry, which may be used while it has a lease, or when no majority answers.
     Known(RegistryEntry),
-    /// The entry is too old to use, or has changed. Only a gateway has such entries.
+    /// The cached entry is too old to use, or has changed. Only a gateway has such entries.
     Expired,
     /// The row is not cached. It may be new, or its name may be made up.
     Unknown,

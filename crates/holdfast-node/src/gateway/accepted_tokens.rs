@@ -20,7 +20,7 @@ pub(crate) struct AcceptedTokens {
 }
 
 impl AcceptedTokens {
-    /// Reads the value of the setting. `first` is the token of a cluster that has replaced none.
+    /// Parses the setting with the gateway tokens. `first` is the token of a cluster that has replaced none.
     pub(crate) fn parse(value: Option<&str>, first: TokenSecret) -> Option<Self> {
         let Some(value) = value else {
             return Some(Self {

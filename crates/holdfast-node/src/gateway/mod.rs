@@ -165,7 +165,7 @@ impl RequestHandler for Inner {
         self.lease.cache.entry(row_key, Instant::now())
     }
 
-    /// A gateway starts without keys, so it also lacks those whose ids an operator chose.
+    /// Every valid key id is worth a read, because a gateway starts without keys, also those with chosen ids.
     fn is_worth_reading(&self, id: &str) -> bool {
         is_valid_key_id(id)
     }

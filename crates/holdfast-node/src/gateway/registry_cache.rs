@@ -32,7 +32,7 @@ const ROW_OVERHEAD_BYTES: usize = 768;
 enum Coverage {
     /// The row is current while the lease lasts.
     Covered,
-    /// A change of the row may have been missed, so it needs a lease of its own.
+    /// The registry's lease may have missed a change of the row, so the row needs a lease of its own.
     Uncovered,
     /// The row has changed, and must not be used.
     Outdated,
@@ -41,7 +41,7 @@ enum Coverage {
 #[derive(Debug)]
 struct KeptRow {
     entry: RegistryEntry,
-    /// The entry was current at this time or later. For an outdated row: when its change was reported.
+    /// A time at which the entry was still current. For an outdated row, it is when the change was reported.
     as_of: Instant,
     coverage: Coverage,
     bytes: usize,
@@ -91,7 +91,8 @@ impl RegistryCache {
             .is_some_and(|row| row.coverage == Coverage::Covered)
     }
 
-    /// What is known of a row. A deleted key counts as unknown, and any bucket may have been made since.
+    /// What the cache knows of a row. A deleted key counts as unknown, and an uncached bucket as expired, since it may
+    /// be new.
     pub(super) fn entry(&self, row_key: &str, now: Instant) -> CachedEntry {
         let kept = self.0.read();
         let Some(row) = kept.rows.get(row_key) else {
@@ -113,7 +114,7 @@ impl RegistryCache {
         CachedEntry::Known(row.entry.clone())
     }
 
-    /// Notes an entry that was current at `as_of` or later.
+    /// Caches a registry entry that was current at `as_of` or later.
     pub(super) fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
         let (row_key, bytes) = (
             entry.row_key(),

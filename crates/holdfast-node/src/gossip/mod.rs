@@ -153,7 +153,7 @@ impl GossipSocket {
         self.shared.addresses.lock().set_members(others);
     }
 
-    /// Counters since the process started.
+    /// The datagram counters since the process started.
     #[must_use]
     pub fn counters(&self) -> GossipCounters {
         let counters = &self.shared.counters;

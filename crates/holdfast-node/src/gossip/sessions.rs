@@ -40,12 +40,12 @@ struct Session {
 struct ReplayWindow {
     process: u64,
     highest: u64,
-    /// Bit n: the counter n below the highest is used up.
+    /// A bitmap in which bit n says that the counter `highest - n` was seen.
     seen: u64,
 }
 
 impl ReplayWindow {
-    /// Notes a counter. False if it was seen before, or is too old to tell.
+    /// Records a datagram's counter. Returns false if the counter was seen before, or is too old to tell.
     const fn is_new(&mut self, counter: u64) -> bool {
         if counter > self.highest {
             let ahead = counter - self.highest;
@@ -144,7 +144,7 @@ impl DatagramSessions {
         let may_begin = challenges.echo == session.challenges.own;
         let continues = window.is_some_and(|known| known.process == process && known.is_new(counter));
         if !continues && !may_begin {
-            // An empty datagram gets no answer, or two nodes could answer each other for ever.
+            // An empty stale datagram gets no reply, or two nodes could answer each other for ever.
             let answer = (!bytes.is_empty()).then_some(Challenges {
                 echo: challenges.own,
                 ..session.challenges

@@ -61,8 +61,8 @@ pub fn read_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// The temporary name of a file. `.new` is appended and replaces no ending. Otherwise the temporary
-/// directory of `identity` would have the name of the temporary file of `identity.founding`.
+/// The temporary name of a file: `.new` is appended, and replaces no extension. If it did, the directory `identity` and
+/// the file `identity.founding` would have the same temporary name.
 fn beside(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");

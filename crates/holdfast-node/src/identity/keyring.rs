@@ -35,7 +35,7 @@ pub struct ClusterKeys {
     pub(crate) secret: ClusterSecret,
     pub(crate) authority: Vec<u8>,
     pub(crate) authority_key: Vec<u8>,
-    /// The authority as signed by its predecessor, and that predecessor. Empty for the first
+    /// The authority's certificate as signed by its predecessor, and that predecessor's. It is empty for the first
     /// authority. Clients and gateway tokens that know only the predecessor follow this link.
     pub(crate) link: Vec<Vec<u8>>,
     /// When each [`SharedKey`] was last replaced, in Unix milliseconds, or 0 if never.
@@ -47,7 +47,7 @@ impl ClusterKeys {
         Authority::load(self.cluster, self.authority.clone(), &self.authority_key)
     }
 
-    /// The identity with this authority in place of the first one, for admitting gateways.
+    /// A copy of the node's identity with the current authority in place of the first one, for admitting gateways.
     pub(crate) fn lend_authority(&self, identity: &NodeIdentity) -> NodeIdentity {
         NodeIdentity {
             authority: self.authority.clone(),
@@ -71,7 +71,7 @@ impl ClusterKeys {
         Ok(keys)
     }
 
-    /// The key for the second code of context tokens (rule D8), once the secret was replaced.
+    /// The key for the second MAC of context tokens (rule D8), once the cluster secret has been replaced.
     pub(crate) fn second_context_key(&self) -> Option<[u8; 32]> {
         (self.replaced_ms[SharedKey::Secret as usize] != 0).then(|| self.secret.context_key())
     }
@@ -171,7 +171,7 @@ impl Keyring {
         Some(self.outgoing.replaced_ms[key as usize]).filter(|ms| *ms != 0)
     }
 
-    /// The keys for gossip. The first one seals.
+    /// The gossip keys. The first seals outgoing datagrams, and any may open incoming ones.
     pub(crate) fn gossip_keys(&self) -> Vec<[u8; 32]> {
         let mut keys = self.accepted().map(|keys| keys.secret.derive("gossip")).to_vec();
         keys.dedup();

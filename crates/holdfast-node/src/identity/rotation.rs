@@ -65,7 +65,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         self.accepted()[0]
     }
 
-    /// The first step towards new keys. All members must have agreed to this settled state.
+    /// The first step of a rotation towards new keys. All members must have agreed to the present, settled state.
     pub(crate) fn begin(&self, newest: K) -> Self {
         assert_eq!(self.phase(), RotationPhase::Settled);
         Self {
@@ -103,9 +103,9 @@ impl<K: Clone + PartialEq> Rotation<K> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OfferVerdict {
-    /// Store the offer durably, act on it, and then agree.
+    /// The member stores the offered keys durably, puts them into effect, and then agrees.
     Adopt,
-    /// The member has taken this step before.
+    /// The member has taken the offered step before, and agrees.
     Agree,
     /// The member takes part in another rotation.
     Conflict,

@@ -354,7 +354,7 @@ fn welcome(
     Ok(())
 }
 
-/// Hands messages over and answers pings. Returns why the connection ended.
+/// Delivers a member's messages to the receiver, and answers its pings. Returns why the connection ended.
 async fn receive(
     shared: &Shared,
     peer: &Peer,
@@ -390,7 +390,7 @@ async fn receive(
     }
 }
 
-/// Counts a member's message and hands it over.
+/// Counts a member's message, and delivers it to the receiver.
 pub(super) fn deliver(shared: &Shared, peer: &Peer, frame: Frame) {
     let (counters, bytes) = (&peer.outbox.counters, frame.head.len() + frame.payload.len());
     counters.received.fetch_add(1, Ordering::Relaxed);

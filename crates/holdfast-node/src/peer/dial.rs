@@ -44,9 +44,9 @@ const DIAL_WITHIN: Duration = Duration::from_secs(5);
 const SLOW_FAILURE: Duration = Duration::from_secs(2);
 /// How many peers are dialled at once after a slow failure.
 pub const DIAL_TURNS: usize = 4;
-/// A dial gives up its turn if the host is silent for this long, so that dead hosts do not keep the living waiting.
+/// How long a dial keeps its permit while the host is silent, so that dead hosts do not delay living ones.
 const CONNECT_TURN: Duration = Duration::from_millis(250);
-/// A dial also gives up its turn if the handshake takes this long. The limit is higher than [`CONNECT_TURN`], because a busy
+/// How long a dial keeps its permit during the TLS handshake. It is longer than [`CONNECT_TURN`], because a busy
 /// process cannot be told from a frozen one, whose kernel still accepts connections.
 const HANDSHAKE_TURN: Duration = Duration::from_secs(2);
 /// The timeout of a write to a worker on this machine, and for a peer to drain a connection that is being closed.
@@ -103,7 +103,7 @@ pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
 /// A permit to dial a new session, or `None` if none is needed or it was given up.
 type DialTurn<'a> = Option<SemaphorePermit<'a>>;
 
-/// Runs a step of a dial to its end, and gives up the turn once the step has taken `time_max`.
+/// Runs a step of a dial to its end, but releases the dial's permit once the step has taken `time_max`.
 async fn in_turn<T>(turn: &mut DialTurn<'_>, time_max: Duration, step: impl Future<Output = T>) -> T {
     tokio::pin!(step);
     if let Ok(done) = timeout(time_max, &mut step).await {
@@ -200,7 +200,7 @@ async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>, turn: DialTurn<'_>) -> 
     }
 }
 
-/// Sends until the connections are outdated, and the peer has read all that was sent on them.
+/// Sends a session's messages until a reconnect is requested, and the peer has read all that was sent.
 async fn carry(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
@@ -232,7 +232,7 @@ async fn carry(
         error = &mut lost => return Err(error),
         () = report_on_link(shared, peer) => {}
     }
-    // The writer is closed. The peer closes its side when it has read everything.
+    // Our writer is closed now, and the peer closes its side once it has read everything.
     match lost.await {
         WireError::Closed => Ok(()),
         error => Err(error),
@@ -343,7 +343,7 @@ async fn dial(
     }
 }
 
-/// The member that greets at this address. The session that follows verifies the claim.
+/// Asks which member listens at an address. The session that follows verifies the answer.
 pub(super) async fn identify(shared: &Shared, address: SocketAddr) -> Result<NodeId, WireError> {
     let greeted = async {
         let name = any_member_name(shared.config.credentials.cluster)

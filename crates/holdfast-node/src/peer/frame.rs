@@ -143,9 +143,9 @@ impl FrameHeader {
 /// What a connection carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lane {
-    /// Many small messages in order. The session lives as long as this connection.
+    /// The connection carries many small messages in order. The session lives as long as this connection.
     Small,
-    /// One large message at a time.
+    /// The connection carries one large message at a time.
     Bulk,
     /// Small messages from and to a gateway. The session lives as long as this connection.
     GatewaySmall,
@@ -171,7 +171,7 @@ pub struct Hello {
     /// The session's random id, which the dialling side draws for each connection for small messages. The session's
     /// connections for large messages carry the same id.
     pub session: u128,
-    /// What the connection is for.
+    /// Whether the connection carries small or large messages, and whether the sender is a gateway.
     pub lane: Lane,
 }
 

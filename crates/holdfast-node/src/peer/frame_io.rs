@@ -202,7 +202,7 @@ impl FrameWriter {
         Ok(())
     }
 
-    /// Sends everything that waits.
+    /// Encrypts and sends all buffered frames.
     pub async fn flush(&mut self) -> Result<(), WireError> {
         self.seal_plain()?;
         self.write().await
@@ -246,7 +246,7 @@ const NO_HEADER: Partial = Partial::Header {
 pub struct FrameReader {
     stream: OwnedReadHalf,
     opener: RecordOpener,
-    /// Bytes as they were read. The part `plain` is decrypted, the part `unread` is not yet.
+    /// The bytes read from the socket. The range `plain` is decrypted, and the range `unread` is not yet.
     buffer: Vec<u8>,
     plain: Range<usize>,
     unread: Range<usize>,
@@ -287,11 +287,11 @@ impl FrameReader {
         }
     }
 
-    /// Reads what the kernel has. Called only when no whole record is left.
+    /// Reads the available bytes from the socket. It is called only when no whole TLS record is buffered.
     async fn read(&mut self) -> Result<(), WireError> {
         self.buffer.copy_within(self.unread.clone(), 0);
         self.unread = 0..self.unread.len();
-        // The buffer is larger than the longest record, so there is room.
+        // The read always has room, because the buffer is larger than the longest TLS record.
         match self.stream.read(&mut self.buffer[self.unread.end..]).await? {
             0 => Err(WireError::Closed),
             bytes => {

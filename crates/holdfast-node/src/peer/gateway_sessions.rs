@@ -200,7 +200,7 @@ pub fn welcome(
     Ok(())
 }
 
-/// Receives and sends until the connection ends. Returns why it ended.
+/// Receives and sends a gateway's messages until the connection ends. Returns why it ended.
 async fn converse(
     shared: &Shared,
     hello: &Hello,

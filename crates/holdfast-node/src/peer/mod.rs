@@ -226,7 +226,7 @@ struct Peer {
     /// own address may be a name that outlives this IP address.
     found_at: Mutex<Option<SocketAddr>>,
     outbox: PeerOutbox,
-    /// When the member last acknowledged bytes of a backlog, behind which a ping may wait.
+    /// When the member last acknowledged bytes of a send backlog. A ping may be waiting behind that backlog.
     backlog_moved: Mutex<Option<Instant>>,
     is_one_way: AtomicBool,
     /// The newest format level that the member has named in a greeting. 0: it has not greeted yet.
@@ -242,8 +242,7 @@ struct Shared {
     process: u128,
     receiver: Arc<dyn PeerReceiver>,
     keys: Box<dyn KeyHolder>,
-    /// Tells the sessions that were dialled so far to move to new connections. Each holds a receiver
-    /// until it has.
+    /// Signals the sessions dialled so far to move to new connections. Each holds a receiver until it has moved.
     reconnect: Mutex<watch::Sender<()>>,
     peers: RwLock<BTreeMap<NodeId, (Arc<Peer>, AbortHandle)>>,
     dial_turns: Semaphore,
@@ -429,7 +428,7 @@ impl PeerConnections {
         match peers.get(&to) {
             Some((peer, _)) => peer.outbox.push(OutgoingMessage { head, payload, ticket }),
             None if to == self.shared.config.credentials.node => SendOutcome::Unknown,
-            // A node that is no member can only be a gateway, which may have gone.
+            // A receiver that is no member can only be a gateway, which may have disconnected.
             None => self.shared.gateways.send(to, OutgoingMessage::new(head, payload)),
         }
     }

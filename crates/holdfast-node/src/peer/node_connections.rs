@@ -279,8 +279,7 @@ async fn dial(
     within(DIAL_WITHIN, "no greeting in time", dialled).await
 }
 
-/// Hands messages over, and detects that the node is gone: the connection ends, or a ping is not
-/// answered.
+/// Delivers a node's messages to the gateway. Returns once the connection ends or a ping is not answered.
 async fn receive(shared: &Shared, host: &NodeConnection, mut reader: FrameReader) -> WireError {
     let due = sleep(PING_EVERY);
     tokio::pin!(due);

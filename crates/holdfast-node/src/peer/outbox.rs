@@ -24,7 +24,8 @@ use tokio::time::timeout_at;
 use super::frame::{HEAD_BYTES_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
 use super::transit::{SendGauge, Ticket};
 
-/// A piece overtakes those of uploads that began at most this much later, in milliseconds. So none starves behind a long upload.
+/// By how many milliseconds an upload may be older than another for its pieces to overtake that one's in the queue. The
+/// limit keeps pieces from starving behind a long upload.
 const OVERTAKEN_MS: u64 = 5_000;
 
 /// A message to be sent.
@@ -93,7 +94,7 @@ struct Queues {
     bulk: [Queue; 2],
     /// The bytes that clients may still send while background work waits. It may be negative.
     client_credit: i64,
-    /// Whether the next transfer must wake the task that reports on the link.
+    /// Whether the task that reports on the link is asleep, so that the next transfer must wake it.
     is_unwatched: bool,
 }
 
@@ -125,7 +126,7 @@ impl Queues {
     }
 }
 
-/// Frames to be sent before the messages that wait.
+/// The ping and pong frames to be sent ahead of the queued messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DueFrames {
     /// Ask whether the other side is alive.
@@ -187,7 +188,7 @@ impl PeerOutbox {
         self
     }
 
-    /// Whether the messages that were just taken may be sent. Otherwise they count as dropped.
+    /// Runs the send barrier, and returns whether the dequeued messages may be sent. If not, they count as dropped.
     fn pass_barrier(&self, messages: usize) -> bool {
         let passes = self.barrier.as_ref().is_none_or(|barrier| barrier());
         if !passes {
@@ -290,7 +291,7 @@ impl PeerOutbox {
         self.queues.lock().up
     }
 
-    /// Accepts messages from now on.
+    /// Opens the outbox, so that it accepts messages from now on.
     pub fn open(&self) {
         self.queues.lock().up = true;
     }

@@ -272,7 +272,7 @@ impl RecordOpener {
             .split_first_chunk::<RECORD_HEADER_BYTES>()
             .ok_or(RecordError::Malformed)?;
         let (ciphertext, tag) = sealed.split_last_chunk::<TAG_BYTES>().ok_or(RecordError::Malformed)?;
-        // The byte with the content type needs room, but is no content.
+        // A record may exceed `bytes_max` by one byte: its content type, which needs room but is no content.
         let fits = (OUT_OF_PLACE_BYTES_MIN..=out.room().min(bytes_max + 1)).contains(&ciphertext.len());
         if !fits || self.protection.out_of_place.is_none() {
             return Ok(false);

@@ -151,7 +151,7 @@ impl SendGauge {
     }
 }
 
-/// A gauge while it has a socket.
+/// A [`SendGauge`] that is attached to a socket. Dropping it detaches the gauge.
 #[derive(Debug)]
 pub(super) struct AttachedGauge(SendGauge);
 

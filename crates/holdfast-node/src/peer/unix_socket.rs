@@ -60,7 +60,7 @@ fn require_same_user(stream: &UnixStream) -> io::Result<()> {
         .ok_or_else(|| io::ErrorKind::PermissionDenied.into())
 }
 
-/// Connects to the process of a peer. Fails at once if that runs on another machine.
+/// Connects to a peer's Unix socket. Fails at once if the peer's process runs on another machine.
 async fn connect(process: u128) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket_name(process)).await?;
     require_same_user(&stream)?;
@@ -88,7 +88,7 @@ impl BufferFiles {
         Ok((own.0, buffers))
     }
 
-    /// Maps each file once, or its pages would count several times in the resident size of this process.
+    /// Maps another worker's file of shared buffers only once, or its pages would count several times as resident.
     fn map(&self, id: u128, file: OwnedFd) -> io::Result<Arc<SharedBuffers>> {
         let mut borrowed = self.borrowed.lock();
         borrowed.retain(|_, buffers| buffers.strong_count() > 0);
@@ -121,7 +121,7 @@ impl UnixSender {
         let mut hello = Vec::new();
         put_frame_start(&mut hello, FrameKind::Hello, &ours.encode(), 0, NOT_SHARED);
         stream.write_all(&hello).await?;
-        // The receiver's only byte says that the session is known.
+        // The receiver confirms with a single byte that it knows the session.
         stream.read_u8().await?;
         let stream = stream.into_std()?;
         Ok(Self { stream })
@@ -279,7 +279,7 @@ struct UnixReceiver {
 }
 
 impl UnixReceiver {
-    /// Confirms the greeting, and hands messages over until the sender closes the connection between two frames.
+    /// Confirms the greeting, and delivers messages until the sender closes the connection between two frames.
     async fn receive(&mut self, deliver: impl Fn(Frame)) -> Result<(), WireError> {
         self.stream.write_u8(0).await?;
         while !self.stream.fill_buf().await?.is_empty() {

@@ -38,7 +38,7 @@ const COMPARE_AFTER_DROPS: Duration = Duration::from_secs(10);
 /// other, and must not keep a thread from its connections.
 const LOADS_IN_A_ROW_MAX: usize = 32;
 
-/// Gives an answer to its client, if that is still waiting.
+/// Gives an answer to its client, if the client is still waiting.
 fn hand_over<T>(clients: &Mutex<HashMap<u64, oneshot::Sender<T>>>, token: ClientToken, answer: T) {
     let client = clients.lock().remove(&token.0);
     if let Some(client) = client {
@@ -159,7 +159,7 @@ impl Inner {
         }
     }
 
-    /// Lets the core handle one input, writes its batches, and carries out all its effects but the loads.
+    /// Lets the core handle one input, writes its batches, and carries out all its effects except loads of rows.
     fn step(&self, input: Input, rows: LoadedRows, loads: &mut VecDeque<(LoadToken, Arc<Load>)>) {
         let mut effects = Vec::new();
         // A panic in the core is a bug. Its memory may contradict its disk, so the node must stop.

@@ -43,8 +43,8 @@ impl Drop for WaitingClient<'_> {
 }
 
 impl Inner {
-    /// The answer of a node that takes no further input. Slowing down would not help the client of a failed disk, so
-    /// that node counts as down.
+    /// The answer to a request that a stopping node cannot carry out. A node with a failed disk answers as if it were
+    /// down, not overloaded, because slowing down would not help the client.
     fn interrupted(&self, is_read: bool, state: StateChange) -> Answer {
         let (needed, reached, down) = (1, 0, vec![self.identity.node]);
         let fault = match (is_read, self.engine.has_failed()) {

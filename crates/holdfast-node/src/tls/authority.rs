@@ -153,8 +153,8 @@ impl Authority {
     pub(crate) fn cross_sign(&self, successor: &Self) -> Result<Vec<u8>, AuthorityError> {
         let mut params = authority_params(self.cluster);
         params.use_authority_key_identifier_extension = true;
-        // The serial number is set, as the default would repeat that of the successor's own certificate, whose issuer
-        // has the same name.
+        // The cross-certificate needs a serial number of its own: the default would repeat that of the successor's
+        // self-signed certificate, whose issuer has the same name.
         params.serial_number = Some(fingerprint(&successor.certificate)[..16].to_vec().into());
         let issuer = Issuer::new(authority_params(self.cluster), &self.key);
         Ok(params.signed_by(&successor.key, &issuer)?.der().to_vec())

@@ -160,7 +160,7 @@ fn of_user_or_group(entry: &EntryDifference, exists: bool) -> Cautions {
 
 fn of_role(entry: &EntryDifference, old: &RoleFields, new: &RoleFields, exists: bool) -> Cautions {
     let ends_later = old.until.is_some() && (new.until.is_none() || new.until > old.until);
-    // Unlike a key, a role without a policy of its own has only the rights of its named policies.
+    // A role's first policy adds rights: unlike a key, a role without one has only those of its named policies.
     let gains = has_wider_references(entry) || (old.policy.is_null() && !new.policy.is_null());
     applying! {
         (exists && gains) || may_allow_more(&old.policy, &new.policy) => WIDER,

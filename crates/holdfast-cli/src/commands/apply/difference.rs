@@ -182,7 +182,7 @@ fn declares_identities(declared: &Sections) -> bool {
 pub fn afterwards<'a, T: TableFields>(changes: &'a [EntryDifference], live: &'a LiveState) -> BTreeMap<&'a str, &'a T> {
     let mut all = BTreeMap::from_iter(entries(&live.sections));
     let of_section = || changes.iter().filter(|entry| entry.section == T::SECTION);
-    // A new key may have the name that is the id of a pruned one, so the deletions come first.
+    // Deletions are applied first, because a new key's name may be the id of a pruned key.
     for entry in of_section().filter(|entry| entry.action == EntryAction::Delete) {
         all.remove(entry.name.as_str());
     }
@@ -284,8 +284,8 @@ fn with_usual_case(object: &Value, element: &str) -> Value {
     renamed.collect()
 }
 
-/// Identifies a key without a declared id. Users choose the names of their keys, so a name alone would let any user pass
-/// off a key of its own as the declared one.
+/// The name and user that identify a key without a declared id. Users choose the names of their keys, so a name alone
+/// would let any user pass off a key of its own as the declared one.
 pub fn name_and_user<'a>(table: &'a str, key: &'a KeyFields) -> (&'a str, Option<&'a str>) {
     (key.name.as_deref().unwrap_or(table), key.user.as_deref())
 }
@@ -371,7 +371,7 @@ fn compare_entry(
             entry.not_in_file.push(field.name);
         }
     }
-    // A user without a declared kind is not created: its first key implies it.
+    // A user without a declared kind is not created explicitly: its first key implies it.
     if live.is_none() && UserFields::of(&wanted).is_none_or(|user| user.kind.is_some()) {
         entry.action = EntryAction::Create;
     } else if entry.changed_fields().next().is_some() {
@@ -380,7 +380,7 @@ fn compare_entry(
     entry
 }
 
-/// Any option turns the audit log on. The log has one target at most, and a prefix only in a bucket.
+/// Adds what the audit log's options imply: any turns it on, it has at most one target, and only a bucket has a prefix.
 fn imply_in_audit(wanted: &mut AuditFields, named: &mut BTreeSet<&str>) {
     imply!(named, wanted.enabled = true);
     if wanted.bucket.is_some() {

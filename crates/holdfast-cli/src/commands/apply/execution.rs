@@ -71,7 +71,7 @@ struct ExecutionProgress {
     begun: BTreeMap<EntryId, String>,
     /// The ids that the cluster has chosen for new keys.
     key_ids: BTreeMap<EntryId, String>,
-    /// The warnings already printed. One about the whole cluster would otherwise be repeated for each bucket.
+    /// The warnings already printed, so that one about the whole cluster is not repeated for each bucket.
     warned: BTreeSet<String>,
     total: usize,
     failure: Option<Failure>,

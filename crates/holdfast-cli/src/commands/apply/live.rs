@@ -445,7 +445,7 @@ impl LiveReader<'_> {
     }
 }
 
-/// What the checks need of a bucket that the file only refers to, as the target of a log or in a key's rights.
+/// What the checks need to know of a bucket that the file only refers to, as a log's target or in a key's rights.
 fn undeclared_bucket(bucket: &BucketJson) -> Entry {
     Entry::from(EntryFields::Buckets(BucketFields {
         owner: bucket.ownership.user.clone(),

@@ -28,7 +28,7 @@ pub struct StepOutcome {
     pub created_key: Option<KeyCreated>,
 }
 
-/// The new value, if it differs from the old one.
+/// The new value of a field, if it differs from the old one.
 pub fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
     (old != new).then(|| new.clone())
 }

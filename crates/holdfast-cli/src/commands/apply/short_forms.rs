@@ -290,8 +290,8 @@ fn written_scope(scope: KeyScope) -> Vec<(&'static str, Value)> {
     fields
 }
 
-/// The rights and limits that give exactly this policy, if there are any. The limits are read from where a ready-made
-/// policy has them, and then tried with each set of rights.
+/// The `rights` and limits that expand to exactly this policy, if there are any. The limits are read from where a
+/// ready-made policy has them, and then tried with each set of rights.
 pub fn scope_of(policy: &Value) -> Option<KeyScope> {
     let last = policy["Statement"].as_array()?.last()?;
     let resources = |at: usize| strings(&policy["Statement"][at]["Resource"]).into_iter();

@@ -70,7 +70,7 @@ pub enum ChangeStep {
     UnsignedWrites(bool),
 }
 
-/// The steps of one entry in an early phase, and those in a late one.
+/// The steps of one entry, split into those of an early phase and those of a late one.
 type SplitSteps = (Vec<ChangeStep>, Vec<ChangeStep>);
 
 /// The steps of one entry in one phase, in their order.
@@ -314,7 +314,7 @@ pub(super) fn between_dialects(old: &PolicyFields) -> Value {
     json!({ "Version": "2012-10-17", "Statement": kept })
 }
 
-/// The steps of a new user or group.
+/// The steps that create a new user or group.
 fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
     if holder.action != EntryAction::Create {
         return Vec::new();

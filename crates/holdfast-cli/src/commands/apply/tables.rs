@@ -186,7 +186,7 @@ fn to_json<T: Serialize + Default + PartialEq>(value: &T) -> Value {
 }
 
 fn from_json<T: DeserializeOwned + Default>(value: Value) -> T {
-    // The error is not shown, because it may quote a secret.
+    // A decoding error is left out of the panic's message, because it may quote a secret.
     let value: Option<Option<T>> = serde_json::from_value(value).ok();
     value.expect("a field's kind agrees with its type").unwrap_or_default()
 }

@@ -17,7 +17,7 @@ use crate::cluster::fair_pool::FairPool;
 
 /// The smallest memory pool for uploads or for downloads. A smaller one could not hold a large body's buffers.
 const BYTES_MIN: u64 = 16 << 20;
-/// One tenant may take three quarters of a pool, because many clusters have only one.
+/// Lets one tenant take three quarters of a memory pool, because many clusters have only one tenant.
 const SHARE_FACTOR: usize = 3;
 /// The most that all downloads together read ahead beyond their next range. It stays below a member's queue
 /// of large messages (64 MiB), which drops what does not fit.

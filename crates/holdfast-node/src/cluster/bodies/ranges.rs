@@ -34,7 +34,7 @@ pub(super) struct ChunkRange {
     pub(super) range: Range<u32>,
 }
 
-/// A read from the start of a [`ChunkRange`].
+/// The size of the next read from the start of a [`ChunkRange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Cut {
     pub(super) length: u32,
@@ -52,7 +52,7 @@ impl Cut {
 }
 
 impl ChunkRange {
-    /// The read that costs the fewest transferred bytes. `state` is `None` for copies, and on a gateway.
+    /// The next read that costs the fewest transferred bytes. `state` is `None` for copies, and on a gateway.
     pub(super) fn best_cut(&self, state: Option<StripeState>) -> Cut {
         let lacks_any = |state: &StripeState| {
             state

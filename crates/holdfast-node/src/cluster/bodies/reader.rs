@@ -38,8 +38,8 @@ const RANGE_DEADLINE_MS: u32 = 20_000;
 /// A download's initial read-ahead, in bytes. It covers a chunk, so that the next chunk's node or disk starts before
 /// the current chunk is done.
 const AHEAD_BYTES: usize = CHUNK_BYTES as usize;
-/// Bytes taken from the page cache at a time. They stay in the processor's cache from the read over
-/// the checksum to the socket.
+/// How many bytes a download reads from the page cache at a time. So few stay in the processor's cache from the read
+/// over the checksum to the socket.
 const CACHED_BYTES: u32 = 256 * 1024;
 /// How long a download waits for a local disk that completes no reads. The core waits as long for a node.
 const DISK_WAIT: Duration = Duration::from_millis(400);
@@ -65,7 +65,7 @@ pub trait LocalChunks: Sync {
     fn read(&self, read: &ReadChunk) -> oneshot::Receiver<Bytes>;
 }
 
-/// A read in progress.
+/// The running read of one range: from the page cache, the local disk or the core.
 enum Reading {
     Cached(Bytes),
     Disk(oneshot::Receiver<Bytes>),
@@ -158,7 +158,7 @@ impl BodyReader {
         Self::of(client, settings, chunk_ranges(&manifest, range))
     }
 
-    /// Takes the body's memory from this tenant's share.
+    /// Charges the body's memory to this tenant's share.
     #[must_use]
     pub const fn charged_to(mut self, tenant: Tenant) -> Self {
         self.tenant = tenant;
@@ -250,8 +250,7 @@ impl BodyReader {
         Some(result)
     }
 
-    /// Reserves memory before the first range. As long as nothing was sent, the download can still
-    /// be refused with a reason.
+    /// Reserves a download's memory before its first range, while the client can still be refused with a reason.
     async fn reserve_memory(&mut self) -> Result<(), ReadFault> {
         let Some(first) = self.wanted.front().filter(|_| self.memory.is_none()) else {
             return Ok(());
@@ -309,7 +308,7 @@ impl BodyReader {
         let window_bytes = self
             .window
             .bytes(self.pace(), self.client.inner.handler.farthest_round_trip());
-        // Each range costs a seek, however short it is. Only a window that has grown is filled with short ones.
+        // Ranges are limited in number too, as each costs a seek. Only a grown window may hold more, shorter ones.
         let count_max = window_bytes / RANGE_BYTES as usize * if window_bytes > AHEAD_BYTES { 2 } else { 1 };
         self.ahead.len() < count_max && (bytes as usize) < window_bytes
     }
@@ -330,7 +329,7 @@ impl BodyReader {
         if self.rebuild_memory.is_some() {
             return (read.clone(), Reading::Core(self.ask_core(read)));
         }
-        // The first bytes end at a block boundary, so that no block is read twice.
+        // A cached read ends at a block boundary, so that no block is read twice.
         let taken = read.length.min(CACHED_BYTES - read.from % CACHED_BYTES);
         let first = ReadChunk { length: taken, ..read };
         match local.read_cached(&first) {

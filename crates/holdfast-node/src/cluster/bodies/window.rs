@@ -112,7 +112,7 @@ impl StreamWindow {
             self.wanted_bytes = (2 * self.wanted_bytes).min(GROWN_BYTES_MAX);
             self.grown = Some((pace.grown.clone(), Instant::now()));
         } else if waited >= keeps_up || !is_within(self.grown.as_ref().map(|(_, stalled)| *stalled), REMEMBERED) {
-            // The disks or the client limit this stream, so it leaves its share to others.
+            // The disks or the client limit this stream, so its window is reset and leaves its share to other streams.
             *self = Self::new(self.initial_bytes);
         }
     }

@@ -130,7 +130,7 @@ impl ChunkedWriter {
         }
     }
 
-    /// Takes the body's memory from this tenant's share.
+    /// Charges the body's memory to this tenant's share.
     #[must_use]
     pub const fn charged_to(mut self, tenant: Tenant) -> Self {
         self.tenant = tenant;
@@ -174,10 +174,10 @@ impl ChunkedWriter {
         move || incoming.is_wanted_from(tenant)
     }
 
-    /// Takes the next bytes. Waits when the disks are slower than the client.
+    /// Appends bytes to the body. Waits when the disks are slower than the client.
     ///
-    /// Fails when a chunk could not be stored. The body is lost then, and nothing refers to the
-    /// chunks that were stored.
+    /// Fails when a chunk could not be stored. The body is lost then, and nothing refers to the chunks that were
+    /// stored.
     pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), WriteError> {
         if bytes.is_empty() {
             return Ok(());
@@ -241,7 +241,7 @@ impl ChunkedWriter {
         })
     }
 
-    /// The memory that a chunk takes on its way to its homes.
+    /// The memory that a chunk and its parity take on the way to their homes.
     fn with_parity(&self, chunk_length: u32) -> usize {
         let parity_bytes = |code: Code| chunk_length.div_ceil(code.k().into()) * u32::from(code.m());
         let code = self.client.inner.handler.target_code(self.settings.copies());

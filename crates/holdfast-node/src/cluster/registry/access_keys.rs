@@ -79,7 +79,7 @@ impl ClusterClient {
             })
             .await?;
         let key = key_in(changed.entry.as_ref());
-        // We wait even if another request made the change, because older leases may still be running.
+        // We wait for the lease holders even if another request made the change, as older leases may still run.
         if key.is_some() {
             self.await_holders(&access_key_row_key(id), changed.tick).await;
         }

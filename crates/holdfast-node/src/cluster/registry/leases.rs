@@ -166,7 +166,7 @@ impl ClusterClient {
         }
     }
 
-    /// Returns the given entry while the lease of its row lasts, and otherwise reads the row from a majority.
+    /// Returns the cached entry while its row's lease lasts, and reads the row from a majority after that.
     pub(in crate::cluster) async fn leased_row(&self, row_key: &str, known: RegistryEntry) -> EntryRead {
         let lookups = &self.inner.lookups;
         // The read is boxed, or else every request's future would grow by its size.
@@ -181,8 +181,8 @@ impl ClusterClient {
         }
     }
 
-    /// An entry as a majority knows it, unless it is deleted. Owns its client, because the request
-    /// that started the read may go away while others wait for it.
+    /// Reads a row from a majority, and returns its entry unless it is deleted. It takes `self` by value, because the
+    /// request that started the read may go away while others wait for it.
     pub(in crate::cluster) async fn current_entry(self, row_key: String) -> EntryRead {
         let (row, _) = self.read_entry(row_key.clone()).boxed().await?;
         Ok(match row.row.map(|row| row.entry) {

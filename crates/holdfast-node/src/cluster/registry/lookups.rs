@@ -92,8 +92,7 @@ impl RowLookups {
         }
     }
 
-    /// Reads an unknown id when it is its turn. If too many wait, the answer is "overloaded", never
-    /// "not found".
+    /// Reads an uncached id through a bounded queue. If that is full, the answer is "overloaded", never "not found".
     pub(in crate::cluster) async fn unknown(
         &self,
         id: &str,

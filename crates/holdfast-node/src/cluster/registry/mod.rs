@@ -55,7 +55,7 @@ impl ClusterClient {
         Ok((self.noted_row(&key, &got, asked_at)?, got.coordinator))
     }
 
-    /// Decodes a row that was read from a majority, and notes its entry.
+    /// Decodes a row that was read from a majority, and caches its entry.
     pub(in crate::cluster) fn noted_row(
         &self,
         key: &str,

@@ -21,7 +21,7 @@ impl ClusterClient {
         self.is_leased(ANY_ROW).await.then(|| self.registry())
     }
 
-    /// Like [`Self::settings`], but from memory where a lease allows it.
+    /// The settings with a prefix, as from [`Self::settings`], but from memory where a lease allows it.
     pub async fn leased_settings(&self, prefix: &str) -> Result<Vec<(String, Arc<str>)>, ReadFault> {
         let Some(registry) = self.leased_registry().await else {
             return self.settings(prefix).await;

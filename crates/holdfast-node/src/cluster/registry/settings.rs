@@ -30,7 +30,7 @@ impl ClusterClient {
         Ok(value_in(entry.as_ref()).cloned())
     }
 
-    /// Like [`Self::setting`], for a caller that cannot wait. `None`: the value is not known without a request.
+    /// A setting's value from the leased cache, for a caller that cannot wait, or `None` if it would need a request.
     #[must_use]
     pub fn leased_setting(&self, name: &str) -> Option<Option<Arc<str>>> {
         let (row_key, handler) = (setting_row_key(name), &self.inner.handler);
@@ -93,7 +93,7 @@ impl ClusterClient {
             (value.as_ref() != value_in(entry)).then_some(RegistryEntry::Setting(StoredSetting { name, value }))
         };
         let changed = self.change_entry(setting_row_key(name), &replace).await?;
-        // We wait even if another request made the change, because older leases may still be running.
+        // We wait for the lease holders even if another request made the change, as older leases may still run.
         if changed.entry.is_some() {
             self.await_holders(&setting_row_key(name), changed.tick).await;
             if name.starts_with("secret/") {

@@ -41,7 +41,7 @@ const NEXT_AFTER: Duration = Duration::from_millis(300);
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// The longest pause between attempts to join. It is short, so that nodes join soon after the founder starts.
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// How often the log repeats what the node is waiting for.
+/// How often a joining node logs again what it is waiting for.
 const LOG_EVERY: Duration = Duration::from_secs(30);
 
 /// Settings of a joining node.

@@ -32,7 +32,7 @@ use crate::tls::MemberTls;
 
 /// The pause between the steps of a key rotation, in which the earlier step's datagrams and handshakes arrive.
 const STEP_PAUSE: Duration = Duration::from_millis(500);
-/// How long a rotation may stall before this node drives it.
+/// How long a key rotation may stall before this node drives it.
 const RESUME_AFTER: Duration = Duration::from_secs(3);
 
 /// Why a replacement of the cluster secret or the authority did not finish.
@@ -71,7 +71,7 @@ impl NodeKeys {
 }
 
 impl RunningNode {
-    /// The keys that this node shares with all members, now and after each change.
+    /// Watches the keys that this node shares with all members.
     #[must_use]
     pub fn keyring(&self) -> watch::Receiver<Keyring> {
         self.inner.keys.keyring.subscribe()
@@ -105,7 +105,7 @@ impl RunningNode {
 }
 
 impl Inner {
-    /// Leads all members from this step to the end of its rotation.
+    /// Leads all members from the offered step to the end of its key rotation.
     async fn drive(self: &Arc<Self>, mut offer: Keyring) -> Result<Keyring, String> {
         loop {
             let members = self.address_book.peers().into_keys();
@@ -160,7 +160,7 @@ impl Inner {
         let (data, stored) = (self.keys.data.clone(), offer.clone());
         let saved = tokio::task::spawn_blocking(move || stored.save(&data).map_err(|error| error.to_string()));
         saved.await.map_err(|error| error.to_string())??;
-        // The keyring changes first, so that no renewal brings the old authority back.
+        // The keyring changes before the certificate, so that no renewal brings the old authority back.
         self.keys.keyring.send_replace(offer.clone());
         *self.keys.certificate.lock() = certificate;
         node.client.set_second_context_key(offer.used().second_context_key());

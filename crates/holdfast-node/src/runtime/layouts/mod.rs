@@ -25,7 +25,7 @@ impl RunningNode {
         self.inner.layout()
     }
 
-    /// The layout now and after each change. The core waits while the value is borrowed.
+    /// Watches the layout. The core is blocked while the value is borrowed.
     #[must_use]
     pub fn layouts(&self) -> watch::Receiver<Arc<Layout>> {
         self.inner.layout.subscribe()
@@ -42,7 +42,7 @@ impl RunningNode {
         self.inner.lock_core().node.code_facts()
     }
 
-    /// Has the autopilot make a change as soon as that is safe. The log says what delays it.
+    /// Has the autopilot make a layout change as soon as that is safe. The log says what delays the change.
     pub fn assign_duty(&self, duty: DiskDuty) {
         self.inner.feed(Input::Duty(duty));
     }

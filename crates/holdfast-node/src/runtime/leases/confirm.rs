@@ -42,8 +42,8 @@ impl Inner {
         if let Some(client) = self.client.get().and_then(|client| client.upgrade()) {
             client.forget_reads(row_key);
         }
-        // Holders are read after the write has arrived, so a gateway that is missing here will learn of
-        // the change with its lease.
+        // The lease holders are listed after the write has arrived, so a gateway that is missing from the list will
+        // learn of the change with its lease.
         let (gateways, unknown_until) = {
             let holders = self.leases.holders.lock();
             (holders.gateways(Instant::now()), holders.unknown_until)

@@ -15,7 +15,7 @@ pub(in crate::runtime) struct LeaseHolders {
 }
 
 impl LeaseHolders {
-    /// Notes that a gateway has asked for a lease or a row. It counts its lease from before it asked.
+    /// Notes that a gateway has asked for a lease or a row. The gateway counts its lease from before it asked.
     pub(in crate::runtime) fn add(&mut self, gateway: NodeId, now: Instant) {
         if self.gateways.insert(gateway, now + LEASE).is_none() {
             self.gateways.retain(|_, until| now < *until);

@@ -67,13 +67,13 @@ impl ReturningNodes {
 }
 
 impl RunningNode {
-    /// The nodes that have lately asked this member for the place of another.
+    /// The nodes that have lately asked this member to replace a member whose address they have.
     #[must_use]
     pub fn returning_nodes(&self) -> Vec<ReturningNode> {
         self.inner.returning.lock().list(Instant::now())
     }
 
-    /// Lets this node join as a spare when it next proves the cluster secret.
+    /// Lets the returning node `id` join as a spare when it next proves the cluster secret.
     pub fn approve_return(&self, id: NodeId) {
         self.inner.returning.lock().approvals.insert(id, Instant::now());
     }

@@ -52,7 +52,7 @@ impl ReadOnlyDisk {
         }
     }
 
-    /// The member that the directory holds. `None`: it is unreadable, or of another cluster. Blocks.
+    /// The member whose identity the directory holds, or `None` if it is unreadable or of another cluster. Blocks.
     pub(super) fn member(&self) -> Option<NodeId> {
         let identity = NodeIdentity::load(&self.path).ok()??;
         (identity.cluster == self.cluster).then_some(identity.node)
@@ -67,7 +67,7 @@ impl ReadOnlyDisk {
             .ok()
     }
 
-    /// Runs `read` on a blocking thread. `Ok(None)`: it has found nothing, or the directory cannot be used.
+    /// Runs `read` on a blocking thread. Returns `Ok(None)` if it finds nothing, or the directory cannot be used.
     pub(super) async fn read<T: Send + 'static>(
         self: Arc<Self>,
         timeout: Duration,

@@ -35,7 +35,7 @@ pub(super) struct ReadOnlyDisks {
     /// The tasks that poll the read-only disks. Replacing the set aborts them.
     tasks: Mutex<JoinSet<()>>,
     questions: Arc<Semaphore>,
-    /// The agreement of a half for which all disks have been compared, by its time.
+    /// The time of the latest agreement of a half for which all read-only disks have been compared.
     compared_half_us: AtomicU64,
     reads: AtomicU64,
 }
