@@ -1,13 +1,14 @@
-//! The gate through which jobs destroy data (promise P10, rule J1).
+//! The types through which jobs must go to destroy data (promise P10, rule J1).
 //!
 //! An ordinary read may be answered by one outdated home and an empty stand-in. A client can read again, but a job that
-//! deletes cannot undo its mistake. So a job needs a [`Confirmed`] read, from which alone a [`Destruction`] can be made.
+//! deletes cannot undo its mistake. So a job needs a [`Confirmed`] read, from which alone a [`Destruction`] can be
+//! made.
 //!
-//! **Invariants**: a confirmed read has every write that was acknowledged before it began. A destruction removes or hides
-//! only the siblings that this read has shown (rule D6).
+//! **Invariants**: a confirmed read has every write that was acknowledged before it began. A destruction removes or
+//! hides only the siblings that this read has shown (rule D6).
 //!
-//! **Weak**: only a round can be conditional. So the removal of a successor, and a change of the tags of a null version
-//! that a plain write replaces, come too late after the read. [`EVIDENCE_AGE_MAX`] bounds that time.
+//! **Weak**: only a round can be conditional. So a destruction misses two changes after its read: the removal of a
+//! successor, and new tags on a null version that a plain write replaces. [`EVIDENCE_AGE_MAX`] bounds that window.
 
 use alloc::boxed::Box;
 use core::ops::Deref;
@@ -28,7 +29,7 @@ pub(crate) const ALL_HOMES: u8 = u8::MAX;
 pub const EVIDENCE_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl BucketSettings {
-    /// The id of the marker by which a version expires. In a suspended bucket a null marker replaces the null version.
+    /// The id of the delete marker that expires a version. In a suspended bucket, the null version gets a null marker.
     #[must_use]
     pub fn expiry_marker_id(self, expired: VersionRank) -> VersionId {
         if self.versioning == Versioning::Suspended && expired.version.is_null() {
@@ -37,8 +38,8 @@ impl BucketSettings {
         expired.marker_id()
     }
 
-    /// Reads with these settings need an answer of every home. Never write `r = n` for that: after a change from three
-    /// to five copies, the N of a cached row would make it three of five.
+    /// Changes the settings so that a read needs a reply from every home. Never write `r = n` for that: after a change
+    /// from three to five copies, the N of a cached row would make it three of five.
     #[must_use]
     pub const fn on_all_homes(self) -> Self {
         Self {
@@ -48,7 +49,7 @@ impl BucketSettings {
         }
     }
 
-    /// Reads with these settings need at least a majority of the homes that the coordinator's layout names.
+    /// Changes the settings so that a read needs at least a majority of the homes in the coordinator's layout.
     #[must_use]
     pub fn on_majority(self) -> Self {
         Self {
@@ -58,8 +59,8 @@ impl BucketSettings {
         }
     }
 
-    /// The settings for a whole read that is to become evidence. It tolerates fewer than W silent members, and those must
-    /// never be a majority of the homes.
+    /// The settings for a whole read on which a job bases a deletion. The read tolerates fewer than W silent members,
+    /// so W is capped to keep those from being a majority of the homes.
     #[must_use]
     pub fn for_evidence(self) -> Self {
         Self {
@@ -70,7 +71,7 @@ impl BucketSettings {
 }
 
 impl Get {
-    /// The question for a whole get whose answer goes to [`Confirmed::record`].
+    /// The request for a whole get whose answer goes to [`Confirmed::record`].
     #[must_use]
     pub fn for_evidence(
         settings: BucketSettings,
@@ -88,7 +89,7 @@ impl Get {
     }
 }
 
-/// The answer to a whole read without a gap (rule M11).
+/// The result of a whole read that cannot have missed an acknowledged write (rule M11).
 #[derive(Debug)]
 pub struct Confirmed<T>(T);
 
@@ -109,7 +110,7 @@ fn require_no_gap(settings: &BucketSettings, gap: ReadGap) -> Result<(), ReadFau
     if gap.is_empty() {
         return Ok(());
     }
-    // A silent member that is no home may have stood in for one, so it counts as a copy that is not reached.
+    // Every silent member counts as an unreached copy, because even a non-home may have been a stand-in.
     let needed = settings.n.saturating_sub(settings.for_evidence().w) + 1;
     let reached = usize::from(settings.n).saturating_sub(gap.silent.len()) as u8;
     Err(ReadFault::Unavailable {
@@ -120,14 +121,15 @@ fn require_no_gap(settings: &BucketSettings, gap: ReadGap) -> Result<(), ReadFau
 }
 
 impl Confirmed<ListOutcome> {
-    /// Fails if silent members may hide a write.
+    /// Confirms the page of a whole listing. Fails if silent members may hide a write.
     pub fn page(settings: &BucketSettings, (page, gap): (ListOutcome, ReadGap)) -> Result<Self, ReadFault> {
         require_no_gap(settings, gap).map(|()| Self(page))
     }
 }
 
 impl Confirmed<GetOutcome> {
-    /// Fails if silent members may hide a write, or if the settings ask for all homes and one is silent.
+    /// Confirms the record of a whole get. Fails if silent members may hide a write, or if the settings require all
+    /// homes and one is silent.
     pub fn record(settings: &BucketSettings, (got, gap): (GetOutcome, ReadGap)) -> Result<Self, ReadFault> {
         if settings.r == ALL_HOMES && !got.down.is_empty() {
             let homes = got.preference_list.len();
@@ -140,7 +142,7 @@ impl Confirmed<GetOutcome> {
         require_no_gap(settings, gap).map(|()| Self(got))
     }
 
-    /// The shown sibling, if it has expired. Where clients see all siblings, all must have expired.
+    /// The sibling that a get returns, if it has expired. In a bucket that exposes siblings, all must have expired.
     pub fn expired(&self, conflict: Conflict, has_expired: impl Fn(&Sibling) -> bool) -> Option<&Sibling> {
         let is_kept = |sibling: &Sibling| {
             conflict == Conflict::Siblings && !sibling.content.is_deletion() && !has_expired(sibling)
@@ -155,7 +157,7 @@ impl Confirmed<GetOutcome> {
         self.record.rank() == Some(listed)
     }
 
-    /// A marker right above the version that was read, so that a put that came meanwhile stays current (rule V9).
+    /// A delete marker that ranks right above the version that was read, so a concurrent put stays current (rule V9).
     #[must_use]
     pub fn hiding(&self, settings: BucketSettings, key: ObjectKey, date_ms: u64) -> Option<Destruction> {
         let above = self.record.rank()?;
@@ -167,7 +169,7 @@ impl Confirmed<GetOutcome> {
         Some(marker)
     }
 
-    /// Removes what was read and nothing else. `None`: the read has shown nothing.
+    /// A write that removes exactly what this read has found. `None` if the read found no object or delete marker.
     #[must_use]
     pub fn removal(&self, settings: BucketSettings, key: ObjectKey) -> Option<Destruction> {
         let (sibling, version) = (self.record.shown()?, self.record.version());
@@ -177,14 +179,14 @@ impl Confirmed<GetOutcome> {
             by_import: false,
         };
         let mut removal = Destruction::new(settings, key, by_id);
-        // An id names one version for ever, but a put may replace the null version.
+        // Limit a null version's removal to the context that was read, because a put may replace that version.
         if version.is_null() {
             let put = &mut removal.0;
             put.context = Some(self.record.context().clone());
             if !(settings.strict && settings.versioning.has_versions()) {
                 put.value = PutValue::Expiry;
             }
-            // A round takes the context as a condition, which an object that is gone would meet as well.
+            // Require the ETag too: a round treats the context as a condition, which an absent object would also meet.
             if settings.strict && !sibling.content.is_marker() {
                 put.condition = Some(Box::new(WriteCondition::matching(sibling.content.etag.clone())));
             }
@@ -206,7 +208,7 @@ impl Destruction {
         })
     }
 
-    /// Has a round refuse the write if the version was amended since this read (rule V9). A plain expiry of the null
+    /// Makes the write conditional on no amendment of the version since `read` (rule V9). A plain expiry of the null
     /// version stays plain, because a round's deletion has the present time and could hide a concurrent put (rule D6).
     pub fn unless_amended_since(mut self, read: &Confirmed<GetOutcome>) -> Self {
         if self.0.needs_round() || !self.0.expires_null() {
@@ -215,7 +217,7 @@ impl Destruction {
         self
     }
 
-    /// The write. One on all homes also waits for all of them.
+    /// Converts the destruction into a put. If its settings require all homes, the put waits for all of them.
     #[must_use]
     pub fn into_put(self) -> Put {
         debug_assert!(

@@ -1,8 +1,8 @@
-//! The decisions of an import: what a copy of one key writes and removes (rules M1, M5, M7), and who answers a read
-//! meanwhile (rule M6). The job of `holdfast-objects` follows them.
+//! The decisions of an import: what the copy of one key writes and removes (rules M1, M5, M7), and whether the cluster
+//! or the source answers a read meanwhile (rule M6). The import job of `holdfast-objects` carries them out.
 //!
-//! **Invariant**: a plan may rest on outdated reads. Its writes rank below those of clients, so the worst that it
-//! leaves is a difference from the source, which the next pass finds.
+//! **Invariant**: a plan may be based on outdated reads. Its writes rank below those of clients, so at worst it leaves
+//! a difference from the source, which the next pass finds.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -15,7 +15,7 @@ use crate::types::lock::LOCK_HEADER;
 use crate::types::record::Record;
 use crate::wire::format::encoded::EncodedRecord;
 
-/// What a listing tells of a version or a marker.
+/// The attributes that a listing reports for a version or a delete marker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VersionFacts {
     pub version: VersionId,
@@ -26,55 +26,55 @@ pub struct VersionFacts {
     pub date_ms: u64,
 }
 
-/// A version or a marker that this cluster shows.
+/// A version or a delete marker that exists in this cluster, for comparison with an import's source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldVersion {
     pub summary: VersionFacts,
     pub dot: Dot,
-    /// It has been locked, so no copy may write it again (rule V8).
+    /// Whether the version has had a lock, so that an import must not write it again (rule V8).
     pub is_fixed: bool,
-    /// Its metadata differs from the source's, which a listing does not show.
+    /// Whether the version's metadata differs from the source's, which a listing does not reveal.
     pub is_outdated: bool,
 }
 
-/// One step of a copy. `index` counts the source's versions.
+/// One step in importing a key. `index` points into the source's versions of that key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CopyStep {
-    /// Write the version, if [`admit_write`] agrees.
+    /// Import the source's version with this tick, if [`admit_write`] agrees.
     Write { index: usize, tick: Tick },
     /// Remove the version, once the source has answered that it does not exist (rule M7).
     Remove { version: VersionId, tick: Tick },
-    /// The id names other content here. It stays, and an operator is told (rule M5).
+    /// The version id has other content in this cluster. That content stays, and the import reports it (rule M5).
     OtherContent { index: usize },
-    /// The version would have to be written again, but is fixed.
+    /// The version would have to be imported again, but a lock forbids rewriting it.
     Fixed { index: usize },
 }
 
-/// Why a planned write is left out.
+/// Why an import skips a write that it had planned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unwritten {
     /// A client has replaced, deleted or removed the version here.
     ChangedHere,
-    /// Another copy has written it meanwhile.
+    /// A concurrent import of the key has written the version meanwhile.
     Present,
-    /// A copy has removed it, and the source shows it again. A removal beats every write until it is collected.
+    /// The import has removed the version, but the source has it again. A removal beats all writes until collected.
     AwaitsCollection,
 }
 
-/// Who answers a read of the current version.
+/// Whether the cluster or an import's source answers a read of a key's current version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadAuthority {
-    /// A client's write is current.
+    /// The cluster answers, because a client has written the current version here.
     Cluster,
-    /// No client has changed the key.
+    /// The source answers, because no client has changed the key here.
     Source,
-    /// A client has removed a version, so neither side alone knows which one is current.
+    /// The cluster answers after importing the key: a client removed a version, so neither side knows the current one.
     ClusterAfterCopy,
 }
 
 impl VersionFacts {
-    /// Whether both describe the same write. The id of the null version is reused, so its date counts, too. Some
-    /// answers of S3 give dates in whole seconds.
+    /// Whether `self` and `other` describe the same write. The null version's id is reused, so its date is compared
+    /// too, in whole seconds because some S3 responses are no more precise.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         (self.version, self.is_marker, &self.etag, self.size)
@@ -84,7 +84,7 @@ impl VersionFacts {
 }
 
 impl HeldVersion {
-    /// `None` if the record shows neither a value nor a marker.
+    /// Describes the version in a record. `None` if the record shows neither a value nor a delete marker.
     #[must_use]
     pub fn of(record: &EncodedRecord) -> Option<Self> {
         let (shown, version) = (record.shown()?, record.version());
@@ -158,7 +158,7 @@ pub fn admit_write(record: &Record, theirs: &VersionFacts, planned: Tick) -> Res
     let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
     match held {
         Some(own) if own.summary.is_same(theirs) && own.dot.tick >= planned => Err(Unwritten::Present),
-        // The plan did not know this version. The next one will, and reports what it cannot change.
+        // Skip a version that the plan did not know. The next plan will see it, and reports what it cannot change.
         Some(own) if own.is_fixed || !theirs.version.is_null() && !own.summary.is_same(theirs) => {
             Err(Unwritten::Present)
         }
@@ -166,7 +166,7 @@ pub fn admit_write(record: &Record, theirs: &VersionFacts, planned: Tick) -> Res
     }
 }
 
-/// Judges the record that a get of the current version has returned.
+/// Decides whether the cluster or the import's source answers a read, from the record that a local get returned.
 #[must_use]
 pub fn authority(record: &Record, has_versions: bool) -> ReadAuthority {
     let current = if has_versions { record.shown() } else { record.newest() };

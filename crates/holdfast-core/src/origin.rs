@@ -11,29 +11,28 @@ use crate::wire::request::Answer;
 pub(crate) enum Origin {
     /// A client that sent its request directly to this node.
     Client(ClientToken),
-    /// A node that forwarded a client's request.
+    /// A member or gateway that forwarded a client's request.
     Forwarded {
-        /// That node.
+        /// The member or gateway that forwarded the request.
         by: NodeId,
-        /// Its operation.
+        /// The id of the forwarding node's operation, which waits for the answer.
         op: OpId,
-        /// The go-ahead ends at this monotonic time, in microseconds. Nothing may begin later, because
-        /// the node may try another home then.
+        /// When the go-ahead ends, in monotonic microseconds. The write must not begin later, because the forwarding
+        /// node may try another home then.
         until_us: u64,
         /// The highest tick that the go-ahead allows. The next home covers attempts up to this tick.
         up_to: Tick,
-        /// The highest tick that earlier homes may have given to this write. 0: none of them had a
-        /// go-ahead.
+        /// The highest tick that earlier homes may have given to this write. 0 if none of them had a go-ahead.
         granted_up_to: Tick,
-        /// When the client asked that node, in Unix milliseconds of its clock. Every home is told the same time.
+        /// When the forwarding node received the request, in Unix milliseconds by its clock. All homes get this time.
         received_ms: u64,
     },
-    /// This node itself. Nobody waits for an answer.
+    /// This node began the request itself, so nobody waits for an answer.
     Internal,
 }
 
 impl Origin {
-    /// `None`: the request was forwarded, or is the node's own.
+    /// The token of the client that sent the request directly. `None` for a forwarded or internal request.
     pub(crate) const fn client(self) -> Option<ClientToken> {
         match self {
             Self::Client(token) => Some(token),
@@ -41,7 +40,7 @@ impl Origin {
         }
     }
 
-    /// Sends the answer.
+    /// Sends the answer to the client, or to the node that forwarded the request.
     pub(crate) fn answer<'a>(self, step: &mut impl Step<'a>, answer: Answer) {
         match self {
             Self::Client(token) => step.emit(Effect::Answer(token, answer)),
@@ -50,8 +49,7 @@ impl Origin {
         }
     }
 
-    /// Asks the forwarding node whether it still waits for this operation, and for a go-ahead up to
-    /// this tick (rule D7).
+    /// Asks the forwarding node whether it still waits for the request, and for a go-ahead up to `up_to` (rule D7).
     pub(crate) fn request_go_ahead<'a>(self, step: &mut impl Step<'a>, op: OpId, up_to: Tick) {
         if let Self::Forwarded { by, op: forward, .. } = self {
             step.send(by, Message::GoAheadRequest { op, forward, up_to }, About::default());
@@ -91,7 +89,7 @@ impl Origin {
         }
     }
 
-    /// Whether the go-ahead has ended. Another home may be doing the same write then (rule D7).
+    /// Whether the go-ahead has expired, so that another home may be executing the same write (rule D7).
     pub(crate) const fn has_lapsed(self, now_us: u64) -> bool {
         matches!(self, Self::Forwarded { until_us, .. } if until_us < now_us)
     }

@@ -1,12 +1,12 @@
 //! Chooses stand-ins for homes that cannot be reached (rules Q1, H1; Dynamo §4.6).
 //!
-//! They are the next members of the preference list that are up, one for each missing home while
-//! there are enough. So readers that see the same nodes up ask the same stand-ins. If there are too
-//! few, a stand-in takes several homes, so that no missing home is without a hint while any member
-//! can be reached. Where members are disks, those come first that add a host to the quorum (rule K6), and
-//! where zones count, those that add a zone (rule Z2).
+//! Stand-ins are the next members of the preference list that are up, one for each missing home. So readers that see
+//! the same nodes up ask the same stand-ins. If there are too few, one stand-in covers several homes, so that every
+//! missing home gets a hint while any member can be reached. Where members are disks, those that add a host to the
+//! quorum come first (rule K6), and where zones count, those that add a zone (rule Z2).
 //!
-//! A member whose disk hangs still gossips, so only its missing answer shows that a write needs another stand-in (rule Q2).
+//! A member whose disk hangs still gossips, so only its missing answer shows that a write needs another stand-in (rule
+//! Q2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,8 +18,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{FailureDomain, QuorumState, Tally, Vote, ZoneRule};
 use crate::wire::request::{ClientRequest, Request};
 
-/// Whether a node that is no home of the key may coordinate this request (rule Q1). It may if the
-/// request is a plain put in a bucket that allows stand-ins.
+/// Whether a node that is not a home of the key may coordinate the request: only a put to a sloppy bucket (rule Q1).
 pub(crate) fn may_stand_in(request: &ClientRequest) -> bool {
     matches!(&request.what, Request::Put(put) if put.settings.sloppy)
 }
@@ -28,14 +27,14 @@ pub(crate) fn may_stand_in(request: &ClientRequest) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StandIns {
     owes: BTreeMap<NodeId, Vec<NodeId>>,
-    /// When each one was first asked, in monotonic microseconds.
+    /// When each stand-in was first sent the write, in monotonic microseconds.
     asked_us: BTreeMap<NodeId, u64>,
     excluded: Vec<NodeId>,
 }
 
 impl StandIns {
-    /// Assigns this node to the homes `own`, and other members to homes that are down. A member that is not serving
-    /// keeps a hint, so that reads find its copy. That hint does not count, because the member may leave at once.
+    /// Makes this node the stand-in for the homes in `own`, and other members for the homes that are down. A member
+    /// that is not serving keeps a hint, so that reads find its copy, but does not count, because it may leave at once.
     pub(crate) fn of<'a>(step: &impl Step<'a>, partition: Partition, tally: &mut Tally, own: &[NodeId]) -> Self {
         let mut stand_ins = Self::default();
         for home in own {
@@ -49,8 +48,7 @@ impl StandIns {
         stand_ins
     }
 
-    /// Assigns a stand-in to each of these homes. Returns the stand-ins that must be asked, for the
-    /// first time or again.
+    /// Assigns a stand-in to each of `homes`. Returns the stand-ins that must be sent the request, perhaps again.
     pub(crate) fn seat<'a>(
         &mut self,
         step: &impl Step<'a>,
@@ -60,7 +58,7 @@ impl StandIns {
     ) -> Vec<NodeId> {
         let avoid_slow = |node| step.is_unresponsive(node);
         if step.layout().settings().members_are_disks && !homes.is_empty() {
-            // The member that is taken instead of a slow one may occupy the only host that is left for another home.
+            // Avoid slow members only if the quorum stays reachable: a substitute may use up another home's last host.
             let mut trial = tally.clone();
             self.clone()
                 .seat_avoiding(step, partition, &mut trial, homes, &avoid_slow);
@@ -131,8 +129,8 @@ impl StandIns {
         replacements
     }
 
-    /// Replaces each stand-in that has not answered by any other member, whatever its host. That is for hints on which no
-    /// quorum depends. The new stand-ins must be asked.
+    /// Replaces each stand-in that has not answered by any other member, whatever its host. Only for hints on which no
+    /// quorum depends. The caller must send the hint to the new stand-ins.
     pub(crate) fn replace_silent<'a>(&mut self, step: &impl Step<'a>, partition: Partition, tally: &mut Tally) {
         let homes = Vec::from_iter(tally.stand_ins(Vote::Asked).map(|(home, _)| home));
         let has_stored = |node: &NodeId| tally.stand_ins(Vote::Yes).any(|(_, seated)| seated == *node);
@@ -149,8 +147,8 @@ impl StandIns {
         }
     }
 
-    /// Counts a node that has stored the write. A stand-in that was replaced as overdue gets its seat back, or else a
-    /// write among slow disks would always wait for the one that was asked last.
+    /// Counts a node that has stored the write. A stand-in that was replaced as overdue is reinstated, or else a write
+    /// among slow disks would always wait for the stand-in that was asked last.
     pub(crate) fn count_stored<'a>(&self, step: &impl Step<'a>, tally: &mut Tally, node: NodeId) {
         for home in self.owes.get(&node).into_iter().flatten() {
             let keeps_seat = tally
@@ -176,18 +174,18 @@ impl StandIns {
         is_needed
     }
 
-    /// Keeps a member from being chosen again. The tally forgets its refusal once another has taken its seat.
+    /// Keeps a member from being chosen as a stand-in again. The tally forgets its refusal once it is replaced.
     pub(crate) fn exclude(&mut self, node: NodeId) {
         self.excluded.push(node);
     }
 
-    /// The homes for which a node stands in. Empty if it is a home itself.
+    /// The homes for which `node` stands in. Empty if `node` is not a stand-in.
     pub(crate) fn owed_by(&self, node: NodeId) -> Vec<NodeId> {
         self.owes.get(&node).cloned().unwrap_or_default()
     }
 
-    /// The member to take next: one whose host counts, then one that is not avoided, and of these the one that
-    /// stands in for the fewest homes.
+    /// Chooses the next stand-in for `home`. Prefers a member that adds a host to the quorum, then one that is not
+    /// avoided, and then the one that stands in for the fewest homes.
     fn choose<'a>(
         &self,
         step: &impl Step<'a>,
@@ -206,20 +204,20 @@ impl StandIns {
         members.min_by_key(|node| {
             let owes = self.owes.get(node).map_or(0, Vec::len);
             let ([host_clashes, zone_clashes], choice) = ranking.of(*node);
-            // A member counts only once, so its zone must not earn it a second home.
+            // Prefer an unused member to a better zone, because a stand-in for two homes counts only once.
             let is_taken = owes > 0 && ranking.occupied_zones.is_some();
             (host_clashes, is_taken, zone_clashes, is_avoided(*node), choice, owes)
         })
     }
 }
 
-/// The host of a member, if hosts count.
+/// The host of a member, or `None` unless members are disks, whose copies must be spread over hosts.
 pub(crate) fn host_of(layout: &Layout, node: NodeId) -> Option<&str> {
     let member = layout.settings().members_are_disks.then(|| layout.member(node))??;
     Some(&member.host)
 }
 
-/// The zone of a member, if zones count.
+/// The zone of a member, or `None` if the layout ignores zones.
 pub(crate) fn zone_of(layout: &Layout, node: NodeId) -> Option<&str> {
     let member = (layout.settings().zones.rule != ZoneRule::Ignored).then(|| layout.member(node))??;
     Some(&member.zone)
@@ -235,7 +233,7 @@ fn locate<'a>(step: &impl Step<'a>, tally: &mut Tally) {
     }
 }
 
-/// Notes in the tally that a node is asked in place of a home, and on which host it is.
+/// Records in the tally that `node` stands in for `home`, and in which host and zone the node is.
 pub(crate) fn seat_stand_in<'a>(step: &impl Step<'a>, tally: &mut Tally, home: NodeId, node: NodeId) {
     tally.seat(home, node);
     locate(step, tally);
@@ -257,15 +255,15 @@ fn reseat<'a>(step: &impl Step<'a>, tally: &mut Tally, home: NodeId, node: NodeI
 pub(crate) struct HostRanking<'a> {
     layout: &'a Layout,
     own: Option<&'a str>,
-    /// The hosts that other copies occupy. `None`: hosts do not matter.
+    /// The hosts that the write's other copies occupy. `None` if the quorum ignores hosts.
     occupied: Option<Vec<Option<&'a str>>>,
     of_homes: Vec<Option<&'a str>>,
     own_zone: Option<&'a str>,
-    /// The zones that other copies occupy. `None`: zones do not matter.
+    /// The zones that the write's other copies occupy. `None` if the quorum ignores zones.
     occupied_zones: Option<Vec<Option<&'a str>>>,
-    /// The home was asked and is silent, which may be true of its whole host.
+    /// Whether the home to be replaced is only slow to answer, which may be true of its whole host.
     is_slow: bool,
-    /// The quorum needs a copy for every home, so a stand-in must not take the host of another home.
+    /// Whether the quorum needs a copy for every home, so that a stand-in must not share the host of another home.
     needs_all: bool,
 }
 
@@ -287,8 +285,8 @@ impl<'a> HostRanking<'a> {
         }
     }
 
-    /// Whether the node adds a host and a zone, and then how well it suits. Lower is better. The home's own zone suits
-    /// best, because the handoff then crosses no link.
+    /// The sort key of a possible stand-in; lower is better. It ranks by whether the node adds a host and a zone, and
+    /// then prefers the home's own zone, because the handoff then crosses no link between zones.
     pub(crate) fn of(&self, node: NodeId) -> ([usize; 2], (bool, u8)) {
         let ((host_clashes, host_rank), zone) = (self.of_host(node), zone_of(self.layout, node));
         let is_elsewhere = self.occupied_zones.is_some() && zone != self.own_zone;
@@ -315,8 +313,8 @@ impl<'a> HostRanking<'a> {
     }
 }
 
-/// The home for which a coordinator stands in that is no home itself: the first one that is down, or else the
-/// first one. Where hosts count, a home on its own host comes first, then one in its zone, and then one whose whole host is away.
+/// The home for which a coordinator that is not a home stands in: the first that is down, or else the first. Where
+/// hosts count, a home on the coordinator's host comes first, then one in its zone, then one whose host is down.
 pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Option<NodeId> {
     let (layout, me) = (step.layout(), step.me());
     if tally.get(me).is_some() {
@@ -335,8 +333,7 @@ pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Opti
     })
 }
 
-/// Unresponsive homes that a write would have to wait for, because there are not enough others
-/// (rule Q2).
+/// The unresponsive homes that a write would have to wait for, because too few other nodes are left (rule Q2).
 pub(crate) fn unresponsive_and_needed<'a>(step: &impl Step<'a>, tally: &Tally) -> Vec<NodeId> {
     let mut asked = tally.vacant(Vote::Asked);
     asked.retain(|home| step.is_unresponsive(*home));

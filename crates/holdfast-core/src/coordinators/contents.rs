@@ -1,6 +1,5 @@
-//! Turns what a client puts into the content of a sibling and the row of its body (rule D9). A
-//! small body is in the row itself; of a chunked one, the row has the manifest. The id of a
-//! new version follows from the same.
+//! Turns a client's put into a sibling's content and its body row (rule D9), and derives a new version's id. The row
+//! holds a small body itself, or the manifest of a chunked body.
 
 use alloc::string::{String, ToString};
 use bytes::Bytes;

@@ -19,7 +19,7 @@ pub(crate) struct CountOp {
     id: OpId,
     origin: Origin,
     settings: BucketSettings,
-    /// Partitions still to be counted.
+    /// The partitions that have not been assigned to a home for counting yet.
     partitions: Vec<Partition>,
     /// The partitions that each node was asked to count.
     asked: BTreeMap<NodeId, Vec<Partition>>,
@@ -54,9 +54,8 @@ impl CountOp {
         }
     }
 
-    /// Asks one home of each partition, this node if it is one. Partitions that somebody is
-    /// still counting are asked for again under a new id, because an answer does not say which
-    /// partitions it covers.
+    /// Asks one home of each partition for its count, preferring this node. Pending requests are repeated under a new
+    /// operation id, because a reply does not say which partitions it covers.
     fn ask(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let me = step.me();
         if !self.asked.is_empty() {
@@ -67,7 +66,7 @@ impl CountOp {
         let mut questions: BTreeMap<NodeId, Vec<Partition>> = BTreeMap::new();
         for partition in core::mem::take(&mut self.partitions) {
             let mut homes: Vec<NodeId> = step.layout().homes(partition, self.settings.copies()).collect();
-            // A new home may not be filled yet.
+            // Prefer the homes of the old layout, because a new home may not have received its data yet.
             let old = step.layout().old_list(partition, self.settings.copies());
             homes.sort_by_key(|home| (!old.contains(home), *home != me));
             let home = homes
@@ -109,7 +108,7 @@ impl CountOp {
         )
     }
 
-    /// Whether other homes can count all partitions that this node was asked for.
+    /// Whether every partition that `node` was asked to count has another usable home.
     fn has_other_homes(&self, step: &CoordinatorStep<'_>, node: NodeId) -> bool {
         self.asked.get(&node).into_iter().flatten().all(|partition| {
             let mut homes = step.layout().homes(*partition, self.settings.copies());
@@ -117,7 +116,7 @@ impl CountOp {
         })
     }
 
-    /// Asks other homes for the partitions that this node was asked to count.
+    /// Reassigns the partitions that `node` was asked to count to other homes.
     fn give_up_on(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
         let Some(partitions) = self.asked.remove(&node) else {
             return self.judge(step);
@@ -154,7 +153,7 @@ impl Operation<CoordinatorLayer> for CountOp {
             return Progress::Done;
         }
         match self.asked.keys().next().copied() {
-            // The last home is asked again until the deadline: its disk may only be slow.
+            // Retry the last usable home until the deadline, because its disk may only be slow.
             Some(slow) if !self.has_other_homes(step, slow) => self.ask(step),
             Some(slow) => self.give_up_on(step, slow),
             None => self.judge(step),

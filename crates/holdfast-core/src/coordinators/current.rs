@@ -14,18 +14,18 @@ use crate::types::record::Record;
 use crate::types::version::{VersionQuestion, VersionRank};
 use crate::wire::message::{RecordCopy, VersionsHeld};
 
-/// The answers of some nodes to one question.
+/// The replies of several nodes to one query about a key's versions.
 #[derive(Default)]
 pub(super) struct VersionAnswers {
     merged: BTreeMap<VersionId, RecordCopy>,
-    /// Each answer without its bodies, and whether it came from a home.
+    /// Each node's reply without its bodies, and whether that node is a home.
     answers: Vec<(VersionsHeld, bool)>,
 }
 
-/// What the answers say of the current version.
+/// What the replicas' replies reveal about a key's current version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Current {
-    /// `None`: the key has neither a version nor a marker.
+    /// The current version is certain. `None`: the key has neither a version nor a delete marker.
     Known(Option<VersionRank>),
     /// This version is current, unless a node that has not reported it holds its removal.
     Unconfirmed(VersionRank),
@@ -61,13 +61,13 @@ impl VersionAnswers {
         self.merged.values().map(|copy| &copy.record)
     }
 
-    /// Whether a home has answered with a record of this version that differs from the merged one.
+    /// Whether some home has reported a record of `version` that differs from the merge of all replies.
     pub(super) fn is_stale_somewhere(&self, version: VersionId) -> bool {
         let mut homes = self.answers.iter().filter(|(_, by_home)| *by_home);
         homes.any(|(held, _)| held.record(version) != self.record(version))
     }
 
-    /// Evaluates the answers to `asked`. If they leave the current version open, extends the follow-up question `next`.
+    /// Derives the current version from the replies to `asked`. If in doubt, extends the follow-up query `next`.
     pub(super) fn current(&self, asked: &VersionQuestion, next: &mut VersionQuestion) -> Current {
         let top = self.records().filter_map(Record::rank).max();
         let named = self
@@ -93,17 +93,17 @@ pub(super) struct CurrentSearch {
     pub(super) question: VersionQuestion,
     /// The version that the last answers suggested as current, and that the next answers must confirm.
     candidate: Option<VersionRank>,
-    /// The most homes that have answered one question.
+    /// The largest number of homes that have answered any one query of this search.
     homes_max: usize,
 }
 
 impl CurrentSearch {
-    /// The version whose record the reader gets; the null version if the key has none. `None`: the question has
-    /// changed, and must be asked again.
+    /// Returns the key's current version, or the null version if it has none. `None`: `self.question` has changed, and
+    /// the replicas must be queried again.
     ///
     /// A confirmed candidate is accepted even if a newer version has arrived since. That write is concurrent with the
-    /// read, and on a busy key the search would otherwise never end. The exception is a candidate that fewer homes
-    /// have suggested than answer now: with a stand-in in the place of a home, an older write may have been missed.
+    /// read, and on a busy key the search would otherwise never end. The exception is a candidate that fewer homes have
+    /// suggested than answer now: with a stand-in in the place of a home, an older write may have been missed.
     pub(super) fn settle(&mut self, answers: &VersionAnswers) -> Option<VersionId> {
         let asked = self.question.clone();
         let homes = answers.answers.iter().filter(|(_, by_home)| *by_home).count();

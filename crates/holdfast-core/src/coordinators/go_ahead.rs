@@ -21,12 +21,11 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{ClientRequest, Request};
 
-/// How long a go-ahead lasts, counted from the request for it, in milliseconds. It is shorter than the
-/// forwarding node's wait, because clocks may run at different speeds.
+/// How long a go-ahead lasts from the moment it was requested, in milliseconds. It is shorter than the forwarding
+/// node's timeout, because clocks may run at different speeds.
 const GO_AHEAD_MS: u64 = NEXT_HOME_MS - NEXT_HOME_MS / 8;
 
-/// Ticks that a go-ahead allows in addition where ticks run ahead of the clock: other writes may take
-/// some in between.
+/// Extra ticks that a go-ahead allows if ticks run ahead of the clock, because other writes may use some meanwhile.
 const TICKS_ROOM: u64 = 1 << 16;
 
 /// Work that waits for a go-ahead.
@@ -35,22 +34,22 @@ const TICKS_ROOM: u64 = 1 << 16;
     reason = "nearly all that is claimed is requests, and the operation around them is in a box already"
 )]
 enum WaitingWork {
-    /// A request that has not begun.
+    /// A forwarded request that this node has not begun yet.
     Request(ClientRequest),
     /// The put that completes an upload. Reading its parts took so long that the first go-ahead no
     /// longer covers its tick.
     Completion(Box<IncomingPut>),
 }
 
-/// A request for a go-ahead.
+/// The operation that asks the forwarding node for a go-ahead, and begins the write once that is granted.
 pub(crate) struct GoAheadOp {
     id: OpId,
     origin: Origin,
     work: Option<WaitingWork>,
-    /// The highest tick of the go-ahead. A higher one needs another go-ahead.
+    /// The highest tick that the requested go-ahead allows. A higher tick needs another go-ahead.
     up_to: Tick,
-    /// When this node asked, in Unix milliseconds. The grant shows that the write is still wanted,
-    /// so its content counts as no older than this, whatever the other node's clock says (rule G2).
+    /// When this node requested the go-ahead, in Unix milliseconds. A grant shows that the write is still wanted, so
+    /// the write's age counts from this time, whatever the forwarding node's clock says (rule G2).
     asked_ms: u64,
     until_us: u64,
 }
@@ -60,7 +59,7 @@ pub(crate) fn go_ahead_tick_max(step: &CoordinatorStep<'_>) -> Tick {
     Tick::from_millis(step.now().wall_ms.saturating_add(GO_AHEAD_MS))
 }
 
-/// This tick, with room for others above it.
+/// Adds headroom to the tick for a go-ahead, because other writes may use ticks meanwhile.
 pub(crate) const fn with_room(tick: Tick) -> Tick {
     Tick(tick.0.saturating_add(TICKS_ROOM))
 }
@@ -100,8 +99,8 @@ impl GoAheadOp {
         step.spawned.push(Box::new(op));
     }
 
-    /// Completing an upload has no time limit, because it may read ten thousand parts first. It
-    /// needs none: a closed upload stays closed.
+    /// Whether the go-ahead never expires. That is so for the completion of an upload, which may read ten thousand
+    /// parts first. It is safe because a closed upload stays closed.
     fn has_no_time_limit(&self) -> bool {
         match &self.work {
             Some(WaitingWork::Request(request)) => matches!(request.what, Request::Upload(_)),
@@ -116,7 +115,7 @@ impl Operation<CoordinatorLayer> for GoAheadOp {
         self.id
     }
 
-    /// Completing an upload began before its parts were read.
+    /// Whether the write begins only with this go-ahead. An upload's completion that renews one has begun earlier.
     fn begins_when_granted(&self) -> bool {
         matches!(self.work, Some(WaitingWork::Request(_)))
     }

@@ -1,4 +1,4 @@
-//! Requests to half of a single machine's disks: reads need fewer homes, and writes keep their W (rule T5).
+//! Adapts requests to a half (of a single machine's disks): reads need fewer homes, but writes keep W (rule T5).
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::roll_call::{copies_of_write, possible_holders, storing_members};
@@ -12,7 +12,7 @@ use crate::types::quorum::{Tally, majority};
 use crate::wire::fault::unchanged;
 use crate::wire::request::{Answer, Get, List, ReadFault, Request, WriteFault};
 
-/// The tally of a read. A half reads all its homes instead of a majority, if every write quorum includes one of them.
+/// The quorum for a read. A half needs all its homes instead of a majority, if every write quorum includes one of them.
 pub(super) fn read_tally(step: &CoordinatorStep<'_>, partition: Partition, settings: &BucketSettings) -> Tally {
     let tally = step.buckets().tally(partition, settings, settings.r);
     let Some(half) = step.half() else { return tally };
@@ -22,8 +22,8 @@ pub(super) fn read_tally(step: &CoordinatorStep<'_>, partition: Partition, setti
         .old_homes(partition, n)
         .filter(|home| !half.lost.contains(home))
         .count();
-    // Every write has had a quorum of the old homes or their stand-ins (rule L3). A new home is no stand-in, but a disk
-    // that joins may be one in other partitions.
+    // Count the unread members that may hold a write. Every write had a quorum of the old homes or their stand-ins
+    // (rule L3). A new home is not a stand-in here, but a joining disk may be one in other partitions.
     let may_hide_write = |node: &&NodeId| {
         if layout.is_home(**node, partition, n) {
             half.lost.contains(node) && old_homes.contains(node)
@@ -46,8 +46,8 @@ pub(super) fn read_tally(step: &CoordinatorStep<'_>, partition: Partition, setti
     }
 }
 
-/// The answer to a request that a half cannot serve. A write is refused before any disk stores it, because reads would
-/// show a failed write for as long as the half lasts.
+/// The error for a request that a half of the disks cannot serve. A write is refused before any disk stores it, because
+/// reads would otherwise return the failed write for as long as the other half is missing.
 pub(super) fn refusal_by_half(step: &CoordinatorStep<'_>, request: &mut Request) -> Option<Answer> {
     let half = step.half()?;
     let (reached, down) = (half.lost.len() as u8, half.lost.clone());

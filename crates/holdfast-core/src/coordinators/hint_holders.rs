@@ -1,9 +1,8 @@
-//! The nodes that a read asks beside R homes: those that hold hints for the partition, according to
-//! gossip (rule Q3).
+//! Finds the nodes that a read queries in addition to R homes: those with hints for the partition (rule Q3).
 //!
-//! Hints contain acknowledged writes that the homes may not have yet. Their holders do not count
-//! among the R. The answer names those that stayed silent. Gossip reports hints late, so after a home's
-//! return a read also asks the other homes and the likely stand-ins. Usually there is nobody to ask.
+//! Hints contain acknowledged writes that the homes may not have yet. Their holders do not count among the R, and the
+//! read's result names those that stayed silent. Gossip reports hints late, so after a home's return a read also asks
+//! the other homes and the likely stand-ins. Usually there is nobody to ask.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,8 +17,8 @@ use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 
-/// Other nodes that may hold hints for a partition of which they are no home, best first. They
-/// include nodes that are down.
+/// The other members that gossip names as hint holders of a partition, best first. Includes members that are down, but
+/// not the partition's homes.
 pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Vec<NodeId> {
     let told: Vec<NodeId> = step.membership().gossip.hint_holders(partition).collect();
     if told.is_empty() {
@@ -32,8 +31,8 @@ pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: Co
     beyond.filter(|node| told.contains(node)).collect()
 }
 
-/// The members that are up and may have a write that R homes have missed: all homes, and after a return the members
-/// that usually stand in for them. It is empty unless there are hints, or a home has just returned.
+/// The members that are up and may have a write that R homes have missed: all homes, and the likely stand-ins if a home
+/// has just returned. The list is empty unless there are hints, or a home has just returned.
 pub(crate) fn likely_holders(
     step: &CoordinatorStep<'_>,
     settings: &BucketSettings,
@@ -82,9 +81,9 @@ fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, parti
     stand_ins
 }
 
-/// The first candidates, until `wanted` of them are steady: they answer, and have not just returned. A write may have
-/// chosen or skipped each of the others. After this node's start all members have just returned, so a limit on those keeps
-/// each read from asking the whole cluster.
+/// Picks stand-in candidates in order until `wanted` of them are steady: they answer, and have not just returned. A
+/// write may have chosen or skipped each unsteady one. After this node's start all members count as just returned, so
+/// unsteady ones are limited, or each read would query the whole cluster.
 fn up_to_steady(step: &CoordinatorStep<'_>, candidates: impl Iterator<Item = NodeId>, wanted: usize) -> Vec<NodeId> {
     let (mut chosen, mut steady_count, mut returned_count) = (Vec::new(), 0, 0);
     for node in candidates {
@@ -101,7 +100,7 @@ fn up_to_steady(step: &CoordinatorStep<'_>, candidates: impl Iterator<Item = Nod
     chosen
 }
 
-/// When a read stops waiting for silent holders that it asked at `asked_us`. Half of its remaining time is kept for the answer.
+/// When a read stops waiting for hint holders that it queried at `asked_us`. It spends at most half its time on them.
 pub(crate) fn holders_deadline_us(asked_us: u64, deadline_us: u64) -> u64 {
     asked_us + READ_PATIENCE_US.min(deadline_us.saturating_sub(asked_us) / 2)
 }
@@ -119,20 +118,20 @@ pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSett
     stand_ins.into_iter().filter(is_absent).count()
 }
 
-/// The hint holders of one read.
+/// Tracks which hint holders one read has queried, and which of them have answered.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HintHolders {
-    /// Nodes that were asked and have not answered.
+    /// The hint holders whose replies are pending.
     asked: Vec<NodeId>,
-    /// Nodes that cannot be asked or did not answer.
+    /// The hint holders that are down or have refused the read.
     unheard: Vec<NodeId>,
     heard: Vec<NodeId>,
-    /// Nodes that are asked although no hints of theirs are known.
+    /// The likely stand-ins that are queried although gossip knows of no hints on them.
     guessed: Vec<NodeId>,
 }
 
 impl HintHolders {
-    /// The holders for a partition. The caller must ask those that [`Self::asked`] returns.
+    /// Finds the hint holders of a partition. The caller must query those that [`Self::asked`] returns.
     pub(crate) fn of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Self {
         let mut holders = Self::default();
         for node in holders_of(step, partition, n) {
@@ -145,7 +144,7 @@ impl HintHolders {
         holders
     }
 
-    /// Exactly these holders, which the caller must ask.
+    /// Tracks exactly the given hint holders, which the caller must query.
     pub(crate) fn asking(asked: Vec<NodeId>) -> Self {
         Self {
             asked,
@@ -153,7 +152,7 @@ impl HintHolders {
         }
     }
 
-    /// Adds a node that may hold hints of which gossip has not told yet.
+    /// Adds a node that may hold hints which gossip has not reported yet.
     pub(crate) fn guess(&mut self, node: NodeId) {
         if !self.asked.contains(&node) {
             self.asked.push(node);
@@ -170,12 +169,12 @@ impl HintHolders {
         self.unheard.iter().filter(|node| step.is_up(**node)).count()
     }
 
-    /// Nodes that have not answered yet.
+    /// The hint holders whose replies are pending.
     pub(crate) fn asked(&self) -> &[NodeId] {
         &self.asked
     }
 
-    /// Notes that a node has answered, or that it will not.
+    /// Records that a hint holder has answered the read, or will not answer it.
     pub(crate) fn note_reply(&mut self, node: NodeId, has_answered: bool) {
         let before = self.asked.len();
         self.asked.retain(|asked| *asked != node);

@@ -22,28 +22,28 @@ use crate::wire::operation::{Operation, Progress, RESEND_MS};
 /// How long a hint is retried, in milliseconds. Gossip declares a frozen stand-in down sooner, and another takes over.
 const RETRY_FOR_MS: u64 = 20_000;
 
-/// A home that lags behind the quorum by this long, in milliseconds, gets a hint. With the next two constants, three
-/// stand-ins are tried within the second that the manual promises.
+/// A home that lags behind the quorum by this many milliseconds gets a hint. With `QUICK_PATIENCE_MS` and
+/// `QUICK_REPLACEMENTS`, three stand-ins are tried within the second that the manual promises.
 const HOME_PATIENCE_MS: u64 = 400;
 
 /// The timeout of the first attempts to store a hint, in milliseconds. After it, the next stand-in is tried.
 const QUICK_PATIENCE_MS: u64 = 200;
 const QUICK_REPLACEMENTS: u32 = 2;
 
-/// Further ones are replaced after this long, in milliseconds. Probably all disks are slow then, and more hints would add
-/// to their load.
+/// The timeout of later attempts to store a hint, in milliseconds. It is long because all disks are probably slow by
+/// then, and more hints would add to their load.
 const SLOW_PATIENCE_MS: u64 = 5_000;
 
 /// The homes for which one write has left hints.
 #[derive(Default)]
 pub(super) struct MissedHomes {
     hinted: Vec<NodeId>,
-    /// When the patience with slow homes ends, in monotonic microseconds. `None`: the write has no quorum yet.
+    /// When homes that have not confirmed the write get hints, in monotonic microseconds. `None`: no quorum yet.
     overdue_us: Option<u64>,
 }
 
 impl MissedHomes {
-    /// Gives the homes their time again, because a new layout has voided their confirmations.
+    /// Restarts the expired timeout for slow homes, because a new layout has voided their confirmations.
     pub(super) fn renew_patience(&mut self, step: &CoordinatorStep<'_>) {
         self.overdue_us.take_if(|at_us| *at_us <= step.now().mono_us);
     }
@@ -86,20 +86,20 @@ impl MissedHomes {
     }
 }
 
-/// When a write next retries, or finds its slow homes overdue.
+/// When a write next wakes up: to resend to slow homes, or to leave hints for them.
 pub(super) fn next_retry_us(step: &CoordinatorStep<'_>, missed: Option<&MissedHomes>) -> u64 {
     let overdue_us = missed.and_then(|missed| missed.overdue_us);
     (overdue_us.filter(|at_us| *at_us > step.now().mono_us)).unwrap_or(step.now().after_ms(RESEND_MS))
 }
 
-/// A tally of the present homes, in which those that need a hint count as down.
+/// A tally of the key's current homes, in which the homes that need a hint count as down.
 fn tally_of_missed(step: &CoordinatorStep<'_>, place: &Place, n: u8, missed: &[NodeId]) -> Tally {
     let mut tally = step.layout().tally(place.partition, place.copies(n), majority);
     missed.iter().for_each(|home| tally.set(*home, Vote::Down));
     tally
 }
 
-/// Stores one record on stand-ins.
+/// The operation that stores one record as a hint on stand-ins, for the homes that have missed the write.
 pub(super) struct LeaveHintsOp {
     id: OpId,
     place: Place,
@@ -108,14 +108,15 @@ pub(super) struct LeaveHintsOp {
     tally: Tally,
     stand_ins: StandIns,
     content_ms: u64,
-    /// When silent stand-ins are replaced next, and how often they have been.
+    /// When the stand-ins that have not answered are replaced next.
     replace_us: u64,
     replacements: u32,
     begun_us: u64,
 }
 
 impl LeaveHintsOp {
-    /// `n` is that of the bucket, and `content_ms` the time at which the record was read (rule G2).
+    /// Starts storing hints for the `missed` homes. `n` is the bucket's N, and `content_ms` the time at which the
+    /// record was read (rule G2).
     pub(super) fn spawn(
         step: &mut CoordinatorStep<'_>,
         key: &Place,
@@ -184,13 +185,13 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
         match message {
-            // The reply may be to a message from before this node stood in for more homes.
+            // Count the reply only if it covers all homes that the sender now stands in for. It may be outdated.
             Message::WriteReply {
                 result: Ok(written), ..
             } if usize::from(written.stands_for) >= self.stand_ins.owed_by(from).len() => {
                 self.stand_ins.count_stored(step, &mut self.tally, from);
             }
-            // An overloaded stand-in counts as silent, or else the hint would go to all members in quick succession.
+            // Do not replace an overloaded stand-in at once, or the hint would go to all members in quick succession.
             Message::WriteReply {
                 result: Err(refusal), ..
             } if refusal != Refusal::Overloaded => {
@@ -220,7 +221,7 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
         self.next_wake(step)
     }
 
-    /// A new home is filled with the record (rule L5), but one that stays still needs its hint.
+    /// Restarts the hints in the new layout. A new home gets the record anyway (rule L5), but a remaining one does not.
     fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
         let missed = Vec::from_iter(self.tally.with(Vote::Down));
         Self::spawn(step, &self.place, &self.copy, self.n, &missed, self.content_ms);

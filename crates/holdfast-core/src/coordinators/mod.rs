@@ -46,14 +46,14 @@ impl Layer for CoordinatorLayer {
     type Step<'a> = CoordinatorStep<'a>;
 }
 
-/// What coordinators remember between two inputs.
+/// The state that this node's coordinators share across requests.
 pub(crate) struct Coordinators {
     /// Average time in which members answer a read, in microseconds (rule Q2).
     read_latency_us: u64,
-    /// Writes that other nodes have forwarded to this one lately.
+    /// Writes that other nodes have recently forwarded to this node, to detect duplicates.
     forwarded: ForwardDedup,
     pub(crate) rounds: Rounds,
-    /// Writes that wait for a higher tick bound, with the batch that raises it.
+    /// Writes that wait until a higher tick bound is synced, each with the batch that stores that bound.
     parked: VecDeque<(WriteSeq, Box<IncomingPut>)>,
 }
 
@@ -72,7 +72,7 @@ impl Default for Coordinators {
 pub(crate) struct CoordinatorStep<'a> {
     below: AntiEntropyStep<'a>,
     coordinators: &'a mut Coordinators,
-    /// Operations of this part that begin at the end of the input.
+    /// New coordinator operations, which start once the current input has been handled.
     pub(crate) spawned: Vec<Box<dyn Operation<CoordinatorLayer>>>,
 }
 
@@ -85,17 +85,16 @@ impl<'a> CoordinatorStep<'a> {
         }
     }
 
-    /// Whether a forwarded request arrives for the first time. It is remembered from now on.
+    /// Remembers a forwarded request, and returns whether this is its first delivery.
     pub(crate) fn is_new_forward(&mut self, by: NodeId, op: OpId) -> bool {
         self.coordinators.forwarded.is_new(by, op)
     }
 
-    /// Writes that wait for a round.
+    /// How many writes are waiting for a round on this node.
     pub(crate) const fn queued_writes(&self) -> usize {
         self.coordinators.rounds.waiting()
     }
 
-    /// Anti-entropy's part of this context.
     pub(crate) const fn anti_entropy_mut(&mut self) -> &mut AntiEntropyStep<'a> {
         &mut self.below
     }

@@ -1,12 +1,11 @@
-//! Merges the rows of several copies and shards into one page of a listing (rule Q4). Pure: no
-//! messages, no disk.
+//! Merges the rows of several copies and shards into one page of a listing (rule Q4). Pure: no messages, no disk.
 //!
-//! A copy is known up to the point where its walk ended. In a group (keys with a common prefix) it
-//! is known only up to the first live row.
+//! A copy is known up to the point where its scan (*walk*) ended. Within a *group* (keys with a common prefix) it is
+//! known only up to the first live row.
 //!
-//! **Invariants.** A page has nothing from beyond the point up to which all copies are known. There
-//! it could show keys that another copy knows to be deleted, or miss keys that only another copy
-//! has. Cassandra calls this problem short reads.
+//! **Invariants.** A page has nothing from beyond the point up to which all copies are known. There it could show keys
+//! that another copy knows to be deleted, or miss keys that only another copy has. Cassandra calls this problem short
+//! reads.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
@@ -25,35 +24,34 @@ use crate::wire::request::{ListOutcome, PageEntry};
 /// Rows of a shard, by key.
 pub(crate) type Rows = Vec<(String, EncodedRecord)>;
 
-/// One copy's walk of a shard.
+/// The result of scanning one copy of a shard for a listing.
 pub(crate) struct CopyWalk {
     pub(crate) rows: Rows,
-    /// How far the walk came.
+    /// The point in the shard at which the scan ended.
     pub(crate) end: WalkEnd,
-    /// Whether the copy is that of a home. A copy made of hints has only a few keys, which handoff
-    /// brings to the homes.
+    /// Whether a home made the scan. A stand-in's hints have only a few keys, which handoff delivers to the homes.
     pub(crate) by_home: bool,
 }
 
-/// The merged walks of one shard.
+/// The merged scans of all queried copies of one shard.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct MergedWalk {
-    /// Live rows in key order, with a delimiter one of each group.
+    /// The live rows in key order. With a delimiter, only one row for each common prefix.
     pub(crate) live: Rows,
-    /// How far these rows are known.
+    /// The point in the shard up to which `live` is complete.
     pub(crate) end: WalkEnd,
-    /// Records that differ between homes.
+    /// The records that differ between homes, and so need a read repair.
     pub(crate) differing: Vec<(String, VersionId)>,
 }
 
-/// Merges the walks of one shard by several copies.
+/// Merges the scans of several copies of one shard.
 pub(crate) fn merge_walks(mut walks: Vec<CopyWalk>, prefix: &str, delimiter: &str) -> MergedWalk {
     if walks.len() == 1
         && let Some(CopyWalk {
             rows: mut live, end, ..
         }) = walks.pop()
     {
-        // All copies agree, so the walk is complete as it is. It has one live row of each group.
+        // All copies agree, so the one scan needs no merge. It has one live row for each common prefix already.
         live.retain(|(_, record)| record.is_visible());
         return MergedWalk {
             live,
@@ -96,8 +94,8 @@ pub(crate) fn merge_walks(mut walks: Vec<CopyWalk>, prefix: &str, delimiter: &st
             live.push((key.to_string(), merged));
             done_group = group;
         } else if group.is_some() && copies.iter().any(|record| record.is_visible()) {
-            // A copy took this key for the live one of its group, and skipped the rest of the
-            // group. What that copy has there is unknown, so the merged walk ends here.
+            // End the merged scan here: one copy took this deleted key for live, and skipped the rest of its common
+            // prefix, so that copy's further rows are unknown.
             end = WalkEnd::Cut(key.to_string());
             break;
         }
@@ -110,7 +108,7 @@ pub(crate) fn merge_walks(mut walks: Vec<CopyWalk>, prefix: &str, delimiter: &st
     MergedWalk { live, end, differing }
 }
 
-/// The records of one key in the walks.
+/// The records of one key that the scans of a shard's copies have returned.
 #[derive(Default)]
 struct KeyCopies<'a> {
     by_homes: Vec<&'a EncodedRecord>,
@@ -131,16 +129,16 @@ fn merge(copies: &[&EncodedRecord]) -> EncodedRecord {
     EncodedRecord::of(&merged)
 }
 
-/// The rows of one shard that are not on the page yet.
+/// The fetched rows of one shard that are not on the listing's page yet, and where the next fetch resumes.
 #[derive(Debug, Default)]
 pub(crate) struct ShardFeed {
-    /// The first key that is not known yet.
+    /// The key at which the shard's next fetch begins.
     pub(crate) from: String,
-    /// The versions of that key are known down to this rank.
+    /// If set, the versions of the key `from` have been fetched down to this rank, and the next fetch resumes below it.
     pub(crate) below: Option<VersionRank>,
-    /// Nothing follows the rows in `ready`.
+    /// Whether the shard has no more rows for this listing beyond those in `ready`.
     pub(crate) exhausted: bool,
-    /// The last fetch has ended at a tombstone (rule X3).
+    /// Whether the shard's last fetch ended at a tombstone (rule X3).
     pub(crate) is_among_tombstones: bool,
     ready: VecDeque<(String, EncodedRecord)>,
     /// The last key that a fetch has covered with all its versions.
@@ -159,12 +157,12 @@ impl ShardFeed {
         }
     }
 
-    /// Whether the shard must be walked before the page can be continued.
+    /// Whether the shard has run out of fetched rows, and must be scanned again before the page can continue.
     pub(crate) fn is_dry(&self) -> bool {
         self.ready.is_empty() && !self.exhausted
     }
 
-    /// Whether tombstones have ended the last fetch before the shard had the rows that the page may need of it.
+    /// Whether the shard's last fetch ended among tombstones, with fewer rows than the page may still need.
     pub(crate) fn is_held_up(&self, missing_count: usize) -> bool {
         self.is_among_tombstones && !self.exhausted && self.ready.len() < missing_count
     }
@@ -174,7 +172,7 @@ impl ShardFeed {
         self.ready.back().map(|(key, _)| key).or(self.reached.as_ref())
     }
 
-    /// Adds the rows of a fetch.
+    /// Appends the fetched rows of the shard, and advances the point at which its next fetch begins.
     pub(crate) fn feed(&mut self, walk: MergedWalk) {
         self.ready.extend(walk.live);
         match walk.end {
@@ -184,7 +182,7 @@ impl ShardFeed {
         }
     }
 
-    /// Drops rows of a group that is already on the page.
+    /// Skips the shard's rows under a common prefix that is already on the page.
     fn skip_group(&mut self, group: &str) {
         while self.ready.front().is_some_and(|(key, _)| key.starts_with(group)) {
             self.ready.pop_front();
@@ -197,8 +195,8 @@ impl ShardFeed {
     }
 }
 
-/// Takes all rows, in key order, up to the first point at which a shard may have more. That shard
-/// is dry afterwards.
+/// Removes and returns the rows of all shards in key order, up to the first point at which some shard may have
+/// unfetched rows. That shard needs a new fetch afterwards.
 fn take_known(shards: &mut [ShardFeed]) -> Rows {
     let ends = shards.iter().filter(|shard| !shard.exhausted);
     let end = ends.filter_map(ShardFeed::known_up_to).min();
@@ -211,20 +209,20 @@ fn take_known(shards: &mut [ShardFeed]) -> Rows {
         };
         rows.extend(shard.ready.drain(..known));
     }
-    // This sort merges: it finds the ascending runs, one for each shard. Searching for the smallest
-    // first key of all shards, again for each row, took three times as many comparisons.
+    // The sort acts as a merge, because it detects each shard's ascending run. Searching all shards for the smallest
+    // key, again for each row, took three times as many comparisons.
     rows.sort_by(|(a, _), (b, _)| a.cmp(b));
     rows
 }
 
-/// The next possible key.
+/// The smallest key that sorts after `key`.
 pub(crate) fn key_after(key: &str) -> String {
     let mut next = key.to_string();
     next.push('\0');
     next
 }
 
-/// Where a listing starts: after the key `after`, and after its whole group if it is in one.
+/// The key at which a listing starts: behind `after`, or behind the whole common prefix that contains `after`.
 pub(crate) fn first_key(after: &str, prefix: &str, delimiter: &str) -> Option<String> {
     if after.is_empty() {
         return Some(prefix.to_string());
@@ -235,14 +233,14 @@ pub(crate) fn first_key(after: &str, prefix: &str, delimiter: &str) -> Option<St
     }
 }
 
-/// A page being filled.
+/// Builds one page of a listing from the rows of all shards.
 #[derive(Debug)]
 pub(crate) struct PageMaker {
     prefix: String,
     delimiter: String,
     count_max: usize,
     entries: Vec<PageEntry>,
-    /// A stand-in walked some shard.
+    /// Whether a stand-in has answered in place of a home for some shard of the page.
     pub(crate) by_stand_ins: bool,
 }
 
@@ -257,9 +255,8 @@ impl PageMaker {
         }
     }
 
-    /// Takes rows from the shards in key order. Returns the page once it is complete, and `None`
-    /// when a shard must be walked first. The page takes one entry more than was asked for, to
-    /// learn whether another page follows.
+    /// Moves rows from the shards to the page in key order. Returns the page once it is complete, and `None` if a shard
+    /// must be fetched first. It collects one entry more than was requested, to learn whether another page follows.
     pub(crate) fn fill(&mut self, shards: &mut [ShardFeed]) -> Option<ListOutcome> {
         loop {
             if self.entries.len() > self.count_max {
@@ -282,8 +279,8 @@ impl PageMaker {
         }
     }
 
-    /// Ends a page that [`Self::fill`] could not complete. Without entries, it ends at the key that all dry shards have
-    /// reached, provided that a listing can resume there.
+    /// Ends a page that [`Self::fill`] could not complete. An empty page ends at the key that all shards without rows
+    /// have reached, provided that a listing can resume there.
     pub(crate) fn cut_short(
         &mut self,
         shards: &mut [ShardFeed],
@@ -304,7 +301,7 @@ impl PageMaker {
         })
     }
 
-    /// Adds rows in key order, one entry for each group, while there is room.
+    /// Adds rows to the page until it is full, with one entry for each common prefix.
     fn add(&mut self, rows: Rows, shards: &mut [ShardFeed]) {
         let mut done_group: Option<String> = None;
         for (key, record) in rows {
@@ -325,7 +322,7 @@ impl PageMaker {
         }
     }
 
-    /// How many entries are still wanted.
+    /// How many entries the page still needs, including the extra one that shows whether another page follows.
     pub(crate) fn missing(&self) -> usize {
         (self.count_max + 1).saturating_sub(self.entries.len())
     }

@@ -23,14 +23,14 @@ use crate::wire::request::{ReadFault, ReadGap, SALVAGE_READ};
 pub(super) struct RollCall {
     pub(super) waiting: Vec<NodeId>,
     pub(super) silent: Vec<NodeId>,
-    /// How many members hold an acknowledged write.
+    /// How many members hold an acknowledged write, and so how many must be silent to hide one.
     copies: usize,
     asked_us: u64,
-    /// Until this time, the read retries a slow member whose silence would leave a gap.
+    /// Until this time, the read retries a slow member if it could miss a write without that member.
     patience_us: u64,
 }
 
-/// The members whose copies count. Those of a spare do not, and an operator has accepted the loss of a given-up member.
+/// The members whose copies count: all but spares, and removed members whose loss an operator has accepted.
 pub(super) fn storing_members<'a>(step: &CoordinatorStep<'a>) -> impl Iterator<Item = NodeId> + use<'a> {
     let layout = step.layout();
     let members = layout.members().iter().map(|member| member.id);
@@ -60,7 +60,7 @@ pub(super) fn possible_holders(
     members.filter(|node| settings.sloppy || known.contains(node)).collect()
 }
 
-/// The header of a read's messages.
+/// The header fields for the messages of a read: the version of the bucket's settings, and the salvage mark.
 pub(super) fn about_read(settings: &BucketSettings, is_salvage: bool) -> About {
     About {
         settings_version: settings.version,
@@ -69,7 +69,7 @@ pub(super) fn about_read(settings: &BucketSettings, is_salvage: bool) -> About {
     }
 }
 
-/// Fails unless these members include a home that is filled. Stand-ins alone know only what they were given.
+/// Fails unless `heard` includes a home, of both layouts during a change. Stand-ins know only the writes sent to them.
 pub(super) fn require_home(
     step: &CoordinatorStep<'_>,
     settings: &BucketSettings,
@@ -94,7 +94,7 @@ pub(super) fn copies_of_write(step: &CoordinatorStep<'_>, settings: &BucketSetti
 }
 
 impl ReadGap {
-    /// Adds the silent members of a partition, if they are so many that an acknowledged write may lie on them alone.
+    /// Adds a partition's silent members to the gap, if they are enough to hold all copies of an acknowledged write.
     pub(super) fn add_partition(
         &mut self,
         step: &CoordinatorStep<'_>,
@@ -127,7 +127,7 @@ impl RollCall {
             silent: storing_members(step).filter(|node| !step.is_up(*node)).collect(),
             copies: copies_of_write(step, settings, Partition(0)),
             asked_us: step.now().mono_us,
-            // The other half of the time is left for reading without that member.
+            // Retry slow members for only half of the deadline, so that time is left to read without them.
             patience_us: step.now().after_ms(u64::from(deadline_ms / 2)),
         }
     }
@@ -137,7 +137,7 @@ impl RollCall {
         self.copies = 1;
     }
 
-    /// Begins to wait for those of these members that have not been given up on.
+    /// Begins to wait for replies from `members`, except those that the read has given up on.
     pub(super) fn call(&mut self, step: &CoordinatorStep<'_>, members: impl Iterator<Item = NodeId>) {
         self.waiting = members.filter(|node| !self.silent.contains(node)).collect();
         self.asked_us = step.now().mono_us;
@@ -151,12 +151,12 @@ impl RollCall {
         was_awaited
     }
 
-    /// Whether the read may go on with so many silent members, because they hide nothing or because time is running out.
+    /// Whether the read may ignore `silent_count` members: they are too few to hide a write, or time is running out.
     pub(super) fn tolerates(&self, step: &CoordinatorStep<'_>, silent_count: usize) -> bool {
         silent_count < self.copies || step.now().mono_us >= self.patience_us
     }
 
-    /// Whether no answer is worth waiting for. It gives up on unresponsive members if the read tolerates that.
+    /// Whether the read has no reply left to wait for. It gives up on unresponsive members if it can do without them.
     pub(super) fn is_over(&mut self, step: &CoordinatorStep<'_>) -> bool {
         if self.waiting.iter().all(|node| step.is_unresponsive(*node)) {
             self.give_up_if_tolerated(step);
@@ -164,7 +164,7 @@ impl RollCall {
         self.waiting.is_empty()
     }
 
-    /// Handles a timeout. The caller must ask the members again that are still awaited afterwards.
+    /// Gives up on the late members if the read can do without them. The caller must retry those still in `waiting`.
     pub(super) fn time_out(&mut self, step: &mut CoordinatorStep<'_>) {
         let others: Vec<NodeId> = self.waiting.iter().copied().filter(|node| *node != step.me()).collect();
         step.note_unanswered(&others, self.asked_us);

@@ -45,7 +45,7 @@ use crate::wire::request::{
 impl CoordinatorStep<'_> {
     /// Begins a request of a client or of a forwarding node.
     pub(crate) fn begin(&mut self, origin: Origin, mut request: ClientRequest) {
-        // The client may have counted the members of an older layout (rule B2).
+        // The registry is on all members, so override N: the client may have counted an older layout (rule B2).
         if let Request::Put(Put { settings, .. })
         | Request::Get(Get { settings, .. })
         | Request::List(List { settings, .. }) = &mut request.what
@@ -56,7 +56,7 @@ impl CoordinatorStep<'_> {
         if let Request::Put(put) = &mut request.what
             && put.is_by_import()
         {
-            // A copy that has read its settings after the import's end would pass the fence (rule M4).
+            // Refuse an import's write whose settings have no source, because the fence would not stop it (rule M4).
             if !put.settings.has_source() {
                 return origin.answer(self, unchanged(WriteFault::SettingsChanged));
             }
@@ -120,11 +120,11 @@ impl CoordinatorStep<'_> {
         }
     }
 
-    /// Takes from the write of a copy what only clients may do.
+    /// Strips from an import's write what only clients may do: use stand-ins, and bypass governance locks.
     fn restrict_copy(&self, put: &mut Put) {
-        // A hint could deliver the copy after the import's last pass (rule M4).
+        // Imports use no stand-ins, because a hint could deliver the write after the import's last pass (rule M4).
         put.settings.sloppy &= self.is_planted(Planted::HintTakesCopy);
-        // Whoever controls the source could otherwise destroy locked versions here (rule M7).
+        // Imports never bypass governance, or whoever controls the source could destroy locked versions (rule M7).
         let may_bypass = self.is_planted(Planted::CopyBypassesGovernance);
         match &mut put.value {
             PutValue::Removal {
@@ -203,7 +203,7 @@ impl CoordinatorStep<'_> {
         }
     }
 
-    /// Routes a write anew whose rows are in memory.
+    /// Routes a write again after its key's rows have been loaded.
     pub(crate) fn route_again(&mut self, incoming: IncomingPut) {
         let content_ms = core::mem::replace(&mut self.io_mut().content_ms, incoming.content_ms);
         self.route_put(incoming.origin, incoming.into_request());
@@ -220,12 +220,12 @@ impl CoordinatorStep<'_> {
         key: &ObjectKey,
     ) -> Option<ClientRequest> {
         let place = self.buckets().place(settings, key);
-        // A drained member is still a home of the registry, but may leave in the middle of the write.
+        // A drained member forwards the write: it is still a home of the registry, but may leave at any moment.
         let is_drained = !self.layout().is_joint() && self.layout().role(self.me()) == Some(MemberRole::Leaving);
         if !is_drained && self.layout().is_home(self.me(), place.partition, settings.copies()) {
             if !self.defers_to_other_home(origin, &place, settings.n) {
                 let homes = || self.layout().homes(place.partition, settings.copies());
-                // A coordinator must store its own copy, but W other homes may have room.
+                // Forward if this disk is full: a coordinator must store a copy, but W other homes may have room.
                 let needs_other_home = matches!(origin, Origin::Client(_))
                     && self.has_no_room_for(&request.what)
                     && homes().any(|home| home != self.me() && self.is_up(home));
@@ -244,7 +244,7 @@ impl CoordinatorStep<'_> {
             }
         }
         let mut homes: Vec<NodeId> = self.layout().homes(place.partition, settings.copies()).collect();
-        // A completion may need a round, and rounds compete unless they run on the first home (rule C1).
+        // Only puts go to the nearest home. A completion may need a round, and those run on the first home (rule C1).
         if matches!(request.what, Request::Put(_)) {
             homes.sort_by_key(|home| self.distance_to(*home));
         }
@@ -252,7 +252,7 @@ impl CoordinatorStep<'_> {
             return Some(request);
         }
         if matches!(origin, Origin::Forwarded { .. }) {
-            // The forwarding node takes this one for a home by mistake. It will try another node.
+            // Refuse the write: the forwarding node wrongly takes this node for a home, and will try another one.
             origin.answer(self, unchanged(homes_unavailable(self, homes)));
             return None;
         }
@@ -298,7 +298,7 @@ impl CoordinatorStep<'_> {
     /// bound or a go-ahead, or another home gets it.
     pub(crate) fn begin_put(&mut self, incoming: IncomingPut) {
         if incoming.put.needs_round() {
-            // Each step of a round loads its own rows.
+            // Do not preload the key's rows for a round, because each of its steps loads what it needs.
             self.begin_loaded_put(incoming);
         } else if let Some(incoming) = self.loaded_put(incoming, Resume::Begin) {
             self.begin_loaded_put(incoming);
@@ -308,7 +308,7 @@ impl CoordinatorStep<'_> {
     fn begin_loaded_put(&mut self, incoming: IncomingPut) {
         let (buckets, settings) = (self.buckets(), &incoming.put.settings);
         let mut allowed = buckets.refuse_if_versioning_changed(settings.id, settings.version);
-        // A gateway of 0.3.0 repeats a write that a demotion has refused, with the new settings (rule M14).
+        // Refuse clients' writes to a replica: after a demotion, a 0.3.0 gateway retries with new settings (rule M14).
         if settings.import == ImportState::Replica && incoming.put.is_by_client() {
             allowed = Err(Refusal::SettingsChanged);
         }
@@ -333,13 +333,13 @@ impl CoordinatorStep<'_> {
         }
     }
 
-    /// Keeps a write until the tick bound that it needs is durable.
+    /// Suspends a write until the higher tick bound that it needs is durable.
     fn park(&mut self, incoming: IncomingPut, bound: BoundNotDurable, seen: Tick) {
         let seq = self.disk_mut().await_bound(bound, seen);
         self.coordinators.parked.push_back((seq, Box::new(incoming)));
     }
 
-    /// Begins the writes whose tick bound is durable now.
+    /// Begins the suspended writes whose tick bound is durable now.
     pub(crate) fn unpark(&mut self, synced: WriteSeq) {
         while self.coordinators.parked.front().is_some_and(|(seq, _)| *seq <= synced) {
             if let Some((_, incoming)) = self.coordinators.parked.pop_front() {
@@ -381,7 +381,7 @@ impl CoordinatorStep<'_> {
     }
 }
 
-/// The error of a write that reached a node which is no home of its key.
+/// The error for a forwarded write that this node cannot coordinate, because it is not a usable home of the key.
 fn homes_unavailable(step: &CoordinatorStep<'_>, homes: Vec<NodeId>) -> WriteFault {
     let mut tally = Tally::new(homes, 1);
     for home in tally.homes().collect::<Vec<_>>() {

@@ -1,5 +1,4 @@
-//! Asks all members about their hints before a read, and judges whether fewer than R homes may answer it (rules Q6,
-//! M11).
+//! Asks all members about their hints before a read, and decides whether fewer than R homes suffice (rules Q6, M11).
 //!
 //! **Weak:** a write that reached W homes and no other member leaves no trace here while those homes stay away.
 
@@ -25,10 +24,10 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::ReadFault;
 
-/// What the members have answered.
+/// The members' replies to a survey of their hints.
 pub(super) struct HintSurvey {
     pub(super) roll: RollCall,
-    /// The members that have answered, except spares. A member of a release before 0.4.0 gives no testimony.
+    /// Each answering member's report on the absences it has seen. Omits spares; `None` for a release before 0.4.0.
     answers: BTreeMap<NodeId, Option<Testimony>>,
     holders: BTreeSet<(Partition, NodeId)>,
 }
@@ -42,12 +41,12 @@ impl HintSurvey {
         self.has_answered(node) && !self.holds_hints(node, partition)
     }
 
-    /// `None`: the member has not answered, or runs a release before 0.4.0.
+    /// A member's report on its hints and the absences it has seen. `None`: it is silent, or older than 0.4.0.
     pub(super) fn testimony_of(&self, node: NodeId) -> Option<&Testimony> {
         self.answers.get(&node)?.as_ref()
     }
 
-    /// The highest tick that a former home has of the key that a get has named.
+    /// The highest tick that any former home has reported for the get's key.
     pub(super) fn former_tick(&self) -> Tick {
         let ticks = self.answers.values().flatten().map(|testimony| testimony.former_tick);
         ticks.max().unwrap_or_default()
@@ -86,7 +85,7 @@ impl HintSurvey {
         heard: &[NodeId],
     ) -> bool {
         let (layout, n) = (step.layout(), settings.copies());
-        // Every acknowledged write had a quorum of the old homes, also in a joint layout (rule L3).
+        // Only the old homes matter: every acknowledged write had a quorum of them, also in a joint layout (rule L3).
         let (heard_homes, silent_homes): (Vec<_>, Vec<_>) =
             layout.old_homes(partition, n).partition(|home| heard.contains(home));
         let silent_others: Vec<NodeId> = storing_members(step)
@@ -97,19 +96,19 @@ impl HintSurvey {
         if (silent_others.iter()).any(|node| self.holds_hints(*node, partition) || gossiped.contains(node)) {
             return false;
         }
-        // A round is chosen by a majority, however high W is.
+        // Assume at most a majority of copies, because a round is chosen by a majority, however high W is.
         let copies = copies_of_write(step, settings, partition).min(majority(layout.old_list(partition, n).len()));
-        // The disks of one machine start and stop together, and no network separates them. But while a half was off,
-        // the other half may have run alone (rule T5), unless a guarantor shows that it has not (rule R6).
+        // One machine needs no further proof: its disks start and stop together, and no network separates them. But
+        // while a half was off, the other half may have run alone (rule T5), unless a guarantor disproves it (rule R6).
         if layout.is_single_machine() {
             let silent = [silent_homes, silent_others].concat();
             return (step.half()).is_none_or(|half| !half.has_restarted || half.is_guaranteed(&silent, copies));
         }
-        // A majority on the other side of a partition keeps its hints there.
+        // At least half of the members must answer, because a majority beyond a network partition keeps its own hints.
         if 2 * self.answers.len() < storing_members(step).count() {
             return false;
         }
-        // A silent member may have taken a hint that gossip has not reported yet. Stand-ins avoid the machines of the
+        // Fail if a silent member may hold a hint that gossip has not reported yet. Stand-ins avoid the machines of the
         // other homes (rule K6), so the disks that have failed with those homes do not count.
         let has_failed_with_home = |node: &NodeId| {
             let host = host_of(layout, *node);
@@ -133,15 +132,15 @@ impl HintSurvey {
     }
 }
 
-/// Makes the read that follows a survey.
+/// Creates the get or listing that runs once the survey of hints is complete.
 type NextRead = Box<dyn FnOnce(HintSurvey) -> Box<dyn Operation<CoordinatorLayer>> + Send>;
 
 pub(super) struct HintSurveyOp {
     id: OpId,
     partitions: Vec<Partition>,
-    /// The record that a get wants.
+    /// The record that the get after the survey will read. `None` for a listing.
     place: Option<Box<Place>>,
-    /// `None`: the read has begun.
+    /// The survey's results so far, and the read that follows it. `None` once that read has begun.
     pending: Option<(HintSurvey, NextRead)>,
 }
 
@@ -156,7 +155,7 @@ impl HintSurveyOp {
     ) {
         let left_ms = deadline_us.saturating_sub(step.now().mono_us) / 1_000;
         let mut roll = RollCall::new(step, settings, left_ms as u32);
-        // A get may answer from a hint without proof, so it must not overlook a newer one that a spare has coordinated.
+        // Survey spares too: a get may answer from a hint without proof, so it must not miss a newer hint on a spare.
         let mut spares = step.layout().with_role(MemberRole::Spare);
         spares.retain(|spare| place.is_some() && step.is_up(*spare));
         roll.call(step, storing_members(step).chain(spares));

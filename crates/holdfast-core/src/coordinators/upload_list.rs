@@ -1,9 +1,8 @@
-//! Lists the open uploads of a bucket in order of key and id: reads R homes of every shard, and
-//! merges their rows.
+//! Lists a bucket's open uploads in order of key and id: reads R homes of every shard, and merges their rows.
 //!
-//! Rows of closed uploads are read, too, because a copy that has not heard of the end still has the
-//! upload as open. They stay for an hour or longer, so a page may have nothing else. Then the next
-//! page is read at once, because an empty page has no key to continue from.
+//! Rows of closed uploads are read too, because a copy that has missed the closing still shows the upload as open.
+//! Those rows stay for an hour or longer, so a page may have nothing else. The next page is then read at once, because
+//! an empty page has no key to continue from.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -26,14 +25,14 @@ use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{Answer, ReadFault, UploadInfo, UploadState};
 
-/// Rows to read from each shard for each upload that is wanted, because some are closed.
+/// How many rows a listing of uploads reads from each shard per requested upload, because some rows are of closed ones.
 const ROWS_PER_UPLOAD: u32 = 4;
 
 /// Largest number of rows to read from each shard. It is also used after a page with only closed
 /// uploads, of which there may be very many.
 const ROWS_MAX: u32 = 4_000;
 
-/// The page that is wanted.
+/// The parameters of one page of a listing of multipart uploads.
 pub(crate) struct UploadPage {
     pub(crate) settings: BucketSettings,
     pub(crate) prefix: String,
@@ -41,20 +40,20 @@ pub(crate) struct UploadPage {
     pub(crate) count_max: u32,
 }
 
-/// What is known of one shard.
+/// The rows of uploads that a listing has read from the homes of one shard.
 struct Shard {
     range: MultipartRange,
     tally: Tally,
     rows: BTreeMap<Vec<u8>, Bytes>,
-    /// From this key on, some answer was cut short.
+    /// The lowest row key at which some home has truncated its reply.
     known_to: Option<Vec<u8>>,
 }
 
-/// The merged rows of all shards.
+/// The open uploads that a listing has merged from all shards.
 struct Merged {
     uploads: Vec<UploadInfo>,
     more: bool,
-    /// The last upload up to which every shard is known. `None`: there are no more.
+    /// The last upload up to which every shard has been read. `None` if all shards were read to the end.
     horizon: Option<(String, UploadId)>,
 }
 
@@ -159,7 +158,7 @@ impl UploadListOp {
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us))
     }
 
-    /// Merges the shards: the open uploads up to the point where every shard is known.
+    /// Merges the open uploads of all shards, up to the point to which every shard has been read.
     fn merged(&self) -> Merged {
         let mut more = false;
         let mut uploads = Vec::new();
@@ -191,7 +190,7 @@ impl UploadListOp {
     }
 }
 
-/// The range to read from every shard.
+/// The range of upload rows that a listing reads from each shard, with that shard's read quorum.
 fn shards_of(step: &CoordinatorStep<'_>, page: &UploadPage) -> Vec<Shard> {
     let settings = page.settings;
     let bits = step.layout().partition_bits();
@@ -212,7 +211,7 @@ fn shards_of(step: &CoordinatorStep<'_>, page: &UploadPage) -> Vec<Shard> {
             (false, Some(id)) => after_prefix(after.upload_key(*id)),
         };
         let to = after_prefix(prefix.clone());
-        // A page may be asked to start beyond its prefix. Then the range is empty, not reversed.
+        // Clamp the start, so that a page that begins beyond its prefix gives an empty range, not a reversed one.
         let from = first.max(prefix).min(to.clone());
         let range = MultipartRange {
             space: Space::Uploads,

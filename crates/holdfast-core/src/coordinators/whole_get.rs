@@ -21,7 +21,7 @@ use crate::wire::message::{Message, OpId, ReadResult, RecordCopy};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, Get, GetOutcome, LOCK_READ, ReadFault, ReadGap, WantedBodies};
 
-/// Who waits for a whole get: a client, or a write of a round.
+/// The receiver of a whole get's result: a client, or a write that waits for a round.
 pub(crate) trait WholeReader: Send {
     fn take_answer(&mut self, step: &mut CoordinatorStep<'_>, answer: Answer);
 
@@ -43,7 +43,7 @@ pub(crate) struct WholeGetOp<Reader> {
     wants_bodies: bool,
     is_salvage: bool,
     is_before_lock: bool,
-    /// Set if the get searches for the current version. `None`: it reads one known record.
+    /// The state of the search for the current version. `None` if the get reads one known record.
     search: Option<CurrentSearch>,
     answers: VersionAnswers,
     heard: Vec<NodeId>,
@@ -79,7 +79,7 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
         }
     }
 
-    /// Makes this a [`LOCK_READ`]. It asks spares too, and its gap names every unheard member that has not been removed.
+    /// Makes the get a [`LOCK_READ`], which asks spares too, and reports every silent member that is not removed.
     pub(super) const fn prepare_lock(&mut self) {
         self.is_before_lock = true;
         self.roll.require_all();
@@ -97,7 +97,7 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
         (step.layout()).is_home(node, self.place.partition, self.settings.copies())
     }
 
-    /// Begins, or asks everybody again.
+    /// Begins or restarts the whole get with its first stage, which queries the possible stand-ins.
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         (self.answers, self.heard) = (VersionAnswers::default(), Vec::new());
         self.begin_stage(step, false)

@@ -1,5 +1,5 @@
-//! The nodes that a gateway keeps connections to: those it was told at its start, and those it met
-//! in lookups. Their number is bounded, however large the cluster is.
+//! The nodes to which a gateway keeps connections: those configured at its start, and those it met in lookups. Their
+//! number is bounded, however large the cluster is.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -9,22 +9,22 @@ use crate::chord::ChordPeer;
 use crate::types::ids::NodeId;
 use crate::types::time::Now;
 
-/// Connections, unless more nodes are busy at a time. Enough for the homes of what is in use at a
-/// time, and some nodes on the way to others.
+/// The most nodes to which a gateway stays connected, unless more are busy at once. That is enough for the homes of the
+/// keys in use, and for some nodes that lookups pass through.
 const NODES_MAX: usize = 64;
 
-/// A node that has not answered is asked last for this long.
+/// For how long a gateway tries a node last after a request to that node has timed out.
 const UNRESPONSIVE_US: u64 = 5_000_000;
 
 #[derive(Debug)]
 struct KnownNode {
     address: String,
     used_us: u64,
-    /// The node is asked last until this time.
+    /// Until this time the gateway tries the node last, because a request to it has timed out.
     unresponsive_until_us: u64,
 }
 
-/// The known nodes, and which of them are connected.
+/// The nodes that a gateway knows, and which of them it is connected to.
 #[derive(Debug, Default)]
 pub(crate) struct KnownNodes {
     known: BTreeMap<NodeId, KnownNode>,
@@ -33,8 +33,8 @@ pub(crate) struct KnownNodes {
 }
 
 impl KnownNodes {
-    /// Notes a node's address. If too many nodes are known, the idle one that was used least
-    /// recently makes room. A busy node stays, since its connection would be cut.
+    /// Records a node's address. If too many nodes are known, the least recently used idle one is evicted. A busy node
+    /// stays, because eviction would cut its connection.
     pub(super) fn learn(&mut self, now: Now, node: NodeId, address: &str, is_busy: impl Fn(NodeId) -> bool) {
         if address.is_empty() {
             return;
@@ -47,7 +47,7 @@ impl KnownNodes {
             return;
         }
         if self.known.len() >= NODES_MAX {
-            // Nodes from the same answer are needed together.
+            // Do not evict a node that was added just now, because the nodes of one lookup reply are needed together.
             let is_idle = |(node, entry): &(&NodeId, &KnownNode)| entry.used_us < now.mono_us && !is_busy(**node);
             let oldest = self.known.iter().filter(is_idle).min_by_key(|(_, entry)| entry.used_us);
             if let Some(oldest) = oldest.map(|(node, _)| *node) {
@@ -90,29 +90,28 @@ impl KnownNodes {
         self.up.contains(&node)
     }
 
-    /// Whether a node has not answered lately, and should be asked last.
+    /// Whether a request to the node has timed out recently, so that the gateway should try it last.
     pub(super) fn is_unresponsive(&self, now: Now, node: NodeId) -> bool {
         self.known
             .get(&node)
             .is_some_and(|entry| entry.unresponsive_until_us > now.mono_us)
     }
 
-    /// Notes that a node has not answered.
+    /// Marks a node as unresponsive, because a request to it has timed out.
     pub(super) fn unanswered(&mut self, now: Now, node: NodeId) {
         if let Some(entry) = self.known.get_mut(&node) {
             entry.unresponsive_until_us = now.after_us(UNRESPONSIVE_US);
         }
     }
 
-    /// Notes that a node has sent something.
+    /// Marks a node as responsive and recently used, because a message from it has arrived.
     pub(super) fn received_from(&mut self, now: Now, node: NodeId) {
         if let Some(entry) = self.known.get_mut(&node) {
             (entry.unresponsive_until_us, entry.used_us) = (0, now.mono_us);
         }
     }
 
-    /// The connected nodes, beginning with another one each time. If none is connected, all known
-    /// nodes.
+    /// The connected nodes, rotated by `turn` to spread the load. If none is connected, all known nodes.
     pub(super) fn rotated(&self, turn: u64) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.up.iter().copied().collect();
         if nodes.is_empty() {
@@ -123,7 +122,7 @@ impl KnownNodes {
         nodes
     }
 
-    /// The same nodes with their positions on the Chord ring.
+    /// The connected nodes, or all known ones if none is connected, with their positions on the Chord ring.
     pub(super) fn chord_peers(&self) -> impl Iterator<Item = ChordPeer> {
         self.rotated(0).into_iter().map(ChordPeer::of)
     }

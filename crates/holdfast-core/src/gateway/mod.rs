@@ -38,13 +38,13 @@ use crate::wire::message::{Envelope, Message, MessageHeader, OpId};
 use crate::wire::request::{Answer, ClientRequest};
 use crate::wire::route_reply::RouteReply;
 
-/// A node that does not answer a lookup within this time is passed over, in milliseconds.
+/// A gateway skips a node that does not answer a lookup within this many milliseconds.
 const FIND_WAIT_MS: u64 = 500;
 
-/// A request waits this long for a connection to a node that can take it, in milliseconds.
+/// How long a gateway lets a request wait for a connection to a suitable node, in milliseconds.
 const CONNECT_WAIT_MS: u64 = 3_000;
 
-/// Deadline of a lookup for a client, in milliseconds.
+/// The deadline of a Chord lookup that a client has requested, in milliseconds.
 const LOOKUP_DEADLINE_MS: u64 = 10_000;
 
 /// An event that a gateway handles.
@@ -56,9 +56,9 @@ pub enum GatewayInput {
     Find(ClientToken, Position),
     /// A message from a node.
     Peer(NodeId, Envelope),
-    /// A connection to this node was made.
+    /// The gateway has connected to the given node.
     PeerUp(NodeId),
-    /// The connection to this node was lost.
+    /// The gateway has lost its connection to the given node.
     PeerDown(NodeId),
     /// The time of [`Gateway::next_timer_us`] has come.
     Timer,
@@ -71,7 +71,7 @@ pub enum GatewayEffect {
     Send(NodeId, Envelope),
     /// Answer a client.
     Answer(ClientToken, Answer),
-    /// Tell a client the result of a lookup.
+    /// Send a client the result of its Chord lookup.
     Found(ClientToken, LookupResult),
     /// Keep connections to exactly these nodes at these addresses.
     Connect(Vec<(NodeId, String)>),
@@ -90,8 +90,8 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// A gateway that knows these nodes of the cluster. `run` is a new random number for each
-    /// start, because nodes remember the ids of requests.
+    /// Creates a gateway that initially knows `known_nodes`. `run` must be a new random number for each start, because
+    /// nodes remember the ids of forwarded requests.
     #[must_use]
     pub fn new(now: Now, cluster: ClusterId, run: u64, known_nodes: &[(NodeId, String)]) -> Self {
         let mut gateway = Self {
@@ -135,13 +135,13 @@ impl Gateway {
         self.timers.first().map(|(wake_us, _)| *wake_us)
     }
 
-    /// Number of members and of partitions, once a node has told them.
+    /// The cluster's numbers of members and of partitions, once a node has reported them.
     #[must_use]
     pub fn sizes(&self) -> Option<(u32, usize)> {
         self.routes.sizes()
     }
 
-    /// The partition of a position, and its nodes, best first. `None`: there is no recent route.
+    /// The partition of a ring position, and that partition's nodes, best first. `None` if no route is cached.
     #[must_use]
     pub fn key_route(&self, now: Now, position: Position) -> Option<(Partition, Vec<NodeId>)> {
         let nodes = self.routes.nodes_of(now, position)?.to_vec();
@@ -200,7 +200,7 @@ impl GatewayDispatch<'_> {
         self.route(op, pending);
     }
 
-    /// Forwards a request if a route to its position is known. If not, looks it up.
+    /// Forwards a request if the route to its ring position is cached, and otherwise looks the route up.
     fn route(&mut self, op: OpId, mut pending: PendingRequest) {
         let RequestSubject::Request(request) = &pending.subject else {
             return self.look_up_route(op, pending);
@@ -210,8 +210,7 @@ impl GatewayDispatch<'_> {
             None => Some(known_nodes.rotated(op.0).into()),
             Some(to) => {
                 let nodes = self.gateway.routes.nodes_of(self.now, to);
-                // Nodes that were idle for long are not known any more, and must be looked up
-                // again.
+                // Look the route up again if all its nodes have been evicted from the known nodes as idle.
                 let nodes = nodes.filter(|nodes| nodes.iter().any(|node| known_nodes.knows(*node)));
                 nodes.map(|nodes| forward_candidates(nodes, homes_count(&request.what), turn_of(&request.what, op)))
             }
@@ -228,7 +227,7 @@ impl GatewayDispatch<'_> {
         }
     }
 
-    /// Asks the next node of the lookup, or ends it.
+    /// Queries the next node of a request's Chord lookup, or ends the lookup if no node is left.
     fn look_up_route(&mut self, op: OpId, mut pending: PendingRequest) {
         let RequestStage::Routing { lookup, asked } = &mut pending.stage else {
             return;
@@ -244,7 +243,7 @@ impl GatewayDispatch<'_> {
                 self.send(next.node, message, None);
                 FIND_WAIT_MS
             } else {
-                // An answer has just named this node, and the connection is being made.
+                // Wait longer for a node that a lookup has just named, because the gateway is still connecting to it.
                 2 * FIND_WAIT_MS
             };
             let until_us = self.now.after_ms(wait_ms).min(pending.deadline_us);
@@ -259,7 +258,7 @@ impl GatewayDispatch<'_> {
             return self.effects.push(GatewayEffect::Found(pending.token, found));
         }
         if self.now.mono_us < pending.connect_until_us {
-            // No known node can be reached, perhaps only for a moment.
+            // No known node is reachable, perhaps only for a moment, so restart the lookup after a pause.
             *asked = None;
             *lookup = Lookup::new(lookup.to(), self.gateway.known_nodes.chord_peers());
             let until_us = self.now.after_ms(FIND_WAIT_MS).min(pending.connect_until_us);
@@ -293,10 +292,9 @@ impl GatewayDispatch<'_> {
         if !needs_go_ahead {
             attempt.wait_ms(self.now, answer_wait_ms(&request.what) << attempt.laps().min(4));
         }
-        // A node that gets a request again must see a new id, or it would take the request for a
-        // message delivered twice. A write has a new id at each home. A request that needs no go-ahead
-        // keeps its id when it goes to another node, since all may be slow and the first answer
-        // counts.
+        // A node that gets a request again must see a new id, or it would drop the request as a duplicate. A write has
+        // a new id at each home. A request that needs no go-ahead keeps its id when it goes to another node, since all
+        // nodes may be slow and the first answer counts.
         let is_again = pending.sent_to.contains(&node) || needs_go_ahead && !pending.sent_to.is_empty();
         let op = if is_again { self.new_op() } else { op };
         if is_again {
@@ -346,7 +344,7 @@ impl GatewayDispatch<'_> {
             return;
         };
         let RequestStage::Routing { lookup, asked } = &mut pending.stage else {
-            // The request was forwarded already. Its go-ahead must not be forgotten.
+            // Ignore a late lookup reply for a request that was forwarded already, or its go-ahead would be forgotten.
             return self.store(op, pending);
         };
         if *asked == Some(from) {
@@ -386,7 +384,7 @@ impl GatewayDispatch<'_> {
         };
         match next_step(answer, attempt.asked() > 1) {
             NextStep::Answer(answer) => self.effects.push(GatewayEffect::Answer(pending.token, answer)),
-            // Another node has the request by now.
+            // Ignore the refusal, because the request has been forwarded to another node by now.
             NextStep::TryOthers(_) if attempt.current().is_some_and(|node| node != from) => self.store(op, pending),
             NextStep::TryOthers(answer) => {
                 attempt.refused();
@@ -415,13 +413,13 @@ impl GatewayDispatch<'_> {
         }
     }
 
-    /// The node that was asked has not answered in time.
+    /// Handles the timeout of a lookup or forwarded request: tries the next node, or fails at the deadline.
     fn timed_out(&mut self, op: OpId, mut pending: PendingRequest) {
         if self.now.mono_us >= pending.deadline_us {
             let may_have_begun = matches!(&pending.stage, RequestStage::Forwarding(attempt) if attempt.asked() > 0);
             return self.fail(&pending, may_have_begun, Vec::new(), true);
         }
-        // Another node would only add to the queues of congested disks (rule Q2).
+        // Keep waiting while the disks are congested, because trying another node would only add load (rule Q2).
         if let (RequestStage::Forwarding(attempt), Some((work, _))) = (&pending.stage, pending.disk_work())
             && let Some(node) = attempt.current()
             && self

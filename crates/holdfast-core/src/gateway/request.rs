@@ -17,39 +17,39 @@ use crate::wire::request::{
     Answer, ClientRequest, ReadFault, Request, StateChange, UploadStep, WriteError, WriteFault,
 };
 
-/// What the client wants.
+/// What a gateway's client wants: to run a request, or only to look up a route.
 #[derive(Debug)]
 pub(crate) enum RequestSubject {
-    /// The result of a request.
+    /// The gateway forwards this request, and returns its result.
     Request(Box<ClientRequest>),
-    /// Only the route to a position.
+    /// The gateway only looks up the route to a position on the Chord ring.
     Lookup,
 }
 
-/// A request in progress.
+/// A client's request that a gateway has not answered yet.
 #[derive(Debug)]
 pub(crate) struct PendingRequest {
     pub(super) token: ClientToken,
     pub(super) subject: RequestSubject,
-    /// The position of its key or chunk. `None`: any node can take it.
+    /// The ring position of the request's key or chunk. `None` if any node can serve the request.
     pub(super) position: Option<Position>,
-    /// When the client sent it, in Unix milliseconds.
+    /// When the client sent the request, in Unix milliseconds.
     pub(super) asked_ms: u64,
     pub(super) deadline_us: u64,
-    /// Until when it waits for a connection.
+    /// Until when the request may wait for a connection to a suitable node.
     pub(super) connect_until_us: u64,
-    /// The nodes that got it under its current id.
+    /// The nodes to which the request was forwarded under its current operation id.
     pub(super) sent_to: Vec<NodeId>,
-    /// How often its route has proved outdated.
+    /// How often the request's route has proved outdated, and was looked up again.
     pub(super) reroutes: u8,
-    /// Whether a node of an earlier route may have begun it, and the highest tick that those were granted.
+    /// Whether a node of an earlier route may have begun the request, and the highest tick granted to those nodes.
     pub(super) earlier: (bool, Tick),
     pub(super) stage: RequestStage,
     pub(super) wake_us: u64,
 }
 
 impl PendingRequest {
-    /// What it asks of the disks, and when it began. `None`: it keeps its fixed timeout.
+    /// The kind of disk work that the request causes, and when the request began. `None`: its timeout is fixed.
     pub(super) fn disk_work(&self) -> Option<(DiskWork, u64)> {
         let RequestSubject::Request(request) = &self.subject else {
             return None;
@@ -67,19 +67,18 @@ impl PendingRequest {
         ))
     }
 
-    /// Whether a node has the request now.
+    /// Whether the request is currently forwarded to `node`.
     pub(super) fn is_at(&self, node: NodeId) -> bool {
         matches!(&self.stage, RequestStage::Forwarding(attempt) if attempt.current() == Some(node))
     }
 }
 
-/// What a request waits for.
+/// What a request in a gateway is waiting for.
 #[derive(Debug)]
 pub(crate) enum RequestStage {
-    /// The answer of the node `asked`, which may know the route. `None`: no node can be asked at
-    /// present.
+    /// The request waits for a lookup reply from the node `asked`, which is `None` while no node is reachable.
     Routing { lookup: Lookup, asked: Option<NodeId> },
-    /// The answer of a node that can run it.
+    /// The request waits for the answer of a node that can execute it.
     Forwarding(ForwardAttempt),
 }
 
@@ -112,8 +111,8 @@ pub(crate) const fn homes_count(request: &Request) -> u8 {
     }
 }
 
-/// How long to wait for a node before another one is asked, too, in milliseconds. Only for requests
-/// that need no go-ahead ([`Request::needs_go_ahead`]): running them twice does no harm, but costs work.
+/// How long a gateway waits for a node before it also asks another one, in milliseconds. Only for requests that need no
+/// go-ahead ([`Request::needs_go_ahead`]): running them twice does no harm, but costs work.
 pub(crate) const fn answer_wait_ms(request: &Request) -> u64 {
     match request {
         Request::Get(_) | Request::ReadChunk(_) => 2_000,
@@ -123,7 +122,7 @@ pub(crate) const fn answer_wait_ms(request: &Request) -> u64 {
     }
 }
 
-/// Which home is tried first. Homes take turns, but rounds of one key would compete if they did.
+/// Selects the home that a gateway tries first. Homes take turns, except for rounds, which would then compete.
 pub(crate) const fn turn_of(request: &Request, op: OpId) -> u64 {
     match request {
         Request::Put(put) if put.needs_round() => 0,
@@ -131,7 +130,7 @@ pub(crate) const fn turn_of(request: &Request, op: OpId) -> u64 {
     }
 }
 
-/// The nodes to try: the homes, beginning with another one each time, then the stand-ins.
+/// The nodes to which a gateway forwards a request, in order: the homes, rotated by `turn`, then the stand-ins.
 pub(crate) fn forward_candidates(nodes: &[NodeId], homes: u8, turn: u64) -> VecDeque<NodeId> {
     let count = usize::from(homes).min(nodes.len());
     let (homes, others) = nodes.split_at(count);
@@ -141,17 +140,17 @@ pub(crate) fn forward_candidates(nodes: &[NodeId], homes: u8, turn: u64) -> VecD
     homes.into_iter().chain(others.iter().copied()).collect()
 }
 
-/// What follows from a node's answer.
+/// What a gateway does with a node's answer to a forwarded request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum NextStep {
-    /// The client gets it.
+    /// The gateway passes the answer on to the client.
     Answer(Answer),
-    /// Another node may do better. If there is none, the client gets this answer.
+    /// The gateway tries another node. If none is left, the client gets this error.
     TryOthers(Answer),
 }
 
-/// Decides what follows from a node's answer. If a node was asked before, it may have changed
-/// something, so the client is never told that nothing has changed.
+/// Decides whether a gateway returns a node's answer or tries another node. An earlier node may have changed something,
+/// so after a retry only an unmet condition is reported as *nothing changed*.
 pub(crate) fn next_step(answer: Answer, asked_before: bool) -> NextStep {
     match answer {
         Answer::WriteFailed(WriteError {
@@ -177,7 +176,7 @@ pub(crate) fn next_step(answer: Answer, asked_before: bool) -> NextStep {
     }
 }
 
-/// The answer if no node can be reached, or none has answered in time.
+/// The error that a gateway returns if no node can be reached, or none has answered in time.
 pub(crate) fn failure(request: &Request, may_have_begun: bool, down: Vec<NodeId>, is_late: bool) -> Answer {
     if request.is_read() {
         return Answer::ReadFailed(if is_late {

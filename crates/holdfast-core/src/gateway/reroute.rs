@@ -1,5 +1,5 @@
-//! Looks up the route of a request again when none of its nodes takes it, because the members may
-//! have changed since the route was learned. It also waits for the connection to a new home.
+//! Looks up the route of a request again when none of its nodes accepts it, because the members may have changed since
+//! the route was cached. Also waits for the connection to a new home.
 
 use crate::chord::Lookup;
 use crate::gateway::request::{PendingRequest, RequestStage};
@@ -8,11 +8,11 @@ use crate::types::ids::Position;
 use crate::wire::message::OpId;
 use crate::wire::request::{Answer, WriteError, WriteFault};
 
-/// The first new route may come from a node that is behind itself.
+/// How often a request's route is looked up again. The first new route may come from a node with an old layout.
 const REROUTES_MAX: u8 = 2;
 
 impl GatewayDispatch<'_> {
-    /// Forgets the route of a request. Returns the request if it must fail.
+    /// Evicts a request's route and looks it up again if it may have changed. Returns the request if it must fail.
     pub(super) fn reroute(&mut self, mut pending: PendingRequest, may_have_moved: bool) -> Option<PendingRequest> {
         if let Some(to) = pending.position {
             self.gateway.routes.forget(to);
@@ -38,8 +38,8 @@ impl GatewayDispatch<'_> {
         None
     }
 
-    /// Gives the client the last refusal. But a node that is no home and sees no home down expects this
-    /// gateway to ask one, and the connection to it may still be under way.
+    /// Returns the last refusal to the client, unless the gateway is still connecting to a home. A node that is not a
+    /// home, and sees no home down, refuses a write because it expects the gateway to ask a home.
     pub(super) fn fail_unless_connecting(&mut self, op: OpId, mut pending: PendingRequest, refusal: Answer) {
         let are_homes_up = matches!(
             &refusal,

@@ -1,4 +1,4 @@
-//! Remembers which nodes have which partitions, as nodes have told this gateway lately.
+//! A gateway's cache of which nodes hold which partitions.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,13 +10,13 @@ use crate::types::time::Now;
 use crate::wire::message::MessageHeader;
 use crate::wire::route_reply::KeyRoute;
 
-/// A route is used for this long. An outdated one costs only a detour, since a node that is no home
-/// forwards the request (rule L6).
+/// How long a gateway caches a route. An outdated route costs only a detour, since a node that is not a home forwards
+/// the request (rule L6).
 const ROUTE_LIFE_US: u64 = 60_000_000;
 
-/// Routes that are kept, however many partitions there are. A bucket's records lie in 16 partitions
-/// (in clusters of up to eight nodes), so the routes of a dozen busy buckets fit. Chunks lie
-/// anywhere, and most of them need a lookup of one or two questions.
+/// The most routes that a gateway caches, however many partitions there are. A bucket's records lie in 16 partitions
+/// (in clusters of up to eight nodes), so the routes of a dozen busy buckets fit. Chunks lie anywhere, and most of them
+/// need a lookup of one or two hops.
 const ROUTES_MAX: usize = 256;
 
 /// Recent routes by partition, each with the time at which it expires.
@@ -25,13 +25,13 @@ pub(crate) struct RouteCache {
     /// log₂ of the number of partitions. 0 while that is unknown.
     partition_bits: u8,
     members: u32,
-    /// The newest era and epoch that a node has shown.
+    /// The era and epoch of the newest layout that any node's message has carried.
     stamp: (u32, u64),
     routes: BTreeMap<Partition, (u64, Vec<NodeId>)>,
 }
 
 impl RouteCache {
-    /// The nodes of a position, best first. `None`: there is no recent route.
+    /// The cached nodes for a ring position, best first. `None` if the route is unknown or has expired.
     pub(super) fn nodes_of(&self, now: Now, position: Position) -> Option<&[NodeId]> {
         let (until_us, nodes) = self.routes.get(&partition_of(position, self.partition_bits))?;
         (*until_us > now.mono_us).then_some(nodes)
@@ -41,7 +41,7 @@ impl RouteCache {
         partition_of(position, self.partition_bits)
     }
 
-    /// Stores a route.
+    /// Caches a route, and evicts the oldest one if the cache is full.
     pub(super) fn learn(&mut self, now: Now, key_route: KeyRoute) {
         if key_route.partition_bits > PARTITION_BITS_MAX || key_route.nodes.is_empty() {
             return;
@@ -60,7 +60,7 @@ impl RouteCache {
         self.routes.insert(key_route.partition, (until_us, key_route.nodes));
     }
 
-    /// Forgets all routes if a message is of a newer layout.
+    /// Clears the route cache if a message's header shows a newer layout.
     pub(super) fn note_stamp(&mut self, header: &MessageHeader) {
         if (header.era, header.epoch) > self.stamp {
             self.stamp = (header.era, header.epoch);
@@ -78,7 +78,7 @@ impl RouteCache {
         self.routes.remove(&partition_of(position, self.partition_bits));
     }
 
-    /// Number of members and of partitions, once a node has told them.
+    /// The cluster's numbers of members and of partitions, once a node has reported them.
     pub(super) fn sizes(&self) -> Option<(u32, usize)> {
         (self.members > 0).then_some((self.members, 1 << self.partition_bits))
     }

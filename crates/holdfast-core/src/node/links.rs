@@ -1,4 +1,4 @@
-//! Passes the runtime's reports on links to the operations that they concern, also on other members (rule Z1).
+//! Passes the runtime's reports about slow links to the affected operations, also on other members (rule Z1).
 
 use super::{Node, NodeDispatch};
 use crate::replica::step::Step;
@@ -10,7 +10,7 @@ use crate::wire::message::OpId;
 use crate::wire::piece_message::PieceReply;
 
 impl Node {
-    /// The round trip to the farthest member that is up, in microseconds. 0: none is far (rule Z3).
+    /// The round-trip time to the farthest member that is up, in microseconds. 0 if no member is far away (rule Z3).
     #[must_use]
     pub fn farthest_us(&self) -> u64 {
         self.membership.links.farthest_us(|node| self.membership.is_up(node))
@@ -29,14 +29,14 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// The workers of one machine may be slow to answer a ping, but no link lies between them.
+    /// Records a member's ping time, unless it is on this host: it may answer slowly, but no link lies in between.
     pub(super) fn note_ping(&mut self, node: NodeId, round_trip_us: u64) {
         if !self.step.is_on_this_host(node) {
             self.step.io_mut().membership.links.note_ping(node, round_trip_us);
         }
     }
 
-    /// Takes back the pieces that an operation has queued, now that no answer can reach it.
+    /// Cancels the pieces that an operation has queued for sending, once no reply can reach that operation.
     pub(super) fn withdraw(&mut self, op: OpId, was_acknowledged: bool) {
         for to in self.step.io_mut().membership.links.end_operation(op) {
             self.step.emit(Effect::Withdraw {

@@ -16,36 +16,35 @@ use crate::replica::step::Step;
 use crate::wire::fault::unchanged;
 use crate::wire::request::{Answer, ClientRequest, ReadFault, WriteFault};
 
-/// Operations in flight that a client or this node waits for. Each holds a record and small bodies
-/// of up to 32 KiB: about 270 MiB if all of them do.
+/// The most operations that a client or this node may be waiting for, beyond which requests are refused. Each holds a
+/// record and bodies of up to 32 KiB, so together they take at most about 270 MiB.
 const IN_FLIGHT_MAX: usize = 8_192;
 
-/// A node with this many operations in flight is busy.
+/// With this many operations in flight, a node counts as busy and slows its background work down.
 const BUSY_FROM: usize = 256;
 
 /// A busy node makes the pauses of background work longer by this factor.
 const PAUSE_FACTOR: u64 = 8;
 
-/// No pause is made longer than this, in microseconds, so background work never stops.
+/// A busy node stretches a pause of background work to at most this many microseconds, so that work never stops.
 const PAUSE_US_MAX: u64 = 1_000_000;
 
 /// How much work a node has accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NodeLoad {
-    /// Operations that a client or the node itself waits for.
+    /// How many operations a client or the node itself is waiting for.
     pub in_flight: usize,
-    /// Operations that have answered their client and still send to slow members.
+    /// How many operations have answered their client, but still send to slow members.
     pub stragglers: usize,
-    /// Bytes that the stragglers hold.
+    /// The bytes held by operations that have answered their client, but still send to slow members.
     pub straggling_bytes: usize,
-    /// Stragglers that were ended early since the start, because there were too many.
+    /// How many operations that still sent to slow members were ended early since the start, as there were too many.
     pub stragglers_given_up: u64,
-    /// Requests of clients and members that were refused since the start, because too many were in
-    /// flight.
+    /// How many requests of clients and members were refused since the start, because too many were in flight.
     pub refused: u64,
-    /// Steps that wait for the disk to read their rows.
+    /// How many operations and requests are waiting for the disk to load their rows.
     pub waiting_for_rows: usize,
-    /// When the oldest of them began to wait, in monotonic microseconds.
+    /// When the oldest pending load of rows began, in monotonic microseconds.
     pub waiting_for_rows_since_us: Option<u64>,
 }
 
@@ -76,7 +75,7 @@ impl NodeDispatch<'_> {
         self.refuse(origin, &request);
     }
 
-    /// Answers *overloaded*.
+    /// Refuses a request because this node is overloaded.
     pub(super) fn refuse(&mut self, origin: Origin, request: &ClientRequest) {
         self.step.disk_mut().note_refused();
         let answer = if request.what.is_read() {
@@ -92,9 +91,9 @@ impl NodeDispatch<'_> {
             || self.step.disk().is_far_behind()
     }
 
-    /// When to wake an operation that asked for a time: later for background work on a busy node.
+    /// When to wake an operation that asked for `wanted_us`. On a busy node, background work is woken later.
     pub(super) fn wake_time_us(&self, op: &AnyOperation, wanted_us: u64) -> u64 {
-        // A time in the past would be due again in this very dispatch, without end.
+        // Move a past time into the future, or the operation would be woken again in this dispatch, without end.
         let now_us = self.step.now().mono_us;
         let wanted_us = wanted_us.max(now_us + 1);
         if !op.is_background() || self.operations.in_flight() < BUSY_FROM {

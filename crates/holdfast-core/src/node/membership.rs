@@ -1,5 +1,5 @@
-//! Which members this node uses (rule F1): those that it is connected to and that gossip does not
-//! hold down. Operations in flight are told when a member is lost.
+//! Tracks which members are up (rule F1): connected, and not declared down by gossip. Operations in flight are notified
+//! when a member is lost.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -17,15 +17,14 @@ use crate::types::time::Now;
 use crate::wire::operation::OperationEvent;
 
 impl Node {
-    /// Whether this node uses a member: it is connected, and gossip does not hold it down. Always
-    /// true for this node itself.
+    /// Whether a member is connected, and not declared down by gossip. Always true for this node itself.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         self.membership.is_up(node)
     }
 
-    /// Members that may lack writes of this node, or the reverse: they are down, or no comparison
-    /// has succeeded since one of the two was away (rule A1). Those that are up come first.
+    /// The members whose data may differ from this node's: they are down, or no comparison has succeeded since either
+    /// side was away (rule A1). Members that are up come first.
     #[must_use]
     pub fn not_caught_up(&self) -> Vec<NodeId> {
         let members = self.config.layout.members().iter().map(|member| member.id);
@@ -53,7 +52,7 @@ impl Node {
         self.membership.gossip.clock_off_ms()
     }
 
-    /// What gossip and the connection say of a member.
+    /// A member's state, according to gossip and to this node's connection to it.
     #[must_use]
     pub fn member_state(&self, now: Now, node: NodeId) -> MemberState {
         self.membership
@@ -68,7 +67,7 @@ impl Node {
         due_us.into_iter().flatten().min()
     }
 
-    /// Datagrams since the start that could not be decoded.
+    /// How many gossip datagrams could not be decoded since the start.
     #[must_use]
     pub const fn junk_datagrams(&self) -> u64 {
         self.membership.gossip.junk_datagrams()
@@ -80,7 +79,7 @@ impl Node {
         self.membership.gossip.identity().generation.0
     }
 
-    /// Tells the other members how full this node's disk is.
+    /// Publishes by gossip how full this node's disk is.
     pub fn set_disk(&mut self, used_bytes: u64, total_bytes: u64) {
         self.membership.gossip.set_disk(used_bytes, total_bytes);
     }
@@ -90,12 +89,12 @@ impl Node {
         self.layout_work.stored_bytes = Some(bytes);
     }
 
-    /// Sets the addresses of the members, which this node tells to gateways.
+    /// Sets the addresses of the members, which this node reports to gateways.
     pub fn set_addresses(&mut self, addresses: Arc<BTreeMap<NodeId, String>>) {
         self.config.addresses = addresses;
     }
 
-    /// Tells the other members for which partitions this node holds hints.
+    /// Publishes by gossip the partitions for which this node holds hints.
     pub fn set_hinted_partitions(&mut self, partitions: &[Partition]) {
         self.membership.gossip.set_hinted_partitions(partitions);
     }
@@ -160,8 +159,8 @@ impl NodeDispatch<'_> {
         io.membership.chord_timer(io.now, io.effects);
     }
 
-    /// Acts on members that gossip now holds down or up. Only connected members matter, because the
-    /// others are not used anyway.
+    /// Reacts to members that gossip has newly declared down or up. Operations are notified only of connected members,
+    /// because they do not use disconnected ones anyway.
     fn apply_gossip_verdicts(&mut self) {
         for (node, verdict) in self.step.io_mut().membership.gossip.take_verdict_changes() {
             let io = self.step.io_mut();
@@ -188,7 +187,7 @@ impl NodeDispatch<'_> {
         self.step.anti_entropy_mut().catch_up_with(node);
     }
 
-    /// Tells every operation in flight that a member is lost.
+    /// Notifies every operation in flight that a member is down.
     fn notify_peer_down(&mut self, node: NodeId) {
         self.step.io_mut().membership.witness.member_left(node);
         for id in self.operations.ids() {

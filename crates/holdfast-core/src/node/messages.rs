@@ -31,7 +31,7 @@ use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::ClientRequest;
 
-/// The answer to a read does not say which of these it was.
+/// The kinds of disk work that a chunk's read reply counts for. The reply does not say if it was a background read.
 const READS: &[DiskWork] = &[DiskWork::ChunkRead, DiskWork::BackgroundRead];
 
 impl NodeDispatch<'_> {
@@ -61,7 +61,7 @@ impl NodeDispatch<'_> {
         self.take_message(from, envelope);
     }
 
-    /// An answer shows that a disk works, even if its operation has done without it and has ended (rule Q2).
+    /// Records that a node's disk has answered. A reply counts even if its operation has ended without it (rule Q2).
     fn note_progress(&mut self, node: NodeId, kinds: &[DiskWork]) {
         let now_us = self.step.now().mono_us;
         for work in kinds {
@@ -69,8 +69,8 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Handles a message when it arrives, and once more when its rows are in memory: it may have expired
-    /// by then, and the layout may have changed.
+    /// Handles a message when it arrives, and again once its rows are loaded, because by then the message may have
+    /// expired or the layout may have changed.
     pub(super) fn take_message(&mut self, from: NodeId, envelope: Envelope) {
         let class = DiskClass::of_request(envelope.header.request);
         self.in_class(class, |dispatch| dispatch.handle_message(from, envelope));
@@ -196,7 +196,7 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// What this node reads in order to serve a message.
+    /// The rows that this node must load before it can serve a message.
     fn load_for_message(&self, from: NodeId, message: &Message) -> Load {
         match message {
             Message::Compare {
@@ -231,8 +231,8 @@ impl NodeDispatch<'_> {
         GoAheadOp::spawn(self.step.coordinators_mut(), origin, request);
     }
 
-    /// Rule G2: a message with records expires. A late one could bring back a key that all homes
-    /// have forgotten.
+    /// Whether a message with records is too old to accept (rule G2). It could bring back a key that all homes have
+    /// deleted and forgotten.
     fn is_expired(&self, envelope: &Envelope) -> bool {
         envelope.message.carries_records() && self.step.is_outlived(envelope.header.content_ms)
     }
@@ -242,7 +242,7 @@ impl NodeDispatch<'_> {
             Some(LoadWaiter::Operation(op)) => self.wake(op, OperationEvent::OwnLoaded(result)),
             Some(LoadWaiter::Suspended(op)) => self.resume(op, result.is_err()),
             Some(LoadWaiter::Request(from, envelope)) if result.is_ok() => self.take_message(from, *envelope),
-            // The member asks again, as after the loss of its message.
+            // Drop a request whose rows could not be loaded. The member retries it, as after a lost message.
             Some(LoadWaiter::Request(..)) => self.step.disk_mut().note_refused(),
             Some(LoadWaiter::DueWork) | None => {}
         }
@@ -283,7 +283,7 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Returns what was read, and has it repaired if it is damaged.
+    /// Ends a disk read and returns the range of the piece that it covered. Starts a repair if the piece is damaged.
     fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
         let range = self.step.chunks_mut().take_read(token)?;
         if self.step.chunks_mut().pieces_mut().note_read(&range, error) {
@@ -362,8 +362,8 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Chunks are gone, but their removal from the index is not on disk yet. It is once any later
-    /// batch is.
+    /// Reports that chunks were removed. Their removal from the index is durable only once a later batch is synced, so
+    /// the reply to a member waits for an empty batch.
     pub(super) fn chunks_removed(&mut self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
         self.step.chunks_mut().finish_change(token, result.is_ok());
         match self.step.chunks_mut().take_waiter(token) {

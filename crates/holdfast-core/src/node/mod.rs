@@ -67,12 +67,12 @@ pub use crate::replica::rows::versions::rebuild::check_version_index;
 pub use load::NodeLoad;
 pub use status::EndCause;
 
-/// What can happen to a node.
+/// An event that a node's state machine handles.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// A request from a client of this node.
     Client(ClientToken, ClientRequest),
-    /// The upload to which this write of a chunk belongs has ended, so it needs no answer (rule Z1).
+    /// Cancels the chunk write with this token, because its upload has ended and needs no answer (rule Z1).
     Abandon(ClientToken),
     /// A message from a member, authenticated by the runtime.
     Peer(NodeId, Envelope),
@@ -87,13 +87,13 @@ pub enum Input {
     Repair,
     /// An operator changes the layout, or a node joins. [`Effect::LayoutAnswer`] follows.
     ChangeLayout(ClientToken, LayoutChange),
-    /// The launcher asks for a change, which the autopilot pursues until it is made or this run ends.
+    /// The launcher requests a layout change, which the autopilot pursues until it is made or this process ends.
     Duty(DiskDuty),
-    /// An operator does without what this node's refill cannot get from the members that are up (rule T7).
+    /// An operator gives up the data that this node's refill cannot get from the members that are up (rule T7).
     GiveUpRefill,
     /// The result of an [`Effect::ReadOldRecords`]. `None`: the disk has failed.
     OldRecords(Option<Box<OldRecords>>),
-    /// An operator offers something of an old disk (rule R6). [`Effect::Salvaged`] follows.
+    /// An operator offers a record or a chunk from an old disk (rule R6). [`Effect::Salvaged`] follows.
     Salvage(ClientToken, Box<SalvageOffer>),
     /// This node is now connected to the member.
     PeerUp(NodeId),
@@ -101,9 +101,9 @@ pub enum Input {
     PeerDown(NodeId),
     /// A member has answered a ping after this many microseconds (rule Z3).
     Pinged(NodeId, u64),
-    /// Messages to a member have long been on their way (rule Z1).
+    /// The runtime reports that messages to a member have been in transit for a long time (rule Z1).
     Link(NodeId, LinkReport),
-    /// Every batch up to this one is durable.
+    /// All write batches up to this sequence number are durable.
     Synced(WriteSeq),
     /// The rows of an [`Effect::Load`] are in memory while this input is handled. `Err`: too many reads
     /// wait for the disk already.
@@ -118,15 +118,15 @@ pub enum Input {
     ReadOnlyReply(NodeId, OpId, Box<PieceReply>),
     /// The result of an [`Effect::Code`].
     Coded(OpId, CodingResult),
-    /// Chunks were removed, or not all of them.
+    /// A removal of chunks from the disk has ended. After an error, some of the chunks may remain.
     ChunksRemoved(ChunkToken, Result<(), ChunkWriteError>),
-    /// The disk has taken a step of a scrub.
+    /// The disk has scrubbed one batch of chunks, with these findings.
     ChunksScrubbed(ChunkToken, Box<ScrubFindings>),
     /// [`Node::next_timer_us`] has been reached.
     Timer,
 }
 
-/// One node.
+/// One node of the cluster, as a state machine that does no I/O itself.
 pub struct Node {
     config: NodeConfig,
     membership: Membership,
@@ -139,7 +139,7 @@ pub struct Node {
     operations: Operations,
 }
 
-/// One input being handled.
+/// What a node may read and change while it handles one input.
 struct NodeDispatch<'a> {
     step: LayoutStep<'a>,
     other_stamps: &'a mut stamps::OtherStamps,
@@ -150,7 +150,7 @@ impl Node {
     /// Handles one input, and appends the effects that the runtime must carry out.
     pub fn handle(&mut self, clock: Now, input: Input, storage: &mut dyn Storage, effects: &mut Vec<Effect>) {
         self.dispatch(clock, storage, effects, |dispatch| dispatch.handle(input));
-        // Between two dispatches, so that each has one layout.
+        // Adopt a new layout only between two dispatches, so that each dispatch sees a single layout.
         if let Some(layout) = self.replica.take_synced_layout() {
             let before = core::mem::replace(&mut self.config.layout, layout);
             self.dispatch(clock, storage, effects, |dispatch| dispatch.layout_adopted(&before));
@@ -194,16 +194,16 @@ impl Node {
         self.operations.collections = self.gc.collections();
     }
 
-    /// An operator wants the space of deleted and overwritten bodies back, without the wait for
-    /// their readers. They still pass the gate (rule G1). The collection begins with the next input.
-    /// Returns about how long it takes if no member blocks it, in milliseconds.
+    /// Collects deleted and overwritten bodies without waiting for their readers, on an operator's request. They still
+    /// pass the gate (rule G1). The collection begins with the next input. Returns about how many milliseconds it takes
+    /// if no member blocks it.
     pub fn free_space(&mut self, now: Now) -> u64 {
         self.gc.free_space(now.mono_us) * self.config.gate_ms()
     }
 }
 
 impl NodeDispatch<'_> {
-    /// Gives this class to the loads, chunk operations and messages that `act` begins.
+    /// Runs `act`, and gives the disk priority `class` to the loads, chunk operations and messages that it begins.
     fn in_class(&mut self, class: DiskClass, act: impl FnOnce(&mut Self)) {
         let outer = core::mem::replace(&mut self.step.io_mut().class, class);
         act(self);

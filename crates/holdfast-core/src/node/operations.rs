@@ -1,7 +1,7 @@
 //! The table of operations in flight, with a timer for each.
 //!
-//! An operation whose next event reads rows is suspended until they are in memory (rule Q5). Its events
-//! wait in order, so to the operation that is a pause of the process. Only an event that ends it does not wait.
+//! An operation whose next event reads rows is suspended until they are in memory (rule Q5). Its events are queued in
+//! order, so the operation only sees a pause of the process. An event that ends the operation skips the queue.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,7 +29,7 @@ use crate::wire::load::Load;
 use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 
-/// Events that may wait for one suspended operation. Further replies are dropped, as the network may do.
+/// The most events that are queued for one suspended operation. Further replies are dropped, as the network may do.
 const REPLIES_WAITING_MAX: usize = 1_024;
 
 /// An operation of any part of the core.
@@ -109,11 +109,11 @@ impl AnyOperation {
 struct Running {
     op: AnyOperation,
     wake_us: u64,
-    /// The events that it has not handled yet, because it is suspended.
+    /// The events that are queued while the operation is suspended.
     waiting: VecDeque<OperationEvent>,
-    /// When the records in the waiting replies were read at the earliest, in Unix milliseconds (rule G2).
+    /// The earliest time at which any record in the queued replies was read, in Unix milliseconds (rule G2).
     content_ms: u64,
-    /// When it asks again for a load that was refused.
+    /// When the suspended operation retries a load that the disk has refused.
     load_again_us: Option<u64>,
 }
 
@@ -144,7 +144,7 @@ pub(super) struct Operations {
     timers: BTreeSet<(u64, OpId)>,
     /// Operations that have answered their client and still send to slow members.
     pub(super) stragglers: Stragglers,
-    /// Collections of garbage at the end of the last input. Hundreds may wait, and they are no load.
+    /// How many garbage collections were running after the last input. Hundreds may wait, so they count as no load.
     pub(super) collections: usize,
 }
 
@@ -153,7 +153,7 @@ impl Operations {
         self.running.len()
     }
 
-    /// Operations that a client or this node itself waits for.
+    /// How many operations a client or this node itself is waiting for.
     pub(super) fn in_flight(&self) -> usize {
         self.running
             .len()
@@ -196,7 +196,7 @@ impl Operations {
 }
 
 impl NodeDispatch<'_> {
-    /// Gives an event to an operation, which then continues, perhaps under a new id, or ends.
+    /// Delivers an event to an operation, or queues the event if the operation is suspended.
     pub(super) fn wake(&mut self, id: OpId, event: OperationEvent) {
         let Some(running) = self.operations.running.get_mut(&id) else {
             return;
@@ -209,7 +209,7 @@ impl NodeDispatch<'_> {
                     self.run(Running { content_ms, ..running }, event);
                 }
             }
-            // Replies from the old layout must not be counted in the new one (rule L4).
+            // A new layout jumps the queue, because replies from the old layout must not count any more (rule L4).
             (Some(first), event @ OperationEvent::LayoutChanged) => {
                 waiting.insert(usize::from(matches!(first, OperationEvent::Start)), event);
             }
@@ -218,7 +218,7 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Lets an operation handle this event and then those that wait, as far as their rows are in memory.
+    /// Lets an operation handle `first` and then its queued events, until one needs rows that are not loaded.
     fn run(&mut self, running: Running, first: OperationEvent) {
         let class = delegate!(&running.op, op => op.disk_class());
         self.in_class(class, |dispatch| dispatch.handle_events(running, first));
@@ -243,7 +243,7 @@ impl NodeDispatch<'_> {
             }
             if running.op.id() != id {
                 self.withdraw(id, false);
-                // All other events were meant for the old id.
+                // The operation has a new id, so drop the queued events that were addressed to its old id.
                 let is_for_all =
                     |event: &_| matches!(event, OperationEvent::PeerDown(_) | OperationEvent::LayoutChanged);
                 running.waiting.retain(is_for_all);
@@ -264,8 +264,8 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Continues a suspended operation. If its load was refused, it asks again after a while. Replies that
-    /// have expired meanwhile are dropped, as they would have been on arrival (rule G2).
+    /// Resumes a suspended operation, or schedules a retry if its load was refused. Queued replies that have expired
+    /// meanwhile are dropped, as they would have been on arrival (rule G2).
     pub(super) fn resume(&mut self, id: OpId, was_refused: bool) {
         let Some(mut running) = self.operations.take(id) else {
             return;
@@ -285,7 +285,7 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Ends the write of a chunk whose client has left. Its retry would otherwise wait behind these bytes.
+    /// Cancels the write of a chunk whose client has left, so that the client's retry does not queue behind its bytes.
     pub(super) fn abandon(&mut self, token: ClientToken) {
         let is_meant = |running: &Running| delegate!(&running.op, op => op.waiting_writer()) == Some(token);
         let found = self.operations.running.iter().find(|(_, running)| is_meant(running));
@@ -295,7 +295,7 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Tells every operation in flight that this node has another layout.
+    /// Notifies every operation in flight that this node has adopted a new layout.
     pub(super) fn notify_layout_changed(&mut self) {
         for id in self.operations.ids() {
             let op = self.operations.running.get(&id).map(|running| &running.op);
@@ -383,7 +383,7 @@ impl NodeDispatch<'_> {
         gc.io_mut().spawned.pop().map(AnyOperation::Replica)
     }
 
-    /// Begins the work that lower parts have left for higher ones.
+    /// Begins the repairs, handoffs and expiries of uploads that lower layers have requested during this input.
     fn follow_up(&mut self) {
         let follow_ups = core::mem::take(&mut self.step.io_mut().follow_ups);
         for node in follow_ups.catch_up {

@@ -1,4 +1,4 @@
-//! Lets clients' reads use the directories of this host that have no member but can be read (rule R6).
+//! Serves clients' reads from data directories of this host that are readable but run no member (rule R6).
 //!
 //! The runtime reads those directories, and this node answers for them.
 //!
@@ -19,22 +19,22 @@ use crate::wire::piece_message::{PieceRequest, ReadOnlyQuestion};
 use crate::wire::request::LAST_RESORT_READ;
 
 impl Node {
-    /// Says whether the runtime answers [`Effect::AskReadOnlyDisks`].
+    /// Sets whether the runtime has read-only disks, and so answers [`Effect::AskReadOnlyDisks`].
     pub const fn set_has_read_only_disks(&mut self, has_any: bool) {
         self.membership.has_read_only_disks = has_any;
     }
 
-    /// When the current half reached its agreement, in monotonic microseconds. The time identifies the agreement.
+    /// When the surviving half of the disks agreed to serve reads, in monotonic microseconds. Identifies the agreement.
     #[must_use]
     pub fn half_since_us(&self) -> Option<u64> {
         let half = self.membership.half(&self.config.layout);
         half.map(|_| self.membership.half_watch.agreed_since_us)
     }
 
-    /// Notes that the half which has agreed at this time holds every record of a lost disk. Returns whether that disk
-    /// now counts as a guarantor.
+    /// Records that the half which agreed at `half_since_us` holds every record of a lost disk. Returns whether that
+    /// disk now counts as a guarantor, which shows that the half lacks none of its writes.
     pub fn admit_guarantor(&mut self, half_since_us: u64, guarantor: &Guarantor) -> bool {
-        // In a joint layout the half may hold a record only on a disk that a plain read does not ask.
+        // Admit no guarantor in a joint layout, where the half may hold a record only on a disk that reads skip.
         let is_valid = self.half_since_us() == Some(half_since_us)
             && !self.config.layout.is_joint()
             && !guarantor.is_ahead_of(&self.config.layout)

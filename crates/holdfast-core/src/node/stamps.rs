@@ -1,7 +1,7 @@
-//! Compares the stamp of each message with this node's layout, and adopts newer layouts (rule L4).
+//! Compares the layout stamp of each message with this node's, and adopts newer layouts (rule L4).
 //!
-//! **Invariant**: all answers that make up a quorum were given in one layout. A home does not serve
-//! a request of another layout, and a coordinator that adopts a layout asks again.
+//! **Invariant**: all answers that make up a quorum were given in one layout. A home does not serve a request of
+//! another layout, and a coordinator that adopts a layout asks again.
 //!
 //! A layout of 255 members has half a megabyte. So a member that is behind fetches it from one other member at a time,
 //! although all of them announce themselves and compare after a change.
@@ -26,14 +26,14 @@ use crate::wire::message::{Envelope, Message, OpId};
 use crate::wire::operation::RESEND_MS;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 
-/// Messages that may wait for their layout. Further ones are dropped, and their senders repeat them.
+/// The most messages queued until this node has their newer layout. Further ones are dropped, and senders retry.
 const WAITING_MAX: usize = 512;
-/// The same for messages with the bytes of a chunk.
+/// The most messages with chunk data that are queued until this node has their newer layout.
 const WAITING_CHUNKS_MAX: usize = 16;
 /// The minimum interval between two transfers or fetches of a layout. It is shorter than a request's retry interval.
 const REPEAT_MS: u64 = RESEND_MS / 2;
 
-/// Traffic with members that have another layout.
+/// The queued messages and the rate limits for members whose layout differs from this node's.
 #[derive(Default)]
 pub(super) struct OtherStamps {
     waiting: VecDeque<(NodeId, Envelope)>,
@@ -50,7 +50,7 @@ impl Node {
         &self.config.layout
     }
 
-    /// The layout that a change would give now. Nothing changes.
+    /// Computes the layout that a change would produce now, without applying the change.
     pub fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
         plan(
             &self.config.layout,
@@ -61,15 +61,15 @@ impl Node {
         )
     }
 
-    /// What [`Node::preview`] knows beyond the layout when it judges codes and removals.
+    /// The facts besides the layout by which [`Node::preview`] judges erasure codes and removals of members.
     #[must_use]
     pub fn code_facts(&self) -> CodeFacts {
         let buckets = self.replica.buckets();
         code_facts(&self.config.layout, &self.membership, buckets.registry(), None)
     }
 
-    /// What the cluster can still lose, as far as this node's gossip knows (rule T1). The status subtracts the missing
-    /// pieces that members report, too.
+    /// How many members the cluster can still lose, according to this node's gossip (rule T1). The status also
+    /// subtracts the missing pieces that members report.
     #[must_use]
     pub fn budget(&self) -> Budget {
         let members = self.layout().members().iter().map(|member| member.id);
@@ -84,7 +84,7 @@ impl Node {
         self.layout().budget(&facts, &losses)
     }
 
-    /// When this node next checks what a change needs. `None`: no change needs it.
+    /// When this node next checks the progress of a layout change. `None` if no change needs work from this node.
     #[must_use]
     pub fn next_layout_us(&self) -> Option<u64> {
         self.layout_work.next_us(
@@ -94,7 +94,7 @@ impl Node {
         )
     }
 
-    /// How far this node's data have followed the layout.
+    /// This node's progress in moving data after a layout change.
     #[must_use]
     pub const fn move_progress(&self) -> (HandoverStage, MoveStats) {
         (self.replica.layouts().handover(), self.layout_work.stats)
@@ -102,7 +102,7 @@ impl Node {
 }
 
 impl NodeDispatch<'_> {
-    /// Returns a message if this node can handle it in its present layout.
+    /// Returns the message if this node can handle it in its current layout. If not, starts to exchange layouts.
     pub(super) fn check_stamp(&mut self, from: NodeId, envelope: Envelope) -> Option<Envelope> {
         let stamp = LayoutStamp {
             era: envelope.header.era,
@@ -118,8 +118,8 @@ impl NodeDispatch<'_> {
             if !envelope.message.needs_same_layout() || self.is_stamp_ignored(&envelope.message) {
                 return Some(envelope);
             }
-            // Announcements and comparisons go to all members at once, so they get only the stamp. Other requests get
-            // the layout, because a read times out on this node unless its coordinator has the layout by then (rule Q3).
+            // Answer announcements and comparisons with only the stamp, because they go to all members at once. Other
+            // requests get the layout, because a read times out unless its coordinator has the layout soon (rule Q3).
             if matches!(envelope.message, Message::Announce { .. } | Message::Compare { .. }) {
                 self.send_stamp(from);
             } else {
@@ -153,7 +153,7 @@ impl NodeDispatch<'_> {
         None
     }
 
-    /// Whether a planted fault lets a message with an older stamp pass.
+    /// Whether a fault that the simulator has planted lets a message from an older layout through.
     fn is_stamp_ignored(&self, message: &Message) -> bool {
         self.step.is_planted(match message {
             Message::Piece { ask, .. } => match **ask {
@@ -164,8 +164,8 @@ impl NodeDispatch<'_> {
         })
     }
 
-    /// An idle member sends no message with a stamp, but gossip tells its epoch. A removed node sends
-    /// nothing but gossip once it takes all members for dead.
+    /// Sends the layout to a member whose gossip shows an older epoch, or that was removed. An idle member sends no
+    /// stamped messages, and a removed one sends only gossip once it considers all members dead.
     pub(super) fn send_layout_if_behind(&mut self, member: NodeId) {
         let layout = self.step.layout();
         let is_removed = layout.role(member).is_none() && layout.stamp() != LayoutStamp::FOUNDING;
@@ -190,7 +190,7 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Asks a member that has a newer layout for it, unless one is on its way.
+    /// Requests the newer layout from a member that has it, unless one was requested or received already.
     fn fetch_layout(&mut self, from: NodeId) {
         let can_help = self.step.membership().is_connected(from) && !self.step.layouts().is_behind();
         if can_help && self.other_stamps.next_fetch_us <= self.step.now().mono_us {
@@ -205,7 +205,7 @@ impl NodeDispatch<'_> {
         ask_about_layout(self.step.replica_mut(), to, OpId::default(), LayoutRequest::Report);
     }
 
-    /// This node has just replaced `before` by a newer layout.
+    /// Updates operations, membership and queued messages after this node has replaced `before` by a newer layout.
     pub(super) fn layout_adopted(&mut self, before: &Layout) {
         let layout = self.step.layout();
         self.step.emit(Effect::LayoutChanged(self.step.config().layout.clone()));

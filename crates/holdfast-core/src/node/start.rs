@@ -1,5 +1,5 @@
-//! Starting a node: reads from its disk who it was, whether the last run ended cleanly, and which
-//! buckets and access keys exist.
+//! Starts a node: reads from its disk its identity, whether the last run ended cleanly, and which buckets and access
+//! keys exist.
 
 use super::Node;
 use super::operations::Operations;

@@ -1,4 +1,4 @@
-//! What the runtime, operators and the simulator can read of a node between two inputs.
+//! The state of a node that the runtime, operators and the simulator can read between two inputs.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,7 +25,7 @@ use crate::types::time::Now;
 use crate::wire::effect::Effect;
 use crate::wire::message::OpId;
 
-/// When the node is to be woken, in monotonic microseconds.
+/// A node's timers. Each method returns a time in monotonic microseconds.
 impl Node {
     /// When [`super::Input::Timer`] is due next. `None`: nothing is planned.
     #[must_use]
@@ -48,8 +48,7 @@ impl Node {
         frequent.into_iter().chain(rare).flatten().min()
     }
 
-    /// When the next garbage collection begins. A node that waits only for this, or for a sweep,
-    /// counts as idle.
+    /// When the next garbage collection begins. A node that waits only for a collection or a sweep counts as idle.
     #[must_use]
     pub fn next_collection_us(&self) -> Option<u64> {
         self.gc.next_collection_us(self.replica.garbage())
@@ -91,7 +90,7 @@ impl Node {
     }
 }
 
-/// Why a node's run ends.
+/// Why a node shuts down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EndCause {
     /// An operator has stopped or drained the node.
@@ -120,7 +119,7 @@ impl Node {
         storage.write(batch)
     }
 
-    /// What this node has done with the pieces of coded chunks, and what it knows to be wrong with them.
+    /// Counters of this node's work on the pieces of erasure-coded chunks, and of the problems it knows with them.
     #[must_use]
     pub fn piece_stats(&self) -> PieceStats {
         self.replica.chunks().pieces().stats()
@@ -132,13 +131,13 @@ impl Node {
         self.replica.disk().identity().actor
     }
 
-    /// When an earlier run last wrote to this disk, in Unix milliseconds. `None`: none has.
+    /// When an earlier run of the node last wrote to this disk, in Unix milliseconds. `None` on a new disk.
     #[must_use]
     pub fn last_run_ms(&self) -> Option<u64> {
         self.replica.disk().clock().last_run_ms()
     }
 
-    /// How often this data directory was started.
+    /// How often a node has been started on this data directory.
     #[must_use]
     pub fn boot(&self) -> u64 {
         self.replica.disk().identity().boot
@@ -150,14 +149,14 @@ impl Node {
         self.replica.buckets().registry().clone()
     }
 
-    /// The versions of the rows in [`Self::registry`], and its latest changes.
+    /// The versions of the rows in [`Self::registry`], and the registry's latest changes.
     #[must_use]
     pub const fn registry_history(&self) -> &RegistryHistory {
         self.replica.buckets().history()
     }
 
-    /// The digest of the registry, if that has every change that this node has helped to choose (rule B7).
-    /// It may lack one while a round is unfinished here, a row is damaged, or the disk is in doubt.
+    /// The digest of this node's registry, if that registry has every change that this node has voted for (rule B7).
+    /// `None` while a round is unfinished here, a row is damaged, or the disk may have lost writes.
     #[must_use]
     pub fn vouched_digest(&self) -> Option<RegistryDigest> {
         let trust = self.replica.disk().trust();
@@ -168,9 +167,8 @@ impl Node {
         (!may_lack).then(|| self.registry_history().digest())
     }
 
-    /// Buckets and access keys on this disk that could not be read since the start. They are
-    /// damaged or were written by a newer program, so an operator should look. The registry goes on
-    /// without them.
+    /// How many buckets and access keys on this disk could not be read since the start. They are damaged or were
+    /// written by a newer program, so an operator should check them. The registry works without them.
     #[must_use]
     pub fn entries_unreadable(&self) -> u64 {
         self.replica.buckets().entries_unreadable()
@@ -183,20 +181,19 @@ impl Node {
         self.config.layout.members().len() > 1 && self.replica.disk().clock().is_stuck_ahead(clock.wall_ms)
     }
 
-    /// Operations in flight, for metrics and for the simulator, which waits until there are none.
+    /// How many operations are running. Metrics report the number, and the simulator waits until it is zero.
     #[must_use]
     pub fn operations(&self) -> usize {
         self.operations.count()
     }
 
-    /// Whether the operation behind this go-ahead begins its write with it, for the simulator. Other
-    /// go-aheads let a write continue that began earlier.
+    /// For the simulator: whether this go-ahead begins a write, rather than extending one that began earlier.
     #[must_use]
     pub fn begins_when_granted(&self, go_ahead: OpId) -> bool {
         self.operations.begins_when_granted(go_ahead)
     }
 
-    /// Garbage that this node has noted, and the member that keeps it from being collected.
+    /// Statistics of the garbage that this node has recorded, and of any member that blocks its collection.
     #[must_use]
     pub fn garbage(&self) -> GarbageStats {
         GarbageStats {
@@ -211,7 +208,7 @@ impl Node {
         self.replica.checks.despite_planted_fault = true;
     }
 
-    /// Whether this node may answer for what its disk holds (rules S1, S2).
+    /// Whether this node's disk is trusted to hold all writes that the node has acknowledged (rules S1, S2).
     #[must_use]
     pub const fn trust(&self) -> Trust {
         self.replica.disk().trust().trust()
@@ -276,7 +273,7 @@ impl Node {
             .count_wrong()
     }
 
-    /// What this node has done in rounds since its start.
+    /// Counters of the rounds that this node has taken part in since its start.
     #[must_use]
     pub fn rounds(&self) -> RoundStats {
         RoundStats {
@@ -291,7 +288,7 @@ impl Node {
         self.membership.chord.table()
     }
 
-    /// Homes for which this node holds hints, and how many.
+    /// The homes for which this node holds hints, each with the number of hints.
     #[must_use]
     pub fn hints(&self) -> Vec<Owed> {
         self.replica.hints().all().collect()

@@ -14,12 +14,11 @@ use alloc::collections::BTreeMap;
 
 use crate::wire::message::OpId;
 
-/// Bytes that all stragglers hold together: some seconds of a busy disk, so a member that returns
-/// within that time has missed nothing. The queue to that member shares these bytes and adds
-/// little.
+/// The most bytes that answered operations may hold for slow members. That is some seconds of a busy disk, so a member
+/// that returns within that time has missed nothing. The queue to that member shares these bytes and adds little.
 const BYTES_MAX: usize = 128 << 20;
 
-/// Number of stragglers. Each costs a KiB or two beside its bodies.
+/// The most answered operations that may still send to slow members. Each costs a KiB or two plus its bodies.
 const COUNT_MAX: usize = 16_384;
 
 /// Operations that no client waits for any more, oldest first.
@@ -28,12 +27,12 @@ pub(crate) struct Stragglers {
     chunks: BTreeMap<OpId, usize>,
     records: BTreeMap<OpId, usize>,
     bytes: usize,
-    /// Stragglers that were ended early since the start.
+    /// How many operations that still sent to slow members were ended early since the start.
     pub(crate) given_up: u64,
 }
 
 impl Stragglers {
-    /// Adds an operation that holds this many bytes, or replaces its entry.
+    /// Registers an answered operation that holds `bytes` for slow members, or updates its entry.
     pub(crate) fn insert(&mut self, op: OpId, bytes: usize, sends_chunk: bool) {
         self.remove(op);
         self.bytes += bytes;
@@ -45,14 +44,14 @@ impl Stragglers {
         held.insert(op, bytes);
     }
 
-    /// Removes an operation that has ended or is being run.
+    /// Unregisters an answered operation that has ended, or is about to handle an event.
     pub(crate) fn remove(&mut self, op: OpId) {
         if let Some(bytes) = self.chunks.remove(&op).or_else(|| self.records.remove(&op)) {
             self.bytes -= bytes;
         }
     }
 
-    /// Removes the oldest one if there are too many. The caller must end it.
+    /// Evicts the oldest answered operation, chunk writes first, if a limit is exceeded. The caller must end it.
     pub(crate) fn pop_excess(&mut self) -> Option<OpId> {
         if self.bytes <= BYTES_MAX && self.count() <= COUNT_MAX {
             return None;

@@ -1,8 +1,8 @@
 //! The decisions of a bucket that receives versions, from a backup or from another cluster (rules M1, M12, M14).
 //!
-//! A receiver reads the record of each offered version, and writes `PutValue::Imported` with the tick that it is told, in
-//! strict buckets too. It removes a version with an id by `PutValue::Removal { by_import: true }`, even if the bucket lacks
-//! that version, because its put may be on its way. In a replica such a removal is always stored.
+//! A receiver reads the record of each offered version, and writes `PutValue::Imported` with the tick chosen here, in
+//! strict buckets too. It removes a version with an id by `PutValue::Removal { by_import: true }`, even if the bucket
+//! lacks that version, because its put may be in transit. In a replica such a removal is always stored.
 //!
 //! **Invariant**: a null version or its deletion ranks by the time at which its sender read it. So a request that
 //! arrives late or twice cannot replace a later state.
@@ -16,34 +16,35 @@ use crate::types::import::{date_of_tick, hidden_tick_from, is_hidden_tick, tick_
 use crate::types::record::{Record, Sibling};
 use crate::wire::format::encoded::EncodedRecord;
 
-/// What a receiver does with a version or a deletion.
+/// What a replica or a restored bucket does with a version or a deletion that it is offered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReceiveStep {
     Write(Tick),
     Present,
-    /// The bucket has a state of the null version that was read at this Unix millisecond, or later.
+    /// The offer is outdated: the bucket has a state of the null version that was read at `read_ms` or later.
     Outdated {
         read_ms: u64,
     },
-    /// The id names other content here (rule M5).
+    /// The receiving bucket has other content under the offered version id (rule M5).
     OtherContent,
-    /// The version is here, but ranks too low. Write it again under this tick, with the body and the headers that it has
-    /// here. Nothing proves that an offered body fits the ETag, so that one could replace locked bytes (rule V8).
+    /// The bucket has the version, but ranks it too low. Write it again under this tick, with its stored body and
+    /// headers. Nothing proves that an offered body fits the ETag, so using that could replace locked bytes (rule V8).
     Move(Tick),
-    /// The version has been removed here, and a removal beats every write until it is collected.
+    /// The version has been removed from the receiving bucket, and a removal beats every write until it is collected.
     Removed,
 }
 
 /// Where received versions rank, compared with those that clients have written to the bucket.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum ChainRanking {
-    /// No client has written to the bucket (rule M1).
+    /// Received versions rank below the import boundary, because no client has written to the bucket (rule M1).
     #[default]
     BelowClients,
-    /// Clients wrote to this replica until it was demoted, and later versions rank above theirs. An earlier version ranks
-    /// as low as its predecessor allows, so that no version of a client has to move (rule M14).
+    /// Clients wrote to this replica until its demotion at `since_ms`, and later versions rank above theirs. An earlier
+    /// version ranks as low as its predecessor allows, so that no version of a client has to move (rule M14).
     Demoted { since_ms: u64 },
-    /// A failback fills this former origin. All ticks lie above its demotion, by which the failback knows its own writes.
+    /// A failback copies versions back to this former origin. All ticks lie above the bucket's demotion at `since_ms`,
+    /// so that the failback recognises its own writes.
     Returning { since_ms: u64 },
 }
 
@@ -64,7 +65,7 @@ impl ChainRanking {
 
     fn tick_of_version(self, date_ms: u64, read_tick: Option<Tick>) -> Tick {
         match (self, read_tick) {
-            // Homes refuse a tick from the future (rule S4), which a wrong date would give.
+            // Cap the date at the time of the read, because homes refuse a tick from the future (rule S4).
             (Self::Demoted { since_ms }, Some(read)) if date_ms >= since_ms => {
                 Tick::from_millis(date_ms.min(read.millis()))
             }
@@ -74,8 +75,8 @@ impl ChainRanking {
     }
 }
 
-/// The context with which a received null version replaces the values of clients. It covers no imported sibling, because
-/// the hidden siblings of the same offer must stay. `None`: the copy needs no context.
+/// The context with which a received null version replaces the values of clients, or `None` if it needs none. The
+/// context covers no imported sibling, because the other siblings of the same offer must stay.
 #[must_use]
 pub fn client_writes(record: &Record) -> Option<Context> {
     let dots = record
@@ -85,7 +86,7 @@ pub fn client_writes(record: &Record) -> Option<Context> {
     let mut context = Context::new();
     dots.filter(|dot| !dot.is_imported()).for_each(|dot| context.add(dot));
     let has_client_write = record.siblings().iter().any(|own| !own.dot.is_imported());
-    // Without the lock fence, a copy would lose every merge (rule V8).
+    // The context must carry a record's lock fence, or the received version would lose every merge (rule V8).
     (record.version().is_null() && (has_client_write || context.has_lock_fence())).then_some(context)
 }
 
@@ -95,12 +96,12 @@ pub struct VersionChain {
     ranking: ChainRanking,
     previous: Tick,
     read_tick: Option<Tick>,
-    /// The tick of the hidden siblings whose shown null version comes next.
+    /// The tick given to the null version's hidden siblings, while the sibling that S3 shows is still to be offered.
     hidden: Option<Tick>,
 }
 
 impl VersionChain {
-    /// `read_ms` is `None` for a backup, whose versions never change.
+    /// Begins to rank a key's versions, read by the sender at `read_ms`. `None` for a backup, which never changes.
     #[must_use]
     pub fn new(read_ms: Option<u64>) -> Self {
         Self::ranked(ChainRanking::BelowClients, read_ms)
@@ -116,13 +117,13 @@ impl VersionChain {
         }
     }
 
-    /// `record` is what the bucket has under the version's id. `has_other_metadata` tells apart two null versions whose
-    /// facts are equal.
+    /// Decides what to do with the key's next offered version. `record` is what the bucket has under the version's id.
+    /// `has_other_metadata` tells apart two null versions whose [`VersionFacts`] are equal.
     pub fn offer(&mut self, offered: &VersionFacts, record: &Record, has_other_metadata: bool) -> ReceiveStep {
         let is_null = offered.version.is_null();
         let hidden = self.hidden.take().filter(|_| is_null);
         let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
-        // The date of a version with an id changes at its origin if its put is written a second time (rule V3).
+        // Compare dates only for the null version: another version's date changes with a second fan-out (rule V3).
         let is_same = held.as_ref().is_some_and(|own| {
             own.summary.is_same(offered) && !(is_null && (has_other_metadata || own.summary != *offered))
         });
@@ -149,11 +150,11 @@ impl VersionChain {
         }
     }
 
-    /// Like [`Self::offer`], for a concurrent value of the null version that S3 does not show. Offer all of them directly
-    /// before the shown one, and write each like any null version. They get one tick, under which they do not give way to
-    /// each other or to the shown version (rule M2). `record` may be from before the first of these writes.
+    /// Like [`Self::offer`], for a sibling of the null version that S3 does not show. Offer all such siblings directly
+    /// before the shown one, and write each like any null version. They share one tick, under which neither they nor
+    /// the shown version supersede each other (rule M2). `record` may be from before the first of these writes.
     ///
-    /// If only the shown version changes later, the hidden ones give way to it until they are offered again.
+    /// If only the shown version changes later, it supersedes the hidden siblings until they are offered again.
     pub fn offer_hidden(&mut self, offered: &VersionFacts, record: &Record) -> ReceiveStep {
         let is_same = |own: &&Sibling| {
             (&own.content.etag, own.content.size, own.modified_ms()) == (&offered.etag, offered.size, offered.date_ms)
@@ -164,7 +165,7 @@ impl VersionChain {
         if let (None, Some(outdated)) = (held, self.outdated(record)) {
             return outdated;
         }
-        // A new tick lies just below that of the read, or the shown version of the same read would be outdated.
+        // Pick a tick just below the read's, or the shown version from the same read would be refused as outdated.
         let lowest = Tick(self.free_tick(offered, record).0 - 1).max(self.lowest_tick(record));
         let tick = held.or(self.hidden).unwrap_or_else(|| hidden_tick_from(lowest));
         (self.previous, self.hidden) = (tick, Some(tick));
@@ -181,8 +182,8 @@ impl VersionChain {
         own_tick.max(self.lowest_tick(record))
     }
 
-    /// The deletion of a null version is written even if there is nothing to delete, because an older put may be on its way.
-    /// Write it as `ImportedValue::Deletion`. Its tombstone beats every imported put with a lower tick.
+    /// Decides on a received deletion of the null version. Write it as `ImportedValue::Deletion` even if nothing
+    /// exists, because an older put may be in transit. Its tombstone beats every imported put with a lower tick.
     #[must_use]
     pub fn delete_null(&self, record: &Record) -> ReceiveStep {
         let tick = self.read_tick.unwrap_or(record.tick_max().next());

@@ -1,10 +1,10 @@
 //! Decides what the replication job does with an entry of its queue (rule M12).
 //!
 //! **Invariants**: only the entry of a deletion deletes at the target, so a version that this cluster has lost stays
-//! there. An entry waits while the read may lack its write.
+//! there. An entry stays queued while the job's read may lack the entry's write.
 //!
-//! **Weak:** a write whose outcome is unknown may take effect after its entry has left. The next pass then sends a put,
-//! and only `prune` deletes.
+//! **Weak:** a write whose outcome is unknown may take effect after its entry has left the queue. The next pass then
+//! sends a put, and only `prune` deletes.
 
 use crate::config::MESSAGE_LIFE_MS;
 use crate::types::bucket::Versioning;
@@ -17,40 +17,40 @@ use crate::wire::request::{PutValue, ReadGap};
 /// unknown have expired (rule G2), and the write of a client that asked for fewer than W copies has usually spread.
 const ARRIVAL_WAIT_MS: u64 = 3 * MESSAGE_LIFE_MS;
 
-/// What a write has done to the record of its version.
+/// The kind of change that an entry of the replication queue stands for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QueuedChange {
-    /// It stored an object or a delete marker.
+    /// The write stored an object or a delete marker.
     Put,
-    /// It changed tags, ACL or lock.
+    /// The write changed a version's tags, ACL or lock.
     Amendment,
-    /// It deleted or expired the null version, or removed a version by its id.
+    /// The write deleted or expired the null version, or removed a version by its id.
     Deletion,
 }
 
-/// An entry of the queue, without its key.
+/// An entry of the replication queue, without its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QueuedWrite {
-    /// `PutOutcome::version`.
+    /// The version that the write has changed, from `PutOutcome::version`.
     pub version: VersionId,
     pub change: QueuedChange,
-    /// `PutOutcome::dot`. `None`: the outcome of the write is unknown, so it may take effect later or never.
+    /// The write's `PutOutcome::dot`. `None` if its outcome is unknown, so that it may take effect later or never.
     pub dot: Option<Dot>,
-    /// In Unix milliseconds.
+    /// When the write was queued for replication, in Unix milliseconds.
     pub queued_ms: u64,
 }
 
-/// What the job does with an entry. Unless it waits, it drops the entry once the target has confirmed the step.
+/// What the replication job does with a queue entry. Unless it waits, it drops the entry once the target has confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SendStep {
-    /// Send the version or marker that the read shows.
+    /// Send the target the version or delete marker that the job's read has found.
     SendState,
     /// Delete the null version at the target, or remove the version with this id.
     SendDeletion,
-    /// The version is deleted, which has an entry of its own, or lost. If the write has deleted the key or lifted a legal
-    /// hold, that effect must still reach the target.
+    /// The version is not sent, because it is lost, or was deleted by a write with its own queue entry. If this entry's
+    /// write has deleted the key or lifted a legal hold, that effect must still reach the target.
     Skip,
-    /// The read may lack the write. Keep the entry, and read again later.
+    /// The job's read may lack the queued write. Keep the entry, and read again later.
     Wait,
 }
 
@@ -68,16 +68,16 @@ impl QueuedChange {
 }
 
 impl QueuedWrite {
-    /// `record` and `gap` come from a whole get of [`Self::version`], which began after the entry was read from the queue.
-    /// A plain get will not do, even if it shows the write: it may lack a later one that has been sent already, and the
-    /// older state would replace that at the target.
+    /// Decides what to replicate for this entry. `record` and `gap` must come from a whole get of [`Self::version`]
+    /// that began after the entry was read from the queue. A plain get will not do, even if it shows the write: it may
+    /// lack a later write that has been sent already, and the older state would replace that at the target.
     #[must_use]
     pub fn next_step(&self, record: &Record, gap: &ReadGap, now_ms: u64) -> SendStep {
         let has_waited = now_ms.abs_diff(self.queued_ms) >= ARRIVAL_WAIT_MS;
         let is_deletion = self.change == QueuedChange::Deletion;
-        // A tombstone has been collected, or a round has removed a version that did not exist (rule V8).
+        // A deletion leaves no record if its tombstone was collected, or a round removed an absent version (rule V8).
         let has_left_nothing = is_deletion && self.dot.is_some() && record.siblings().is_empty();
-        // If any W silent members stopped the job, the outage of a zone would stop the replication of all keys.
+        // Wait only for known holders. If any W silent members stopped the job, a zone's outage would stop all keys.
         let is_read = self.is_in(record) && !gap.has_known_holders;
         let is_settled = is_read || gap.is_empty() && (has_waited || has_left_nothing);
         match record.shown() {
@@ -88,7 +88,7 @@ impl QueuedWrite {
         }
     }
 
-    /// Whether the record has the write, or what has replaced it.
+    /// Whether the record contains the queued write, or a write that has replaced it.
     fn is_in(&self, record: &Record) -> bool {
         let is_removed = !self.version.is_null() && record.is_tombstone();
         is_removed
@@ -96,7 +96,7 @@ impl QueuedWrite {
                 // An amendment leaves no dot, but W homes have committed it (rule C3).
                 QueuedChange::Amendment => record.newest().is_some(),
                 _ if self.version.is_null() => record.context().covers(dot),
-                // An earlier pass of the put has a lower tick, and would give the version another rank (rule V3).
+                // Require the put's final tick: an earlier fan-out has a lower one, and so another rank (rule V3).
                 QueuedChange::Put => record.newest().is_some() && record.tick_max() >= dot.tick,
                 QueuedChange::Deletion => false,
             })

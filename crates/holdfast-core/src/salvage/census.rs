@@ -1,6 +1,6 @@
-//! Counts the pieces of one chunk that running members list in their indexes.
+//! Counts the pieces of one chunk that running members list in their indexes, for a salvage.
 //!
-//! One pass is enough, unlike in rule E7: a piece that it misses is only sent in vain.
+//! One pass is enough, unlike in rule E7: if the count misses a piece, the salvage only sends that piece needlessly.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -16,7 +16,7 @@ use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::salvage::SalvageOutcome;
 
-/// Where an offered chunk belongs, or the outcome of an offer that no chunk of this cluster matches.
+/// The placement of a chunk from an old disk, or the salvage's outcome if the chunk cannot belong to this cluster.
 pub(super) fn placement_of<'a>(step: &ReplicaStep<'a>, header: &ChunkHeader) -> Result<Placement<'a>, SalvageOutcome> {
     if header.partition != chunk_partition(step.layout(), header.id) || header.length > CHUNK_BYTES {
         return Err(SalvageOutcome::Refused(Refusal::Malformed));
@@ -33,7 +33,7 @@ impl Census {
         step.ask_about_piece(member, op, PieceRequest::Survey { partition, chunk, pass });
     }
 
-    /// Returns false if the member is busy.
+    /// Records the pieces that a member has reported. Returns false if the member is busy, and must be asked again.
     pub(super) fn take_reply(&mut self, from: NodeId, reply: Message) -> bool {
         let Message::PieceReply { reply, .. } = reply else {
             return false;
@@ -62,19 +62,19 @@ impl Census {
         own.map(|(_, stored)| stored.piece)
     }
 
-    /// Whether every piece is on its home.
+    /// Whether every piece of the chunk is on its home.
     pub(super) fn is_complete(&self, placement: Placement<'_>) -> bool {
         let is_held = |(piece, home)| (self.0.iter()).any(|(by, stored)| (stored.piece, Some(*by)) == (piece, home));
         placement.pieces().all(is_held)
     }
 
-    /// How many of the pieces may be damaged while the chunk stays readable. `None`: it is unreadable already.
+    /// How many of the chunk's pieces may be lost while it stays readable. `None` if it is unreadable already.
     pub(super) fn spare_count(&self) -> Option<usize> {
         let (mut copies, mut stripes) = (0, BTreeMap::<_, BTreeSet<u8>>::new());
         for (_, StoredPiece { piece, digest }) in &self.0 {
             match piece {
                 Piece::Copy => copies += 1,
-                // Fragments with different checksums are never combined (rule E4).
+                // Group fragments by their checksums, because different ones are never combined (rule E4).
                 Piece::Fragment(of) => _ = stripes.entry((of.code(), *digest)).or_default().insert(of.index()),
             }
         }

@@ -1,5 +1,5 @@
-//! Decides which of an old disk's pieces the cluster wants: those that it lacks of a chunk which it cannot read, and
-//! which an object uses (rule R6).
+//! Decides which of an old disk's pieces the cluster wants: the missing pieces of a chunk that is unreadable, and that
+//! an object uses (rule R6).
 //!
 //! A wrong decision costs only traffic and space, because a piece cannot bring back a version (rule T7).
 
@@ -18,10 +18,10 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::salvage::{ChunkOffer, SalvageOutcome};
 
 enum Stage {
-    /// Most chunks are complete on their homes, so the other members are asked only about the rest.
+    /// Counts the chunk's pieces on its homes. Most chunks are complete there, so other members are rarely asked.
     CountingHomes,
     CountingOthers,
-    /// The homes of this key say whether they name the part.
+    /// Asks the homes of this key whether an object still references the chunk's part.
     AskingForName(Place),
 }
 
@@ -30,7 +30,7 @@ pub(super) struct ChunkTask {
     stage: Stage,
     census: Census,
     is_named: bool,
-    /// The homes of the key that do not name the part.
+    /// How many homes of the key have replied that nothing references the chunk's part.
     denials: usize,
 }
 
@@ -45,7 +45,7 @@ impl ChunkTask {
         }
     }
 
-    /// Whether the key has lost all the homes that it had. Its record may then come from another old disk, later.
+    /// Whether the key has lost all its former homes, so that its record may still come from another old disk.
     fn may_await_record(&self, step: &ReplicaStep<'_>, place: &Place) -> bool {
         let is_lost = |home: &NodeId| matches!(step.layout().role(*home), None | Some(MemberRole::Gone));
         let copies = step.buckets().copies_of(place.bucket);
@@ -96,7 +96,7 @@ impl Task for ChunkTask {
             Err(outcome) => return Next::Answer(outcome),
         };
         let spare_count = self.census.spare_count().filter(|_| !self.offer.has_failed_read);
-        // A missing piece may be missing because all listed ones are damaged, however many those are.
+        // A chunk that lacks any piece is fragile: the cause may be that all listed pieces are damaged.
         let is_fragile = spare_count.is_none() || !self.census.is_complete(placement);
         match &self.stage {
             Stage::CountingHomes if is_fragile => {

@@ -1,5 +1,5 @@
-//! Runs one offer of a salvage as a series of questions, each to a set of members. It repeats unanswered questions, and
-//! begins the series again in a new layout.
+//! Runs one offer of a salvage as a series of requests, each to a set of members. It retries unanswered requests, and
+//! restarts the series in a new layout.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -15,10 +15,10 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::salvage::SalvageOutcome;
 
-/// A question may carry a whole chunk, and waits behind clients at the member's disk, so it is repeated only this often.
+/// How often a salvage resends a request. Rarely, as it may carry a whole chunk and waits behind clients at the disk.
 const RESEND_MS: u64 = 3_000;
 
-/// A member that has not answered a question for this long counts as silent.
+/// A salvage gives up on a member that has not answered a request for this long.
 const PATIENCE_MS: u64 = 30_000;
 
 pub(super) enum Next {
@@ -26,18 +26,18 @@ pub(super) enum Next {
     Answer(SalvageOutcome),
 }
 
-/// The decisions about one offer.
+/// The state machine that handles one record or chunk which a salvage offers.
 pub(super) trait Task: Send + 'static {
-    /// Runs at the start, and again in each new layout.
+    /// Decides the first step for the offer. Called at the start, and again in each new layout.
     fn begin(&mut self, step: &ReplicaStep<'_>) -> Next;
 
-    /// Sends the present question to a member.
+    /// Sends the request of the task's current stage to a member.
     fn ask(&self, step: &mut ReplicaStep<'_>, member: NodeId, op: OpId);
 
-    /// Returns false if the member is busy, and must be asked again.
+    /// Records a member's reply. Returns false if the member is busy, and must be asked again.
     fn take_reply(&mut self, from: NodeId, reply: Message) -> bool;
 
-    /// Runs once each member has answered, is down or has stayed silent.
+    /// Decides the next step for the offer, once each queried member has answered, is down or has timed out.
     fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next;
 }
 

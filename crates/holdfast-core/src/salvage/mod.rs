@@ -1,8 +1,8 @@
-//! Takes from old disks what the cluster has lost (rule R6). Any node may coordinate.
+//! Recovers from old disks what the cluster has lost (rule R6). Any node may coordinate.
 //!
-//! `old_disks.rs` reads the records of such disks for the command `holdfast salvage`, which offers them and the pieces to
-//! a node. Each offer becomes one operation of `inquiry.rs`. `record.rs` decides whether a record returns, `chunk.rs`
-//! which pieces are wanted, and `supply.rs` stores those. The last two count pieces with `census.rs`.
+//! `old_disks.rs` reads the records of such disks for the command `holdfast salvage`, which offers them and the pieces
+//! to a node. Each offer becomes one operation of `inquiry.rs`. `record.rs` decides whether a record is restored,
+//! `chunk.rs` which pieces are wanted, and `supply.rs` stores those. The last two count pieces with `census.rs`.
 //!
 //! Every request to a member is one that release 0.4.0 answers, so a salvage needs no format level.
 

@@ -32,7 +32,7 @@ fn meta_row(rows: &dyn OldRows, key: &[u8]) -> Option<Bytes> {
     rows.row(Space::Meta, key).ok()?
 }
 
-/// The newest layout in the rows of an old disk. `None`: they have only seen the first, or that row is damaged.
+/// The newest layout that an old disk has stored. `None` if it knew only the founding layout, or that row is damaged.
 #[must_use]
 pub fn layout_of(rows: &dyn OldRows) -> Option<Arc<Layout>> {
     decode("row of the layout", &meta_row(rows, LAYOUT_KEY)?).ok()
@@ -46,11 +46,11 @@ pub struct OldSource<'a> {
 }
 
 impl<'a> OldSource<'a> {
-    /// `layout` is the last one in which the disk was a member.
+    /// Opens an old disk's rows for a salvage. `layout` is the last layout in which the disk was a member.
     #[must_use]
     pub fn new(rows: &'a dyn OldRows, layout: Arc<Layout>) -> Self {
         let in_use_ms = |bound: Tick| Clock::start(bound).last_run_ms().unwrap_or(0);
-        // An old copy that is started hears gossip before it is exposed, but does not raise its own bound (rule S1).
+        // Cap contact times at the disk's tick bound, as an old copy hears gossip but never raises that (rule S1).
         let own_bound = meta_row(rows, TICK_BOUND_KEY).and_then(|row| decode_tick_bound(&row).ok());
         let heard = meta_row(rows, HEARD_KEY)
             .map(|row| bounds_heard_in(&row))
@@ -72,7 +72,7 @@ impl<'a> OldSource<'a> {
         self.disk.clone()
     }
 
-    /// The names of the buckets whose records may return, as far as the disk's registry can be read.
+    /// The names of the buckets whose records may be salvaged, as far as the old disk's registry can be read.
     #[must_use]
     pub fn bucket_names(&self) -> BTreeMap<BucketId, String> {
         let partition_bits = self.disk.layout.partition_count().ilog2() as u8;
@@ -93,7 +93,7 @@ impl<'a> OldSource<'a> {
         names.collect()
     }
 
-    /// Adds the bodies of a record from whichever disks have them intact. Returns false if one is on none of them.
+    /// Adds a record's bodies from whichever old disks have them intact. Returns false if some body is on no disk.
     pub fn add_bodies(sources: &[Self], offer: &mut RecordOffer) -> bool {
         let siblings = offer.copy.record.siblings().iter();
         let bodies = siblings
@@ -112,7 +112,7 @@ impl<'a> OldSource<'a> {
     }
 }
 
-/// The chunks that a record names, once it has its bodies.
+/// The chunks that a salvaged record references. The offer must already have its bodies, which hold the manifests.
 pub fn chunks_of(offer: &RecordOffer) -> impl Iterator<Item = ChunkHeader> {
     let manifests = offer.copy.bodies.iter().filter_map(|(dot, row)| {
         let BodyForm::Manifest { commit_deadline_ms, .. } = offer.copy.record.find(*dot)?.content.body else {
@@ -139,12 +139,12 @@ pub fn chunks_of(offer: &RecordOffer) -> impl Iterator<Item = ChunkHeader> {
     })
 }
 
-/// A position in one keyspace of one disk.
+/// A cursor that reads one keyspace of one old disk, page by page.
 struct Cursor<'a> {
     source: OldSource<'a>,
     space: Space,
     page: VecDeque<(Vec<u8>, Bytes)>,
-    /// `None`: the present page is the last.
+    /// The row key at which the next page begins, or `None` if the current page is the last.
     next_page: Option<Vec<u8>>,
 }
 
@@ -182,7 +182,7 @@ impl<'a> Cursor<'a> {
         row
     }
 
-    /// Takes the next row as a preview. `None`: it is damaged, or belongs to the registry.
+    /// Turns the next row into an offer without bodies. `None` if the row is damaged, or belongs to the registry.
     fn take_offer(&mut self) -> Option<RecordOffer> {
         let (key, row) = self.take()?;
         let (place, _) = Place::parse(&key).filter(|(place, _)| place.bucket != SYSTEM_BUCKET)?;
@@ -204,10 +204,10 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Yields a preview of each key's newest record on any of the disks.
+/// Yields each key's newest record on any of the old disks, as an offer without bodies.
 pub struct OldRecordWalk<'a> {
     cursors: Vec<Cursor<'a>>,
-    /// Each disk's log of erasures, by the keys of its rows.
+    /// Each old disk's log of when it erased tombstones, by row key.
     logs: Vec<BTreeMap<Vec<u8>, Bytes>>,
 }
 

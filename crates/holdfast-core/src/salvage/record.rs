@@ -31,9 +31,9 @@ use crate::wire::salvage::{Recollection, RecordOffer, SalvageOutcome};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The homes have most records, so the other members are asked only about the rest.
+    /// Asks the key's homes for their records. They usually have the old record, so other members are rarely asked.
     AskingHomes,
-    /// Any member may hold a hint, or may have been a home when a tombstone was erased.
+    /// Asks all other members, because any may hold a hint, or may have been a home when a tombstone was erased.
     AskingOthers,
     Writing,
 }
@@ -41,7 +41,7 @@ enum Stage {
 pub(super) struct RecordTask {
     offer: RecordOffer,
     stage: Stage,
-    /// When the first question was sent, in Unix milliseconds. The write expires as if it had been read then (rule G2).
+    /// When the first member was queried, in Unix milliseconds. The record's write expires from then on (rule G2).
     asked_ms: u64,
     answers: BTreeMap<NodeId, Recollection>,
     written: BTreeSet<NodeId>,
@@ -73,7 +73,7 @@ impl Evidence<'_> {
         present
     }
 
-    /// The key's record after the return. `None`: the members hold the old record, or a newer one.
+    /// The key's record after merging the old disk's. `None` if the members hold the old record, or a newer one.
     fn merged_into(&self, present: &Record) -> Option<Record> {
         let old = &self.offer.copy.record;
         let is_superseded = if old.version().is_null() {
@@ -90,7 +90,7 @@ impl Evidence<'_> {
         self.layout.role(node).is_some_and(|role| role != MemberRole::Gone)
     }
 
-    /// The homes to which the record is written.
+    /// The key's current homes, to which a salvaged record is written.
     fn homes(&self) -> impl Iterator<Item = NodeId> {
         let homes = self.layout.homes(self.offer.place.partition, self.settings.copies());
         homes.filter(|home| self.is_member(*home))
@@ -114,14 +114,14 @@ impl Evidence<'_> {
         former.old_list(partition, self.settings.copies())
     }
 
-    /// Whether so many former homes still have their rows that one of them holds every acknowledged write.
+    /// Whether so many former homes still have their rows that every acknowledged write is on at least one of them.
     fn has_sound_home(&self) -> bool {
         let (homes, in_use_ms) = (self.former_homes(), self.in_use_ms());
         let has_survived = |home: &NodeId| {
             self.is_member(*home) && self.answers.get(home).is_some_and(|answer| answer.born_ms <= in_use_ms)
         };
         let lacking = (homes.iter()).filter(|home| !has_survived(home) || self.offer.owed.contains(home));
-        // A round is chosen by a majority, however high W is.
+        // Assume at most a majority of copies, because a round is chosen by a majority, however high W is.
         let w = self.offer.disk.layout.settled_settings(self.settings).w;
         lacking.count() < usize::from(w).clamp(1, majority(homes.len()))
     }
@@ -140,14 +140,15 @@ impl Evidence<'_> {
         logged.chain(unlogged).fold(self.offer.erased_ms, u64::max) >= held_until_ms.max(1)
     }
 
-    /// If no member holds anything of the key, any of them may have been a home when its tombstone was erased.
+    /// Whether the key's current and former homes have all answered. If no member holds the key, all members must have,
+    /// because any of them may have been a home when its tombstone was erased.
     fn has_all_answers(&self, is_key_unknown: bool) -> bool {
         let everyone = (self.layout.members().iter().map(|member| member.id)).filter(|_| is_key_unknown);
         let mut witnesses = self.homes().chain(self.former_homes().iter().copied()).chain(everyone);
         witnesses.all(|member| !self.is_member(member) || self.answers.contains_key(&member))
     }
 
-    /// Whether the return would delete data, or overwrite what may have been changed after the loss.
+    /// Whether restoring the old record would delete data, or overwrite what may have been changed after the loss.
     fn is_destructive(present: &Record, merged: &Record) -> bool {
         let is_overruled = |sibling: &Sibling| match merged.find(sibling.dot) {
             Some(after) if after == sibling => false,
@@ -166,7 +167,7 @@ impl Evidence<'_> {
             || self.has_sound_home()
             || is_key_unknown && self.may_have_been_deleted()
         {
-            // The deletion of a key that nobody holds is in effect already.
+            // An old tombstone of a key that no member holds counts as known, because the key is deleted already.
             if is_key_unknown && merged.is_tombstone() {
                 Verdict::Known
             } else {
@@ -203,7 +204,7 @@ impl RecordTask {
         is_lacking && record.shown().is_some()
     }
 
-    /// `None`: the record's bucket takes no old records.
+    /// Gathers the facts for the verdict on an old record. `None` if the record's bucket accepts no salvaged records.
     fn evidence<'a, 's: 'a>(&'a self, step: &ReplicaStep<'s>) -> Option<Evidence<'a>> {
         let bucket = step.buckets().registry().bucket_by_id(self.offer.place.bucket);
         Some(Evidence {
@@ -215,7 +216,8 @@ impl RecordTask {
     }
 }
 
-/// A member of a release before 0.5.0 answers as to any read. It may be as old as the cluster, and has logged nothing.
+/// Interprets a member's reply about a salvaged key. A release before 0.5.0 answers as to any read, so its disk counts
+/// as old as the cluster, and as having logged no erasures.
 fn recollection_in(result: ReadResult) -> Recollection {
     let record = match result {
         ReadResult::Recalled(recollection) => return *recollection,

@@ -1,8 +1,8 @@
-//! Stores an old disk's pieces of one chunk, and then has all homes make their own (rules R6, E5).
+//! Stores an old disk's pieces of one chunk, and then has all homes rebuild their own pieces (rules R6, E5).
 //!
-//! A piece goes to its home. If that is down, full or an empty slot, the piece becomes a stray on the serving member that
-//! holds the fewest pieces of the chunk. Surveys find it there (rule E7), so the pieces of several disks and of several
-//! runs combine with those that the cluster has left.
+//! A piece goes to its home. If that is down, full or an empty slot, the piece becomes a stray on the serving member
+//! that holds the fewest pieces of the chunk. Surveys find it there (rule E7), so the pieces of several disks and of
+//! several runs combine with those that the cluster has left.
 //!
 //! **Weak**: if this node fails after the last write, the other homes get their pieces only from the next comparison.
 
@@ -30,11 +30,11 @@ enum Stage {
 
 pub(super) struct SupplyTask {
     header: ChunkHeader,
-    /// The pieces that are not stored yet. The last one is written first.
+    /// The salvaged pieces that are not stored yet. The last one is written first.
     pieces: Vec<PieceBody>,
     stage: Stage,
     census: Census,
-    /// The members that were asked to store the last piece.
+    /// The members that have been asked to store the piece that is being written.
     tried: BTreeSet<NodeId>,
     refusal: Option<Refusal>,
     stored_count: u64,
@@ -55,8 +55,8 @@ impl SupplyTask {
         }
     }
 
-    /// The store checks the bytes against the checksums. A cluster without codes may have members that cannot read a
-    /// fragment (rule E10).
+    /// Whether a salvaged piece has the right length and kind. The store verifies its checksums later. Fragments are
+    /// rejected in a cluster without codes, whose members may be unable to read them (rule E10).
     fn is_well_formed(&self, step: &ReplicaStep<'_>, body: &PieceBody) -> bool {
         let (length, block_bytes) = (self.header.length, step.config().block_bytes);
         (body.piece == Piece::Copy || step.layout().has_codes())
@@ -74,7 +74,7 @@ impl SupplyTask {
         })
     }
 
-    /// The piece that a member is asked to make. The holder of a stray refuses, but learns that the chunk is not short.
+    /// The piece that a member is asked to rebuild. A stray's holder refuses, but learns that the chunk is readable.
     fn piece_for(&self, placement: Placement<'_>, member: NodeId) -> Option<Piece> {
         placement
             .piece_of(member)
@@ -91,7 +91,7 @@ impl SupplyTask {
                 self.stored_bytes += body.bytes.len() as u64;
                 self.tried.clear();
             }
-            // The bytes do not match their checksums, so every other member would refuse them, too.
+            // Drop the piece: its bytes do not match their checksums, so every other member would refuse it too.
             Err(Refusal::Malformed) => {
                 self.refusal = Some(Refusal::Malformed);
                 self.pieces.pop();

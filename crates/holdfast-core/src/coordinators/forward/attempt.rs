@@ -1,19 +1,17 @@
-//! Decides which home gets a forwarded write next, how long to wait for it, and which ticks earlier
-//! homes may have used (rules Q1, D7). This is bookkeeping only. Members use it for keys of which
-//! they are no home, gateways for every write.
+//! Decides which home gets a forwarded write next, how long to wait for that home, and which ticks earlier homes may
+//! have used (rules Q1, D7). Members use this for keys of which they are not a home, gateways for every write.
 //!
-//! A home asks for a go-ahead before it begins. The next home is told the highest tick that was
-//! granted so far, so that its sibling covers what earlier homes may have written. Otherwise such a
-//! sibling would stay beside whatever replaces the write later, and perhaps above it.
+//! A home asks for a go-ahead before it begins. The next home is sent the highest tick granted so far, so that its
+//! sibling supersedes whatever earlier homes have written. Otherwise an earlier attempt would survive later overwrites
+//! as a sibling, and might even rank above them.
 
 use alloc::collections::VecDeque;
 
 use crate::types::ids::{NodeId, Tick};
 use crate::types::time::Now;
 
-/// A home that has not asked for a go-ahead after this long is passed over, in milliseconds. It has
-/// not begun, so trying another one costs no second coordinator. The time is doubled in each lap
-/// through all homes.
+/// A home that has not requested a go-ahead within this many milliseconds is skipped. It has not begun the write, so
+/// trying another home adds no second coordinator. The timeout doubles with each lap through all homes.
 const GO_AHEAD_WAIT_MS: u64 = 300;
 
 /// A home with a go-ahead that has not answered after this long counts as stuck, and the next one is
@@ -21,40 +19,40 @@ const GO_AHEAD_WAIT_MS: u64 = 300;
 /// costs a second coordinator.
 pub(crate) const NEXT_HOME_MS: u64 = 2_000;
 
-/// A home that keeps renewing its go-ahead is given up after this long, in microseconds: another one
-/// may reach nodes that it cannot reach.
+/// A home that keeps renewing its go-ahead is abandoned after this many microseconds, because another home may reach
+/// nodes that the current one cannot.
 const RENEWED_WAIT_US_MAX: u64 = 6_000_000;
 
-/// Which home has the write, and which ones are left.
+/// Tracks which home currently has a forwarded write, and which homes remain to be tried.
 #[derive(Debug)]
 pub(crate) struct ForwardAttempt {
-    /// Homes to try, best first. Those that were tried come after the others.
+    /// The homes to forward to, best first. A home that has been tried moves to the end.
     candidates: VecDeque<NodeId>,
     current: Option<NodeId>,
-    /// Homes not asked yet in this lap.
+    /// How many homes have not been tried yet in the current lap through all homes.
     untried: usize,
-    /// The last home that was asked has refused.
+    /// Whether the home that was tried last has refused the write.
     was_refused: bool,
-    /// How often all homes have been asked.
+    /// How many complete laps through all homes precede the current one.
     laps: u32,
-    /// How often any home was asked. After the first time, nobody can say that nothing has changed.
+    /// How often the write was forwarded. Once it was, an error can no longer promise that nothing has changed.
     asked: usize,
     deadline_us: u64,
-    /// The highest tick that was granted to any home.
+    /// The highest tick that any go-ahead for this write has allowed.
     granted_up_to: Tick,
-    /// The same without the current home.
+    /// The highest tick that was granted to homes before the current one.
     granted_before: Tick,
-    /// The go-ahead of the current home ends at this monotonic time, in microseconds. No other home is
-    /// tried before. 0: it has none.
+    /// When the current home's go-ahead ends, in monotonic microseconds, or 0 if the home has none. No other home is
+    /// tried before that time.
     go_ahead_until_us: u64,
-    /// When the current home was asked.
+    /// When the write was forwarded to the current home.
     asked_us: u64,
-    /// When the next home is tried.
+    /// When the wait for the current home times out, and the next home is tried.
     until_us: u64,
 }
 
 impl ForwardAttempt {
-    /// An attempt with these homes, best first, until the deadline.
+    /// Prepares to forward a write to `candidates`, best first, until the deadline.
     pub(crate) fn new(candidates: VecDeque<NodeId>, deadline_us: u64) -> Self {
         Self {
             untried: candidates.len(),
@@ -72,15 +70,15 @@ impl ForwardAttempt {
         }
     }
 
-    /// Notes that the write may have begun already, and may have been written up to this tick.
+    /// Records that earlier attempts may have begun the write, with ticks up to `granted_up_to`.
     pub(crate) fn after_earlier_attempts(mut self, may_have_begun: bool, granted_up_to: Tick) -> Self {
         self.asked = usize::from(may_have_begun);
         self.granted_up_to = granted_up_to;
         self
     }
 
-    /// Chooses the home to ask now: the best one that is up, unresponsive ones last. But after a
-    /// refusal, a home that was not asked yet is the better hope. `None`: none is up.
+    /// Chooses the next home to forward to: the best one that is up, with unresponsive homes last. After a refusal, an
+    /// untried home is preferred even if it is unresponsive. `None`: no home is up.
     pub(crate) fn next(
         &mut self,
         now: Now,
@@ -109,7 +107,7 @@ impl ForwardAttempt {
         Some(home)
     }
 
-    /// Takes the write from the current home, which becomes the last candidate.
+    /// Stops waiting for the current home, and moves that home to the end of the candidates.
     pub(crate) fn leave_current(&mut self) {
         self.candidates.extend(self.current.take());
     }
@@ -118,14 +116,13 @@ impl ForwardAttempt {
         self.until_us = until_us.min(self.deadline_us);
     }
 
-    /// Waits this long for the current home, because its request needs no go-ahead.
+    /// Sets the timeout for the current home explicitly, for a request that needs no go-ahead.
     pub(crate) fn wait_ms(&mut self, now: Now, ms: u64) {
         self.wait_until(now.after_ms(ms));
     }
 
-    /// Decides on a request for a go-ahead up to this tick. Only the current home gets one, counted
-    /// from now. While it renews its go-ahead it is not stuck, and a second coordinator would cost a
-    /// second sibling.
+    /// Grants or denies a go-ahead for ticks up to `up_to`, valid from now. Only the current home gets one. A home that
+    /// renews its go-ahead is not stuck, and a second coordinator would create a second sibling.
     pub(crate) fn go_ahead_requested(&mut self, now: Now, by: NodeId, up_to: Tick) -> bool {
         let is_granted = self.current == Some(by) && now.mono_us < self.asked_us.saturating_add(RENEWED_WAIT_US_MAX);
         if is_granted {
@@ -136,7 +133,7 @@ impl ForwardAttempt {
         is_granted
     }
 
-    /// Notes that the current home has changed nothing, so its ticks need not be covered.
+    /// Records that the current home has refused the write unchanged, so the next home need not supersede its ticks.
     pub(crate) fn refused(&mut self) {
         (self.granted_up_to, self.was_refused) = (self.granted_before, true);
     }
@@ -145,63 +142,62 @@ impl ForwardAttempt {
         self.was_refused
     }
 
-    /// Whether the next home must be tried because the connection to this member is lost. Not while
-    /// the member has a go-ahead: it may be writing, though it can no longer say so.
+    /// Whether losing the connection to `node` means that the write must go to the next home. That is not so while
+    /// `node` has a go-ahead, because it may still be writing.
     pub(crate) fn has_lost_home(&self, now: Now, node: NodeId) -> bool {
         self.current == Some(node) && self.go_ahead_until_us <= now.mono_us
     }
 
-    /// The home that has the write.
+    /// The home to which the write is currently forwarded.
     pub(crate) const fn current(&self) -> Option<NodeId> {
         self.current
     }
 
-    /// The home that has the write, if it has not asked for a go-ahead.
+    /// The home to which the write is currently forwarded, unless that home has been granted a go-ahead.
     pub(crate) fn unleased(&self) -> Option<NodeId> {
         self.current.filter(|_| self.go_ahead_until_us == 0)
     }
 
-    /// All other homes, tried ones included.
+    /// All homes except the current one, including those that were tried already.
     pub(crate) fn candidates(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.candidates.iter().copied()
     }
 
-    /// Whether some homes have not been asked in this lap.
+    /// Whether some homes have not been tried in the current lap through all homes.
     pub(crate) const fn has_untried(&self) -> bool {
         self.untried > 0
     }
 
-    /// How often all homes were asked before this lap.
+    /// How many complete laps through all homes precede the current one.
     pub(crate) const fn laps(&self) -> u32 {
         self.laps
     }
 
-    /// Whether all homes have been asked this often.
+    /// Whether the write has been forwarded to every home `times` times.
     pub(crate) const fn has_tried_all(&self, times: u32) -> bool {
         self.untried == 0 && self.laps + 1 >= times
     }
 
-    /// How often any home was asked.
+    /// How often the write has been forwarded, to any home.
     pub(crate) const fn asked(&self) -> usize {
         self.asked
     }
 
-    /// When the current home was asked, in monotonic microseconds.
+    /// When the write was forwarded to the current home, in monotonic microseconds.
     pub(crate) const fn asked_us(&self) -> u64 {
         self.asked_us
     }
 
-    /// The highest tick that was granted to any home.
+    /// The highest tick that any go-ahead for this write has allowed.
     pub(crate) const fn granted_up_to(&self) -> Tick {
         self.granted_up_to
     }
 
-    /// When the wait for the current home ends.
+    /// When the forwarded write times out at the current home.
     pub(crate) const fn until_us(&self) -> u64 {
         self.until_us
     }
 
-    /// When the whole attempt ends.
     pub(crate) const fn deadline_us(&self) -> u64 {
         self.deadline_us
     }

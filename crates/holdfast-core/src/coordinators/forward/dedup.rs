@@ -1,16 +1,15 @@
-//! Recognises forwarded writes that are delivered twice, because a write must not be done twice
-//! (rule D7). This includes writes that were refused: the forwarding node has already told its
-//! client.
+//! Detects forwarded writes that are delivered twice, so that none is executed twice (rule D7). Refused writes are
+//! remembered too, because the forwarding node has already reported the refusal to its client.
 
 use alloc::collections::{BTreeSet, VecDeque};
 
 use crate::types::ids::NodeId;
 use crate::wire::message::OpId;
 
-/// Writes that are remembered. Nodes are connected by TCP, so a repetition would follow soon.
+/// How many forwarded writes are remembered. Nodes are connected by TCP, so a duplicate would arrive soon.
 const REMEMBERED_MAX: usize = 1_024;
 
-/// The last forwarded writes.
+/// The ids of the writes that were most recently forwarded to this node, to detect duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct ForwardDedup {
     seen: BTreeSet<(NodeId, OpId)>,
@@ -18,7 +17,7 @@ pub(crate) struct ForwardDedup {
 }
 
 impl ForwardDedup {
-    /// Whether this attempt is delivered for the first time.
+    /// Remembers a forwarded write, and returns whether this is its first delivery.
     pub(crate) fn is_new(&mut self, from: NodeId, op: OpId) -> bool {
         if !self.seen.insert((from, op)) {
             return false;

@@ -1,8 +1,8 @@
-//! Forwards a write to a home of its key (rules Q1, D7), because this node is none, because its own
-//! copy is damaged or its disk is full, or because that home should run the key's rounds.
+//! Forwards a write to a home of its key (rules Q1, D7). That happens if this node is not a home, if its copy is
+//! damaged or its disk is full, or if the other home should run the key's rounds.
 //!
-//! Another home is tried only with the same request id and within the deadline. So a home
-//! recognises a write whose answer was lost.
+//! A further home is tried only with the same request id and within the deadline, so that it recognises a write whose
+//! answer was lost.
 
 pub(crate) mod attempt;
 pub(crate) mod dedup;
@@ -23,21 +23,21 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, ClientRequest, Request, StateChange, WriteError, WriteFault};
 
-/// After this many laps through all homes, this node stands in for them if it may.
+/// After trying every home this many times, the forwarding node coordinates the write as a stand-in, if allowed.
 const LAPS_BEFORE_STANDING_IN: u32 = 2;
 
 pub(crate) struct ForwardOp {
     id: OpId,
     origin: Origin,
     request: ClientRequest,
-    /// When the client asked, in Unix milliseconds (rule G2).
+    /// When the client sent the write, in Unix milliseconds (rule G2).
     content_ms: u64,
     attempt: ForwardAttempt,
     /// This node may coordinate the write if no home does.
     may_stand_in: bool,
     /// Attempts that a home has refused without changing anything.
     refusals: usize,
-    /// The layout from which the homes were taken.
+    /// The stamp of the layout in which the key's homes were looked up.
     stamp: LayoutStamp,
 }
 
@@ -65,19 +65,19 @@ impl ForwardOp {
         }
     }
 
-    /// Notes that this node's own copy is damaged. So this node cannot coordinate the write.
+    /// Forbids this node to coordinate the write as a fallback, because its own copy of the key is damaged.
     pub(crate) const fn of_damaged(mut self) -> Self {
         self.may_stand_in = false;
         self
     }
 
-    /// Notes that the write may have begun already, here too, and may have been written up to this tick.
+    /// Records that earlier attempts, on this node too, may have begun the write with ticks up to `up_to`.
     pub(crate) fn after_earlier_attempts(mut self, may_have_begun: bool, up_to: Tick) -> Self {
         self.attempt = self.attempt.after_earlier_attempts(may_have_begun, up_to);
         self
     }
 
-    /// Whether another home should do this write, however slow it is (rule S4).
+    /// Whether this node must leave the write to another home, however slow that home is (rule S4).
     fn defers_to_other_home(&self, step: &mut CoordinatorStep<'_>) -> bool {
         let Request::Put(put) = &self.request.what else {
             return false;
@@ -92,8 +92,7 @@ impl ForwardOp {
         let Some(home) = self.attempt.next(step.now(), is_up, is_unresponsive) else {
             return self.give_up(step);
         };
-        // Each attempt has an id of its own, so that a home can tell a second attempt from a
-        // repeated message.
+        // Each attempt gets a new operation id, so that a home can tell a retry from a duplicate message.
         if self.attempt.asked() > 1 {
             self.id = step.new_op();
         }
@@ -135,7 +134,7 @@ impl ForwardOp {
         is_due
     }
 
-    /// No home can be asked: this node stands in if it may.
+    /// Handles a write for which no home is up: reroutes it, coordinates it as a stand-in if allowed, or fails it.
     fn give_up(&self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.begins_again(step) {
             return Progress::Done;
@@ -170,7 +169,7 @@ impl ForwardOp {
         (self.attempt.deadline_us().saturating_sub(step.now().mono_us) / 1000) as u32
     }
 
-    /// No home answers: this node coordinates the write, under the same request id.
+    /// Coordinates the write on this node, under the same request id, because no home has accepted it.
     fn stand_in(&self, step: &mut CoordinatorStep<'_>, may_have_begun: bool) -> Progress {
         let mut request = self.request.clone();
         request.deadline_ms = self.left_ms(step);
@@ -209,7 +208,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         };
         match fault {
             WriteFault::Unmet(_) => return self.fail(step, false, fault),
-            // Every other home would say the same.
+            // Fail at once, because every other home would refuse the write for the same reason.
             WriteFault::RequestIdReused
             | WriteFault::NeedsUpgrade
             | WriteFault::BucketDeleting
@@ -224,7 +223,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);
         }
-        // This home has changed nothing, but an earlier one may have.
+        // The refusing home has changed nothing, but an earlier home that never answered may have.
         let may_have_begun = self.attempt.asked() > self.refusals;
         if self.may_stand_in && fault.may_be_cured() {
             return self.stand_in(step, may_have_begun);

@@ -1,15 +1,13 @@
-//! Get and head (rule Q3): asks R homes, merges their records, answers, and repairs homes that
-//! differ.
+//! Get and head (rule Q3): asks R homes, merges their records, answers, and repairs homes that differ.
 //!
-//! This node's own copy counts if this node is a home. The other homes get its digest, so that an
-//! equal copy, which is the usual case, costs a few dozen bytes. Nodes that hold hints for the
-//! partition are asked as well, but do not count among the R (`hint_holders.rs`).
+//! This node's own copy counts if this node is a home. The other homes get its digest, so that an equal copy, which is
+//! the usual case, costs a few dozen bytes. Nodes that hold hints for the partition are asked as well, but do not count
+//! among the R (`hint_holders.rs`).
 //!
-//! The own copy is loaded first. If this node's disk is slow, other homes are asked in its place,
-//! as for any slow home.
+//! The local copy is loaded first. If this node's disk is slow, other homes are asked instead, as for any slow home.
 //!
-//! **Invariants.** Fewer than R homes answer only with a proof that they lack nothing (`proof.rs`). An error or a
-//! damaged copy is never *not found*.
+//! **Invariants.** A get succeeds with fewer than R homes only with a proof that they lack no write (`proof.rs`). An
+//! error or a damaged copy is never *not found*.
 
 mod own;
 mod patience;
@@ -47,14 +45,13 @@ use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, WantedBodies};
 
-/// Another home is asked after this multiple of the usual response time (rule Q2) …
+/// A get sends a hedged request to another home after this multiple of the usual response time (rule Q2).
 const HEDGE_FACTOR: u64 = 6;
 
-/// … but not earlier than this, in microseconds, because scheduling noise would then double the
-/// load …
+/// The shortest delay of a hedged read, in microseconds. Below it, scheduling noise would double the load.
 const HEDGE_MIN_US: u64 = 10_000;
 
-/// … and not later than this, in microseconds.
+/// The longest delay of a hedged read, in microseconds.
 const HEDGE_MAX_US: u64 = 300_000;
 
 pub(crate) struct GetOp {
@@ -66,44 +63,43 @@ pub(crate) struct GetOp {
     tally: Tally,
     stand_ins: StandIns,
     holders: HintHolders,
-    /// What each node holds. `None`: nothing.
+    /// The record that each node has reported for the key, or `None` if that node has no record.
     copies: Vec<(NodeId, Option<Record>)>,
     bodies: Vec<(Dot, Bytes)>,
     own_digest: Option<Digest>,
     own: Option<Record>,
     begun_us: u64,
-    /// When other nodes were first asked.
+    /// When the get first sent requests to other nodes.
     asked_us: u64,
     deadline_us: u64,
     refusal: Option<Refusal>,
-    /// How often the time to answer has passed.
+    /// How often the get has timed out waiting for replies. Each timeout doubles the next one.
     hedges: u32,
-    /// The bodies of all siblings were asked for, because the merged record needs one that nobody
-    /// sent.
+    /// Set once the get requests the bodies of all siblings, because the merged record needs one that no node sent.
     asked_for_all: bool,
-    /// This node's copy must not count: see [`Self::without_own_copy`].
+    /// Whether this node's copy is excluded from the read quorum. See [`Self::without_own_copy`].
     skips_own: bool,
-    /// This node holds hints for the partition, but abstains or cannot read the key's.
+    /// Set if this node holds hints for the partition, but abstains or cannot read the hint for this key.
     lacks_own_hint: bool,
-    /// What is being loaded from this node's disk.
+    /// Whether the get is waiting for this node's disk to load the key's copy or its hint.
     loading: Option<OwnRead>,
-    /// Other nodes are asked. They are not while the own copy may still be loaded in time.
+    /// Whether the get has begun to query other nodes. It first gives the local copy some time to load.
     asks_others: bool,
-    /// Set if the get searches for the current version. `None`: it reads one known record.
+    /// The state of the search for the current version. `None` if the get reads one known record.
     versions: Option<VersionsAsked>,
     /// The coordinator reads its own copy by a message to itself, so that the read waits for rounds again (rule C5).
     asks_itself: bool,
-    /// R homes may all have missed a write, so the other homes are asked too.
+    /// Whether the get queries all homes, because R homes may all have missed a write.
     asks_all_homes: bool,
-    /// Set if R homes could not be reached (rule Q6).
+    /// The members' reports about their hints. Set only if the get could not reach R homes (rule Q6).
     survey: Option<Box<HintSurvey>>,
-    /// The writes that members showed before the survey.
+    /// The writes that the get had seen in replies before it surveyed the members for hints.
     shown_before_survey: Context,
-    /// The homes are asked only when the surveyed holders of hints have answered.
+    /// Whether the get delays its requests to the homes until the hint holders that its survey found have answered.
     defers_homes: bool,
 }
 
-/// What this node holds of a key.
+/// What a get reads from this node's disk: a home's copy of the key, or a stand-in's hint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum OwnRead {
     Copy,
@@ -150,17 +146,16 @@ impl GetOp {
         }
     }
 
-    /// Leaves this node's copy out, because it may lack a chosen value (rule C5).
+    /// Excludes this node's copy from the read quorum, because it may lack a value that a round chose (rule C5).
     pub(crate) const fn without_own_copy(&mut self) {
         self.skips_own = true;
     }
 
-    /// Begins, or starts again.
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.begun_us = step.now().mono_us;
         (self.loading, self.asks_others) = (None, false);
         if self.survey.is_some() {
-            // The layout may have changed during the survey.
+            // Look up the homes again, because the layout may have changed during the survey of hints.
             self.tally = read_tally(step, self.place.partition, &self.settings);
             return self.ask_surveyed_holders(step);
         }
@@ -245,15 +240,14 @@ impl GetOp {
         }
     }
 
-    /// Asks stand-ins in place of homes that cannot be reached, no more than are missing. A home
-    /// that can be reached is always waited for, however fast a stand-in says that it has nothing
-    /// (rule Q3).
+    /// Queries stand-ins in place of unreachable homes, but only as many as the read quorum lacks. The get always waits
+    /// for a reachable home, however fast a stand-in replies that it has nothing (rule Q3).
     fn ask_stand_ins(&mut self, step: &mut CoordinatorStep<'_>) {
         if !self.settings.sloppy || self.tally.verdict() != QuorumState::Unreachable {
             return;
         }
         let (me, partition) = (step.me(), self.place.partition);
-        // Stand-ins that refuse would otherwise replace each other until the deadline, with ever more messages.
+        // Exclude failed stand-ins, or they would replace each other until the deadline, with ever more messages.
         for (_, failed) in self.tally.stand_ins(Vote::No).chain(self.tally.stand_ins(Vote::Down)) {
             self.stand_ins.exclude(failed);
         }
@@ -263,7 +257,7 @@ impl GetOp {
                 stand_ins.extend(self.stand_ins.seat(step, partition, &mut self.tally, &[home]));
             }
         }
-        // The stand-in that took a write may have become a new home since.
+        // Let new homes act as stand-ins too, because the stand-in that stored a write may have become a home since.
         self.tally.seat_homes_of_other_set();
         stand_ins.dedup();
         for node in stand_ins {
@@ -294,9 +288,8 @@ impl GetOp {
     }
 
     fn ask(&self, step: &mut CoordinatorStep<'_>, home: NodeId) {
-        // One copy of a body is enough, so only the first node is asked for it. A home that knows
-        // this node's digest sends bodies only if its copy differs. A node with a hint probably has
-        // a sibling that nobody else has.
+        // Only the first node is asked for the body, because one copy is enough. There are two exceptions: a home that
+        // gets our digest sends bodies only if its copy differs, and a hint probably has a unique sibling.
         let first =
             self.copies.is_empty() && self.tally.with(Vote::Asked).filter(|node| *node != step.me()).count() <= 1;
         let holds_hints = self.tally.get(home).is_none();
@@ -360,8 +353,7 @@ impl GetOp {
         Progress::Until(step.now().after_us(wait_us).min(self.deadline_us))
     }
 
-    /// Merges the records and answers. Asks again if the merged record needs a body that nobody
-    /// sent.
+    /// Merges the records and answers the client. Repeats the read if the merged record needs a body that no node sent.
     fn finish(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.needs_survey(step) {
             return self.begin_survey(step);
@@ -425,7 +417,7 @@ impl GetOp {
         Progress::Done
     }
 
-    /// Whether homes hold different records. What only a hint holds reaches them by handoff.
+    /// Whether the homes hold different records. Hints are ignored, because handoff delivers them to the homes.
     fn homes_differ(&self) -> bool {
         let is_home = |node: NodeId| self.tally.homes().any(|home| home == node);
         let mut homes = self.copies.iter().filter(|(node, _)| is_home(*node));
@@ -444,8 +436,8 @@ impl GetOp {
         })
     }
 
-    /// Starts again and asks for the bodies of all siblings. This is rare: they must be spread
-    /// over several copies.
+    /// Restarts the get, and requests the bodies of all siblings. This is rare: it happens only if the siblings are
+    /// spread over several copies.
     fn ask_for_all_bodies(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.asked_for_all = true;
         self.wanted = if self.wanted == WantedBodies::None {
@@ -477,7 +469,7 @@ impl GetOp {
                 self.add_copy(from, Some(record));
             }
             Ok(ReadResult::Recalled(_)) => return self.note(step, from, Err(Refusal::Malformed)),
-            // A home that has forgotten what it knew counts as down (rule S2).
+            // A home that abstains may have lost writes, so it counts as down (rule S2).
             Err(Refusal::Abstains) => {
                 self.tally.set(from, Vote::Down);
                 return self.holders.note_reply(from, false);
@@ -548,7 +540,7 @@ impl Operation<CoordinatorLayer> for GetOp {
             return self.next_wake(step);
         }
         if !self.asks_others {
-            // This node's disk is slow, so one more home is asked in its place, unless all disks are.
+            // This node's disk is slow, so query one more home instead, unless all disks are equally congested.
             self.hedges += 1;
             let is_queued = step.is_queued(DiskWork::RecordRead, step.me(), self.begun_us);
             self.ask_needed(step, usize::from(self.loading == Some(OwnRead::Copy) && !is_queued));
@@ -561,8 +553,7 @@ impl Operation<CoordinatorLayer> for GetOp {
             }
             self.ask_holders(step);
         }
-        // A home may be slow, or a message lost. So another home is asked, and the same ones once
-        // more.
+        // A home may be slow or a message lost, so query one more home and resend the pending requests.
         self.hedges += 1;
         let mut asked = self.tally.asked();
         if step.remove_queued(DiskWork::RecordRead, &mut asked, self.asked_us) {
@@ -580,7 +571,7 @@ impl Operation<CoordinatorLayer> for GetOp {
     }
 
     fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        // This node may have accepted a proposal since the read began, as a new home (rule C5).
+        // Skip the local copy if this node, as a new home, has accepted a proposal since the read began (rule C5).
         self.skips_own |=
             self.tally.get(step.me()).is_none() && step.acceptor().unfinished_round(&self.place).is_some();
         Some(self.begin_again(step))
@@ -593,7 +584,7 @@ impl Operation<CoordinatorLayer> for GetOp {
     }
 }
 
-/// How long an answer may take before the next node is asked, in microseconds.
+/// How long a get waits for a reply before it sends a hedged request to the next node, in microseconds.
 fn hedge_us(step: &CoordinatorStep<'_>) -> u64 {
     (step.coordinators.read_latency_us * HEDGE_FACTOR).clamp(HEDGE_MIN_US, HEDGE_MAX_US)
 }

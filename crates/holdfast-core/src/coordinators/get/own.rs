@@ -39,8 +39,7 @@ impl GetOp {
         self.note_own(me, own);
     }
 
-    /// Reads this node's hint. This node is no home of the key, so its answer counts only if it
-    /// stands in for a home that is away.
+    /// Reads this node's hint for the key. The hint counts towards R only if this node stands in for an absent home.
     pub(super) fn read_own_hint(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
         if !step.disk().trust().is_confirmed() && !step.disk().reads_in_half() {

@@ -11,8 +11,8 @@ use crate::wire::operation::Progress;
 use crate::wire::request::{Answer, ReadFault};
 
 impl GetOp {
-    /// Whether a get that has its quorum still waits for members that may have a newer write. It waits as for a slow
-    /// home, and longer if so many are silent that a write could lie on them alone.
+    /// Whether a get that has its quorum still waits for members that may have a newer write. It waits as long as for a
+    /// slow home, and longer if so many members are silent that they could hold all copies of a write.
     pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>) -> bool {
         let homes = || self.tally.with(Vote::Asked).filter(|_| self.asks_all_homes);
         let own_hint = (self.loading == Some(OwnRead::Hint)).then(|| step.me());
@@ -26,13 +26,13 @@ impl GetOp {
             return step.layouts().is_behind()
                 || step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us);
         }
-        // This node's own disk has had its time before the others were asked.
+        // Do not wait for this node's own copy: its disk already had its time before other nodes were queried.
         let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
         (holders().next().is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
     }
 
-    /// Fails the get if a stand-in has shown its hint in an expired reply. Its clock is far behind, and it may have taken
-    /// writes that the homes have dropped for the same reason. So it must not count as silent.
+    /// Fails the get if a stand-in has sent its hint in an expired reply. That stand-in's clock is far behind, so it
+    /// may hold writes that the homes have dropped as expired, and the get must not just ignore it.
     pub(super) fn fail_for_expired_hint(&self, step: &mut CoordinatorStep<'_>, from: NodeId) -> Option<Progress> {
         self.holders.asked().contains(&from).then(|| {
             let (needed, answered) = (self.tally.needed() as u8, self.tally.count(Vote::Yes) as u8);

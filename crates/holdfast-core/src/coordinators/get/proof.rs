@@ -1,5 +1,5 @@
-//! A get that cannot reach R homes (rule Q6). It surveys all members, reads the holders of hints and then the homes,
-//! and fails unless its answer is known to be current.
+//! Handles a get that cannot reach R homes (rule Q6). The get surveys all members for hints, reads the hint holders and
+//! then the homes, and fails unless its result is provably current.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ impl GetOp {
         self.survey.is_none() && !self.tally.is_met_by_homes() && !step.is_planted(Planted::OutdatedHomeBelieved)
     }
 
-    /// Ends this get, which starts again after the survey.
+    /// Ends this operation and surveys all members for hints. The get restarts when the survey is complete.
     pub(super) fn begin_survey(&self, step: &mut CoordinatorStep<'_>) -> Progress {
         let get = Get {
             settings: self.settings,
@@ -56,7 +56,7 @@ impl GetOp {
         Progress::Done
     }
 
-    /// The writes that the copies of this get hold or have replaced.
+    /// The merged context of all records that this get has received.
     fn shown_writes(&self) -> Context {
         let mut shown = Context::new();
         for record in self.copies.iter().filter_map(|(_, record)| record.as_ref()) {
@@ -65,7 +65,7 @@ impl GetOp {
         shown
     }
 
-    /// Whether a member showed a write before the survey that none shows now. Its hint may have moved on to a home that abstains.
+    /// Whether a write that the get saw before its survey is missing now. The hint may have gone to an abstaining home.
     fn has_lost_shown_write(&self) -> bool {
         match &self.versions {
             Some(asked) => asked.highest < asked.highest_before_survey,
@@ -73,7 +73,7 @@ impl GetOp {
         }
     }
 
-    /// Asks the holders of hints that the survey has found.
+    /// Queries the members that, according to the survey, hold hints for the key's partition.
     pub(super) fn ask_surveyed_holders(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let partition = self.place.partition;
         let holds = |node: &NodeId| self.survey.iter().any(|survey| survey.holds_hints(*node, partition));
@@ -85,8 +85,8 @@ impl GetOp {
         self.judge(step)
     }
 
-    /// The error to answer if the merged record may be outdated. A client that believes a wrong *not found* creates the
-    /// object anew or deletes its other copies.
+    /// The error with which the get fails if its merged record may be outdated. A client that believes a wrong *not
+    /// found* would create the object anew or delete its other copies.
     pub(super) fn unproven_fault(&self, step: &CoordinatorStep<'_>) -> Option<ReadFault> {
         invariant!(
             step,
@@ -118,7 +118,7 @@ impl GetOp {
         if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(survey) {
             return None;
         }
-        // Where homes must stand in for each other, no member was there to take hints, and the proof relies on hints.
+        // Fail if one home stands in for another: no member was left to store hints, and the proof relies on hints.
         if (self.tally.stand_ins(Vote::Yes)).any(|(_, node)| self.tally.homes().any(|home| home == node)) {
             return Some(self.unreachable_fault());
         }
@@ -134,8 +134,8 @@ impl GetOp {
         (self.refusal).map_or(ReadFault::Unavailable { needed, reached, down }, read_fault)
     }
 
-    /// Whether a former home has stored a later change of the key. Such a member answers a read from its hints, so no
-    /// copy shows that change.
+    /// Whether a former home has stored a later change of the key than the get has found. A former home answers reads
+    /// only from its hints, so no reply shows that change.
     fn is_older_than_former_home(&self, survey: &HintSurvey) -> bool {
         // For the null version, a former home reports the highest tick of all versions. A get of `versionId=null` must
         // ignore that tick, because other versions do not change the null version.
@@ -146,8 +146,8 @@ impl GetOp {
         records.all(|record| record.tick_max() < survey.former_tick())
     }
 
-    /// Whether the record was written while the silent homes were away, so that it stays readable on this side of a
-    /// partition. A hint for fewer homes is from another outage, and a majority may have replaced it since.
+    /// Whether the record was written while the silent homes were away. Such a record stays readable on this side of a
+    /// network partition. A hint for fewer homes is from another outage, and a majority may have replaced it since.
     fn is_written_on_this_side(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
         let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
         let homes = Vec::from_iter(layout.old_homes(partition, n));
@@ -156,8 +156,8 @@ impl GetOp {
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),
-            // An earlier release does not say what it holds. A member that refills a lost disk refuses the survey, but
-            // has no former rows either.
+            // Without testimony, trust a non-home that runs an earlier release, which cannot describe its hints, or
+            // that refills a lost disk: it refuses the survey, but has no rows of a former home either.
             None => {
                 let facts = step.membership().gossip.facts_of(node);
                 let is_believed = survey.has_answered(node) || facts.is_some_and(|facts| facts.trust == Trust::Filling);

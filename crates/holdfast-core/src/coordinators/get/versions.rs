@@ -1,5 +1,5 @@
-//! A get of the current version (rule V3). It asks the same nodes as any get, but about all versions of the
-//! key. Once it knows the current one, it goes on as if it had asked for that record.
+//! A get of the current version (rule V3). It asks the same nodes as any get, but about all versions of the key. Once
+//! it knows the current version, it continues as a get of that version's record.
 
 use alloc::vec::Vec;
 
@@ -20,15 +20,15 @@ use crate::wire::message::VersionsHeld;
 #[derive(Default)]
 pub(super) struct VersionsAsked {
     pub(super) search: CurrentSearch,
-    /// The answers to the present question, without their bodies.
+    /// Each node's reply to the latest query about the key's versions, without bodies.
     pub(super) answers: Vec<(NodeId, VersionsHeld)>,
-    /// The highest tick in any answer, removed versions included.
+    /// The highest tick that any node has reported for the key, removed versions included.
     pub(super) highest: Tick,
     pub(super) highest_before_survey: Tick,
 }
 
 impl GetOp {
-    /// How this node reads its own versions. `None`: the get is of one record.
+    /// Describes the read of the key's versions on this node. `None` if the get wants one known record.
     pub(super) fn versions_read(&self, held: Held) -> Option<VersionsRead> {
         Some(VersionsRead {
             held,
@@ -45,7 +45,7 @@ impl GetOp {
         match step.rows_mut().show_versions(&read) {
             Ok(shown) => {
                 let mut shown = shown.unwrap_or_default();
-                // The store has checked these rows, so they are not hashed like the bodies that other nodes send.
+                // Local bodies are not hashed like those from other nodes, because the store has verified them already.
                 for (dot, body) in shown
                     .copies
                     .iter_mut()
@@ -83,15 +83,15 @@ impl GetOp {
         }
     }
 
-    /// Returns the version to answer with, and makes its records the copies of this get. `None`: the nodes must be
-    /// asked again.
+    /// Determines the version that the get returns, and keeps each node's record of that version in `copies`. `None`:
+    /// the nodes must be queried again.
     pub(super) fn choose_version(&mut self, step: &mut CoordinatorStep<'_>) -> Option<VersionId> {
         let Some(asked) = &mut self.versions else {
             return Some(self.place.version);
         };
         let held = core::mem::take(&mut asked.answers);
         let version = match &held[..] {
-            // Equal answers, which are the usual case, leave nothing to merge or to confirm.
+            // Usually all nodes report the same versions, so there is nothing to merge or to confirm.
             [(_, first), others @ ..] if others.iter().all(|(_, other)| other.copies == first.copies) => {
                 let top = first.copies.iter().filter_map(|copy| copy.record.rank()).max();
                 top.map_or(VersionId::NULL, |rank| rank.version)
@@ -114,7 +114,7 @@ impl GetOp {
         let asked = self.versions.as_mut()?;
         let is_home = |node| self.tally.homes().any(|home| home == node);
         let mut answers = VersionAnswers::default();
-        // An answer that equals the first needs no second merge.
+        // Skip the merge of a reply that equals the first one.
         for (at, (node, shown)) in held.iter().enumerate() {
             if at == 0 || shown.copies != held[0].1.copies || !is_home(held[0].0) {
                 answers.add(shown.clone(), is_home(*node));

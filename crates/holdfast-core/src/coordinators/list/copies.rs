@@ -14,8 +14,8 @@ use crate::types::quorum::{QuorumState, Vote};
 use crate::wire::request::ReadFault;
 
 impl ListOp {
-    /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few, and holders of hints.
-    /// Also returns how many of them count among the R.
+    /// Chooses the nodes that a listing queries about a shard: R homes that are up, stand-ins if there are too few, and
+    /// hint holders. Also returns how many of those nodes count among the R.
     pub(super) fn copies_of(
         &mut self,
         step: &CoordinatorStep<'_>,
@@ -34,8 +34,8 @@ impl ListOp {
             }
         }
         let down: Vec<NodeId> = tally.with(Vote::Down).collect();
-        // At least one home must answer. A page without it would lack objects, and a client that
-        // synchronises with that page would delete its copies of them.
+        // Use stand-ins only if at least one home answers. A page from stand-ins alone would lack objects, and a client
+        // that synchronises with that page would delete its copies of them.
         if settings.sloppy && tally.has_home_with(Vote::Asked) {
             for home in &down {
                 if !tally.wants_stand_in(*home) {
@@ -66,7 +66,7 @@ impl ListOp {
         self.avoid.contains(&node) || self.silent_holders.contains(&node) || step.is_unresponsive(node)
     }
 
-    /// Whether a home or a stand-in of a shard cannot be asked, so that one slow member may have the only other copy.
+    /// Whether a shard's home or stand-in is unavailable, so that one slow member may hold a write's only other copy.
     fn lacks_a_holder(&self, step: &CoordinatorStep<'_>, shard: usize) -> bool {
         let (settings, partition) = (&self.list.settings, self.partitions[shard]);
         (step.layout().homes(partition, settings.copies())).any(|home| !step.is_up(home))
@@ -87,7 +87,7 @@ impl ListOp {
         self.whole.is_none() && !self.is_counted(node, fetches) && !step.membership().is_long_silent(step.now(), node)
     }
 
-    /// Whether a holder that has timed out is asked again, because it does not answer in this node's old layout (rule L4).
+    /// Whether a hint holder that timed out is retried, because this node's outdated layout explains that (rule L4).
     pub(super) fn retries_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
         step.layouts().is_behind() && self.is_awaited_holder(step, node, fetches)
     }
@@ -108,8 +108,8 @@ impl ListOp {
             && self.asked.iter().any(may_hide_a_write)
     }
 
-    /// Stops asking those late members that the quorum does not need, once they have been silent for as long as a read
-    /// must wait. Each timeout doubles the next one, so dropping five of them one by one would exceed the deadline.
+    /// Stops querying all late members that the quorum does not need, once a read's wait for hint holders is over. Each
+    /// timeout doubles the next one, so dropping five members one by one would exceed the deadline.
     pub(super) fn drop_silent_holders(&mut self, step: &CoordinatorStep<'_>, late: &[NodeId]) {
         if self.whole.is_some() || step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us) {
             return;
@@ -121,18 +121,18 @@ impl ListOp {
         }
     }
 
-    /// Whether a node can be asked about a shard.
+    /// Whether a listing can query `node` about a shard: the node is up and does not abstain.
     pub(super) fn can_be_asked(&self, step: &CoordinatorStep<'_>, shard: usize, node: NodeId) -> bool {
         step.is_up(node) && !self.abstaining.contains(&(self.partitions[shard], node))
     }
 
-    /// How many copies of a shard are needed.
+    /// How many copies of each shard the listing needs for its read quorum.
     pub(super) fn needed(&self, step: &CoordinatorStep<'_>) -> usize {
         read_tally(step, Partition(0), &self.list.settings).needed()
     }
 
-    /// Adds the nodes that hold hints for a shard's partition, this node included, and those that may have what R homes
-    /// have missed (rule Q3). They do not count among the R.
+    /// Adds to `copies` the nodes that hold hints for a shard's partition, this node included, and the nodes that may
+    /// have a write that R homes have missed (rule Q3). None of them counts among the R.
     fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
         let (partition, n) = (self.partitions[shard], self.list.settings.copies());
         let mut holders = holders_of(step, partition, n);

@@ -1,11 +1,10 @@
 //! Listing (rule Q4): merges R homes of every index shard into one page.
 //!
-//! One copy of each shard is walked, this node's own if it has one. The other homes are told how
-//! far that walk came and the digest of what it found, and send rows only if theirs differ. Fetches
-//! follow each other until the page is full or its time is over. Each of the two stages of a fetch has an operation id
-//! of its own, so a late reply to an earlier stage finds no operation. In a bucket with versions,
-//! further stages ask about the keys on which the copies differ (`versions.rs`).
-//! `skips.rs` passes runs of deleted keys.
+//! A *fetch* first scans (*walks*) one copy of each shard, this node's own if it has one. The other homes get the end
+//! and the digest of that scan, and send rows only if theirs differ. Fetches repeat until the page is full or its time
+//! is over. Each of the two stages of a fetch has its own operation id, so late replies are dropped. In a bucket with
+//! versions, further stages query the keys on which the copies differ (`versions.rs`). `skips.rs` skips runs of deleted
+//! keys.
 
 mod copies;
 mod skips;
@@ -43,35 +42,35 @@ use crate::wire::request::{Answer, List, ListOutcome, Listed, ReadFault};
 /// are deletions.
 const ROWS_PER_SHARD_MAX: u32 = 4_000;
 
-/// A short page ends after this fraction of its deadline. That is 2.5 s of the usual 20, and so before a gateway would
-/// ask a second node.
+/// A listing that allows short pages returns one after this fraction of its deadline. That is 2.5 s of the usual 20,
+/// and so before a gateway would ask a second node.
 const SHORT_PAGES_PER_DEADLINE: u32 = 8;
 
-/// The time to answer is doubled at most this often.
+/// A listing doubles its timeout for replies at most this many times.
 const SLOW_MAX: u32 = 4;
 
 /// One listing repairs at most this many keys that differ between copies.
 const REPAIRS_MAX: usize = 16;
 
-/// The walks of one shard in the current fetch.
+/// The scans of one shard's copies in a listing's current fetch.
 struct ShardFetch {
     shard: usize,
-    /// Nodes to ask. The first one is walked first.
+    /// The nodes to query about the shard. The first node scans first, and the others compare with its digest.
     copies: Vec<NodeId>,
-    /// How many of them count among the R. The others hold hints.
+    /// How many nodes at the start of `copies` count among the R. The remaining ones may hold hints.
     counted: usize,
-    /// The walk of the first copy, and those that differ from it.
+    /// The first copy's scan of the shard, and the scans of the copies that differ from it.
     walks: Vec<CopyWalk>,
-    /// How many copies have answered.
+    /// How many copies of the shard have answered in this fetch.
     answer_count: usize,
-    /// How far the first copy's walk came, and the digest of what it found.
+    /// Where the first copy's scan ended, and the digest of its rows.
     known: Option<(WalkEnd, Digest)>,
-    /// Set in a bucket with versions once the walks of the copies must be reconciled.
+    /// The state of reconciling the copies' scans. Set only in a bucket with versions, if the scans differ.
     settling: Option<VersionWalks>,
 }
 
 impl ShardFetch {
-    /// Processes the answers of a stage. Returns whether follow-up questions about some keys are needed.
+    /// Processes a stage's replies about the shard. Returns whether some keys need follow-up queries.
     fn needs_questions(&mut self, kind: WalkKind) -> bool {
         match &mut self.settling {
             Some(settling) => settling.settle(),
@@ -100,27 +99,26 @@ pub(crate) struct ListOp {
     feeds: Vec<ShardFeed>,
     page: PageMaker,
     fetch: Vec<ShardFetch>,
-    /// For each node that was asked, which of the fetch's shards it was asked about.
+    /// For each node whose reply is pending, the indexes in `fetch` of the shards that it was asked about.
     asked: BTreeMap<NodeId, Vec<usize>>,
-    /// Nodes that were slow or damaged. They are asked last.
+    /// The nodes that were slow or damaged in this listing, which therefore queries them last.
     avoid: Vec<NodeId>,
     /// Homes that abstain for a shard's partition (rule S2). They count as down.
     abstaining: Vec<(Partition, NodeId)>,
     /// Nodes that were asked only for hints, and were slow or damaged. They are not asked again.
     silent_holders: Vec<NodeId>,
-    /// Set for a whole listing. It can do without any one node, so all count as asked only for hints.
+    /// Set if the listing is a whole read. That needs no particular node, so all nodes are treated like hint holders.
     whole: Option<Box<WholeListing>>,
     repairs: usize,
     /// Whether copies may skip runs of deleted keys in the present fetch (rule X3).
     skips_runs: bool,
-    /// The next fetch must not skip, because a skipped tombstone may mask a row.
+    /// Whether the next fetch must return tombstones too, because a skipped tombstone may mask another copy's row.
     needs_tombstones: bool,
-    /// How many nodes have been too slow. The next one gets more time, because all of them may be
-    /// slow.
+    /// How many timeouts the listing has had. Each doubles the next timeout, because all nodes may be slow.
     slow: u32,
-    /// When the current questions were sent.
+    /// When the listing sent the requests that are now pending.
     asked_us: u64,
-    /// From this time on, the page ends with the next fetch if it may be short.
+    /// After this time, a listing that allows short pages returns what it has instead of beginning another fetch.
     short_page_us: u64,
     deadline_us: u64,
 }
@@ -170,14 +168,14 @@ impl ListOp {
         })
     }
 
-    /// Leaves this node's copies out, because they may lack a chosen value (rule C5).
+    /// Excludes this node's copies from the listing, because they may lack a value that a round chose (rule C5).
     pub(crate) fn without_own_copies(&mut self, me: NodeId) {
         self.abstaining
             .extend(self.partitions.iter().map(|partition| (*partition, me)));
     }
 
-    /// A strict listing has not waited for the proposals of partitions that this node has left. It must not count its
-    /// copies there if a new layout makes it a home again (rule C5).
+    /// Excludes this node from a strict listing where it is a former home with unfinished proposals. The listing has
+    /// not waited for those, so its copies must not count if a new layout makes it a home again (rule C5).
     pub(crate) fn without_former_homes(&mut self, step: &CoordinatorStep<'_>) {
         let (settings, me) = (self.list.settings, step.me());
         if settings.strict {
@@ -188,8 +186,7 @@ impl ListOp {
         }
     }
 
-    /// Fills the page from the rows that are known, and begins a fetch for shards that have run out
-    /// of rows.
+    /// Fills the page from the rows fetched so far, and begins a fetch for the shards that have run out of rows.
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if let Some(page) = self.page.fill(&mut self.feeds).or_else(|| self.short_page(step)) {
             let answer = self.answer_with(page);
@@ -211,7 +208,7 @@ impl ListOp {
         })
     }
 
-    /// First stage: the first copy of each of these shards is walked.
+    /// Begins the first stage of a fetch, which scans one copy of each of the given shards.
     fn begin_fetch(&mut self, step: &mut CoordinatorStep<'_>, shards: Vec<usize>) -> Progress {
         self.id = step.new_op();
         self.asked.clear();
@@ -248,7 +245,7 @@ impl ListOp {
         self.next_wake(step)
     }
 
-    /// Second stage: the other copies compare themselves with the first.
+    /// Begins the second stage of a fetch, in which a shard's other copies compare with the first copy's digest.
     fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.id = step.new_op();
         for (at, fetch) in self.fetch.iter().enumerate() {
@@ -260,7 +257,7 @@ impl ListOp {
         self.next_wake(step)
     }
 
-    /// Goes on to the next stage once all nodes have answered.
+    /// Advances the fetch to its next stage once all queried nodes have answered.
     fn after_answer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if !self.asked.is_empty() {
             return self.next_wake(step);
@@ -294,7 +291,7 @@ impl ListOp {
         self.advance(step)
     }
 
-    /// Walks this node's copy of a shard of the fetch.
+    /// Scans this node's copy of one shard of the current fetch.
     fn walk_own(&mut self, step: &mut CoordinatorStep<'_>, walk: &ShardWalk, at: usize) -> Result<(), Refusal> {
         let cursor = self.cursor(at);
         step.disk()
@@ -310,7 +307,7 @@ impl ListOp {
         Ok(())
     }
 
-    /// All copies have answered: gives each shard its merged rows, and repairs keys that differ.
+    /// Ends a fetch that all copies have answered: hands each shard its merged rows, and repairs keys that differ.
     fn end_fetch(&mut self, step: &mut CoordinatorStep<'_>) {
         let walk = self.walk();
         for fetch in core::mem::take(&mut self.fetch) {
@@ -359,8 +356,8 @@ impl ListOp {
             shards = self.fetch.len().max(1) as u32;
         }
         let wanted = self.page.missing() as u32;
-        // Keys spread evenly over shards, but groups do not. Asking for a little more than the even
-        // share saves most second fetches.
+        // Request a little more than a shard's even share of the page, which saves most second fetches. Keys spread
+        // evenly over shards, but common prefixes do not.
         let live_max = (wanted / shards + wanted / shards / 8 + 8).min(wanted.max(1));
         ShardWalk {
             bucket: self.list.settings.id,
@@ -390,7 +387,7 @@ impl ListOp {
         self.asked_us = step.now().mono_us;
         for (node, fetches) in &self.asked {
             let shards: Vec<ShardCursor> = fetches.iter().map(|at| self.cursor(*at)).collect();
-            // This node sends follow-up questions to itself as a message, so that they wait for rounds again (rule C5).
+            // Follow-up queries go to this node as a message too, so that they wait for rounds again (rule C5).
             if *node == step.me() && shards.iter().all(|shard| shard.questions.is_empty()) {
                 step.load_for(self.id, step.rows().load_for_walks(&self.walk(), &shards));
                 continue;
@@ -409,7 +406,7 @@ impl ListOp {
         let fetch = &mut self.fetch[at];
         fetch.answer_count += 1;
         match rows {
-            // This copy holds what the first one holds, so it need not be merged again.
+            // The replica's rows match the digest of the first scan, so there is nothing to merge.
             ShardRows::Same => {}
             ShardRows::Versions(answers) => {
                 if let Some(settling) = &mut fetch.settling {
@@ -430,7 +427,7 @@ impl ListOp {
         Progress::Until(step.now().after_ms(wait_ms).min(self.deadline_us))
     }
 
-    /// Whether a node counts among the R for one of these shards, and was not only asked for hints.
+    /// Whether `node` counts among the R for one of the shards in `fetches`, and is not just queried for hints.
     fn is_counted(&self, node: NodeId, fetches: &[usize]) -> bool {
         let is_counted = |at: &usize| {
             self.fetch[*at]
@@ -442,7 +439,7 @@ impl ListOp {
         fetches.iter().any(is_counted)
     }
 
-    /// A node refused to answer about some of the fetch's shards.
+    /// Repeats the fetch after a node has refused to list some of its shards.
     fn refused(
         &mut self,
         step: &mut CoordinatorStep<'_>,

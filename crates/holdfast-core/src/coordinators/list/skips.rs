@@ -1,8 +1,8 @@
-//! Lets the copies of a shard skip runs of deleted keys (rule X3).
+//! Lets the copies of a shard skip runs of deleted keys in a listing (rule X3).
 //!
-//! If the first copy returns no rows, it may have skipped tombstones, and so may the others. The range counts as empty
-//! only if no copy has anything else in it. Otherwise it is fetched again in full, because a skipped tombstone may
-//! mask what another copy shows.
+//! If the first copy returns no rows, it may have skipped tombstones, and so may the other copies. The range counts as
+//! empty only if no copy has anything but tombstones in it. Otherwise the range is fetched again in full, because a
+//! skipped tombstone may mask what another copy shows.
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ use crate::wire::LEVEL_OF_0_5;
 use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
 
 impl ListOp {
-    /// Decides whether the next fetch skips. All members must know the message for it.
+    /// Decides whether the next fetch skips runs of deleted keys. That needs a format level that all members support.
     pub(super) fn check_skips(&mut self, step: &CoordinatorStep<'_>) {
         let mut members = step.layout().members().iter();
         self.skips_runs = !core::mem::take(&mut self.needs_tombstones)
@@ -22,14 +22,14 @@ impl ListOp {
             && members.all(|member| step.membership().is_known_to_have(member.id, LEVEL_OF_0_5));
     }
 
-    /// The shards to fetch: those without rows, and those that stand among tombstones. The latter would otherwise run
-    /// out one after the other, and each would cost two round trips of its own.
+    /// The shards to fetch next: those without rows, and those whose last scan ended among tombstones. The latter would
+    /// otherwise run out of rows one after the other, and each would cost two round trips of its own.
     pub(super) fn shards_to_fetch(&self) -> Vec<usize> {
         let is_due = |at: &usize| self.feeds[*at].is_dry() || self.feeds[*at].is_held_up(self.page.missing());
         (0..self.feeds.len()).filter(is_due).collect()
     }
 
-    /// Merges the walks of a shard. `None`: it must be fetched again, without skips.
+    /// Merges the scans of a shard's copies. `None`: the shard must be fetched again, with its tombstones.
     pub(super) fn merge(&mut self, walk: &ShardWalk, fetch: ShardFetch) -> Option<MergedWalk> {
         let feed = &mut self.feeds[fetch.shard];
         let last_of_first = fetch.walks.first().and_then(|first| first.rows.last());

@@ -1,7 +1,7 @@
-//! Merges the walks of one shard of a bucket with versions (rules Q4, V3). Pure: no messages, no disk.
+//! Merges the scans of one shard's copies in a bucket with versions (rules Q4, V3). Pure: no messages, no disk.
 //!
 //! Rows on which all copies agree are accepted. Where the copies differ, one may hold a removal or a later attempt at a
-//! put, which walks do not return. So all copies are asked about those keys, as in a get, until each is settled.
+//! put, which scans do not return. So all copies are asked about those keys, as in a get, until each is resolved.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -16,25 +16,25 @@ use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::message::{ShardWalk, VersionsHeld, WalkEnd, WalkKind};
 use crate::wire::paging::group_of;
 
-/// What the walks show of one key.
+/// The versions of one key that the scans of a shard's copies have returned.
 #[derive(Default)]
 struct KeyVersions {
-    /// The records that are settled.
+    /// The key's records on which the copies agree, or that have been reconciled.
     records: Vec<EncodedRecord>,
-    /// The highest rank that any copy considered live. After that row, the copy skipped the rest of the key's group.
+    /// The highest rank that any copy considered live. After that row, the copy skipped the key's common prefix.
     first_live: Option<VersionRank>,
 }
 
-/// A key on which the walks differ.
+/// A key for which the copies of a shard have listed different versions.
 #[derive(Default)]
 struct OpenKey {
     search: CurrentSearch,
-    /// The versions on which the walks disagree.
+    /// The key's versions on which the copies disagree.
     differing: BTreeSet<VersionId>,
     answers: VersionAnswers,
 }
 
-/// The state of reconciling the walks of one shard.
+/// The state of reconciling the scans of one shard's copies, in a bucket with versions.
 pub(super) struct VersionWalks {
     kind: WalkKind,
     keys: BTreeMap<String, KeyVersions>,
@@ -47,7 +47,7 @@ const fn is_live(kind: WalkKind, record: &EncodedRecord) -> bool {
     record.is_visible() || matches!(kind, WalkKind::Versions)
 }
 
-/// Converts a walk with which all copies agree, and which therefore needs no merge.
+/// Keeps the live rows of a scan with which all copies agree, and which therefore needs no merge.
 pub(super) fn agreed_walk(
     kind: WalkKind,
     CopyWalk {
@@ -101,7 +101,7 @@ impl VersionWalks {
         }
     }
 
-    /// The follow-up questions for the copies. The list is empty once all keys are settled.
+    /// The follow-up queries about the keys on which the copies differ. Empty once all keys are resolved.
     pub(super) fn questions(&self) -> Vec<(String, VersionQuestion)> {
         let question = |(key, open): (&String, &OpenKey)| (key.clone(), open.search.question.clone());
         self.open.iter().map(question).collect()
@@ -111,7 +111,7 @@ impl VersionWalks {
         self.open.is_empty()
     }
 
-    /// Takes one copy's answers to [`Self::questions`].
+    /// Adds one copy's answers to [`Self::questions`].
     pub(super) fn add(&mut self, answers: Vec<VersionsHeld>, by_home: bool) {
         for (open, held) in self.open.values_mut().zip(answers) {
             open.answers.add(held, by_home);
@@ -169,8 +169,8 @@ impl VersionWalks {
                 done_group = group.map(String::from);
                 live.extend(records.into_iter().map(|record| (key.clone(), record)));
             } else if group.is_some() && first_live.is_some() {
-                // A copy skipped the rest of this group after a row that proved not to be live. The skipped rows are
-                // unknown, so the merged walk ends here.
+                // End the merged scan here: a copy skipped the rest of this common prefix after a row that proved not
+                // to be live, so its further rows are unknown.
                 end = WalkEnd::at((&key, Reverse(first_live.filter(|_| kind == WalkKind::Versions))));
                 break;
             }

@@ -16,33 +16,33 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::wire::request::{Answer, ListOutcome, ReadFault, ReadGap};
 
-/// What a listing does if silent members may hide a write.
+/// What a listing does if members that did not answer may hold an acknowledged write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnGap {
-    /// It names them in its answer (rule M11).
+    /// The listing names the silent members in its result (rule M11).
     Report,
-    /// It fails, unless R homes have answered or the survey proves that nothing is missing (rule Q6).
+    /// The listing fails, unless R homes have answered or the survey of hints proves it complete (rule Q6).
     RequireProof,
-    /// It lists whatever any member has, and counts all members as silent, since none need be sound.
+    /// The listing returns whatever any member has, and reports all members as silent, since any may have lost data.
     Salvage,
 }
 
-/// What a whole listing knows beyond a plain one.
+/// The additional state of a listing that is a whole read.
 pub(super) struct WholeListing {
     survey: HintSurvey,
-    /// The questions to homes that wait until the holders of hints have answered.
+    /// The requests to homes that are deferred until the hint holders have answered.
     deferred: BTreeMap<NodeId, Vec<usize>>,
     gap: ReadGap,
     on_gap: OnGap,
 }
 
 impl ListOp {
-    /// Surveys all members, and then begins this listing.
+    /// Surveys all members for hints, and then begins this listing as a whole read.
     pub(crate) fn begin_whole(mut self: Box<Self>, step: &mut CoordinatorStep<'_>, on_gap: OnGap) {
         let (settings, partitions, deadline_us) = (self.list.settings, self.partitions.clone(), self.deadline_us);
         let next = move |survey: HintSurvey| {
             self.silent_holders.clone_from(&survey.roll.silent);
-            // A member that abstains refuses the survey, but answers a salvage read.
+            // A salvage read also queries the members that refused the survey, because abstaining members answer it.
             if on_gap == OnGap::Salvage {
                 self.silent_holders.clear();
             }
@@ -61,7 +61,7 @@ impl ListOp {
         (self.whole.iter()).any(|whole| whole.on_gap == OnGap::Salvage)
     }
 
-    /// Starts a plain listing again as a whole one, because some shard has fewer than R homes.
+    /// Restarts a plain listing as a whole read, because fewer than R homes of some shard are reachable.
     pub(super) fn restart_for_proof(&self, step: &mut CoordinatorStep<'_>) {
         let mut next = Self::new(step, self.origin, 0, self.list.clone());
         (next.deadline_us, next.page.by_stand_ins) = (self.deadline_us, true);
@@ -69,8 +69,8 @@ impl ListOp {
         next.begin_whole(step, OnGap::RequireProof);
     }
 
-    /// The members to ask about a shard. The first home is walked before the holders of hints, so it is asked twice if
-    /// there are any.
+    /// The members that a whole listing queries about a shard. The first home scans before the hint holders do, so it
+    /// is queried a second time if there are any hint holders.
     pub(super) fn all_copies_of(&self, step: &CoordinatorStep<'_>, shard: usize) -> Result<Vec<NodeId>, ReadFault> {
         let (settings, partition) = (&self.list.settings, self.partitions[shard]);
         let mut members = possible_holders(step, settings, partition);
@@ -78,7 +78,7 @@ impl ListOp {
         let is_home = |node: &NodeId| step.layout().is_home(*node, partition, settings.copies());
         let (mut copies, mut holders): (Vec<NodeId>, Vec<NodeId>) = members.into_iter().partition(is_home);
         if self.is_salvage() {
-            // If no home is left, this node's own walk lets the listing go on with the other shards.
+            // If no home is left, scan this node's own rows, so that the listing can continue with the other shards.
             let may_hold = |node| (self.whole.iter()).any(|whole| !whole.survey.holds_no_hints(node, partition));
             copies.extend(holders.iter().filter(|node| may_hold(**node)));
             let can_walk = self.can_be_asked(step, shard, step.me()) && !self.silent_holders.contains(&step.me());
@@ -97,7 +97,7 @@ impl ListOp {
         Ok(copies)
     }
 
-    /// Holds back the questions to homes if this stage also asks holders of hints.
+    /// Defers a whole listing's requests to homes if the same stage also queries hint holders.
     pub(super) fn defer_homes(&mut self, step: &CoordinatorStep<'_>) {
         let Some(mut whole) = self.whole.take() else { return };
         let [mut first, mut second]: [BTreeMap<NodeId, Vec<usize>>; 2] = Default::default();
@@ -120,7 +120,7 @@ impl ListOp {
         self.whole = Some(whole);
     }
 
-    /// Makes the questions that were held back the present ones. Returns whether there are any.
+    /// Makes the deferred requests to homes the pending ones. Returns whether there are any.
     pub(super) fn resume_deferred(&mut self) -> bool {
         if let Some(whole) = &mut self.whole {
             self.asked = core::mem::take(&mut whole.deferred);
@@ -128,12 +128,12 @@ impl ListOp {
         !self.asked.is_empty()
     }
 
-    /// Whether a member that has timed out must be asked again, because its silence would leave a gap.
+    /// Whether a member that has timed out must be retried, because the whole listing could miss a write without it.
     pub(super) fn needs_slow_member(&self, step: &CoordinatorStep<'_>) -> bool {
         (self.whole.iter()).any(|whole| !whole.survey.roll.tolerates(step, self.silent_holders.len() + 1))
     }
 
-    /// Notes who has not answered in the fetch that ends now.
+    /// Records where silent members may hide a write from the finished fetch, or fails if the listing needs a proof.
     pub(super) fn note_gaps(&mut self, step: &CoordinatorStep<'_>) -> Result<(), ReadFault> {
         let Some(whole) = &mut self.whole else { return Ok(()) };
         let settings = &self.list.settings;

@@ -1,4 +1,4 @@
-//! What the client of a write is told.
+//! Builds and sends a put's answer to its client.
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::leave_hints::MissedHomes;
@@ -20,7 +20,7 @@ impl PutOp {
         Progress::Done
     }
 
-    /// Answers the client. From then on the write only goes on for slow homes.
+    /// Answers the client. Afterwards the put keeps running only to reach slow homes.
     pub(super) fn answer(&mut self, step: &mut CoordinatorStep<'_>, answer: Answer) {
         invariant!(step, !self.is_answered(), "rule D7: a write is answered once");
         self.phase = Phase::Answered;
@@ -61,9 +61,9 @@ impl PutOp {
         self.answer(step, Answer::Put(outcome));
     }
 
-    /// The context that the client gets. This write's dot covers all earlier dots of its life. If a
-    /// sibling is alive, or if another client has replaced this write, the client has not seen
-    /// those, so it gets its own context back.
+    /// The context that a put returns to its client. The put's dot covers all earlier dots of its life. So if another
+    /// sibling is alive, or the put was overwritten, the client gets its own context back: it has not seen those
+    /// writes.
     pub(super) fn context_to_tell(&self) -> Context {
         let has_seen_all = self.request.is_blind || !self.is_settling() && self.copy.record.sibling_count() <= 1;
         if has_seen_all {

@@ -1,5 +1,4 @@
-//! Which nodes a write is sent to: the homes, and stand-ins for homes that cannot take it (rules
-//! Q1, Q2, S2).
+//! Chooses the nodes to which a put is sent: the homes, and stand-ins for unavailable homes (rules Q1, Q2, S2).
 
 use alloc::vec::Vec;
 
@@ -21,7 +20,7 @@ use crate::wire::message::{Message, MultipartRow, Refusal, ReplicaWrite, WritePu
 use crate::wire::operation::RESEND_MS;
 
 impl PutOp {
-    /// Starts the count again, with the same homes and the stand-ins that are needed now.
+    /// Resets the put's quorum tally, with the same homes and the stand-ins that are needed now.
     pub(super) fn count_anew(&mut self, step: &CoordinatorStep<'_>) {
         self.fan_out.tally = self.fan_out.tally.anew();
         self.fan_out.asked_us = step.now().mono_us;
@@ -41,7 +40,7 @@ impl PutOp {
         }
     }
 
-    /// Sends the same record to the homes of a new layout, in which this node may have another role.
+    /// Resends the put's record to the homes of a new layout, in which this node may have another role.
     pub(super) fn ask_new_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Result<(), Refusal> {
         self.begin_fan_out(step);
         (self.fan_out.tally, _, self.role) =
@@ -57,7 +56,7 @@ impl PutOp {
             step.hints_mut().merge(&self.place, &self.copy, &owes)?
         };
         let before = merged.before.filter(|_| self.place.version.is_null());
-        // As a new home, this node may have been filled with siblings that the write must replace (rule D4).
+        // As a new home, this node may have received siblings that the put must supersede (rule D4).
         if let Some(before) = before.filter(|before| must_be_shown(before, &self.own_context)) {
             self.fan_out.beyond.get_or_insert_default().merge(before.context());
         }
@@ -67,7 +66,7 @@ impl PutOp {
         Ok(())
     }
 
-    /// Begins a fan-out. A home that is slow to answer gets a stand-in from the beginning.
+    /// Begins a fan-out. An unresponsive home that the quorum needs gets a stand-in at once.
     pub(super) fn ask_first(&mut self, step: &mut CoordinatorStep<'_>) {
         self.ask_all(step);
         if is_sloppy(&self.request.settings, &self.request.multipart) {
@@ -83,7 +82,7 @@ impl PutOp {
         }
     }
 
-    /// Asks stand-ins for the homes with this vote that have none yet.
+    /// Sends the put to stand-ins for the homes whose vote is `instead_of`, and that have no stand-in yet.
     pub(super) fn ask_stand_ins(&mut self, step: &mut CoordinatorStep<'_>, instead_of: Vote) {
         if !is_sloppy(&self.request.settings, &self.request.multipart) {
             return;
@@ -100,9 +99,9 @@ impl PutOp {
         self.send_to_stand_ins(step, seated);
     }
 
-    /// A slow home is not down, but the client does not wait for it unless a stand-in would be as slow (rule Q2).
+    /// Sends the put to stand-ins for slow homes, unless a stand-in would be just as slow (rule Q2).
     pub(super) fn replace_late(&mut self, step: &mut CoordinatorStep<'_>) {
-        // The record is still in transit, and the same uplink would deliver it to a stand-in no sooner (rule Z1).
+        // Add no stand-in while the record is in transit, because the same uplink would be no faster (rule Z1).
         if step.was_in_transit(self.id, RESEND_MS) {
             return self.ask_abstaining_if_needed(step);
         }
@@ -158,8 +157,7 @@ impl PutOp {
         }
     }
 
-    /// This node stands in for more homes than before. Its hint must name them, on disk, before the
-    /// copy counts (rules Q1, H1).
+    /// Adds further homes to this node's own hint. The copy counts only once that hint is synced (rules Q1, H1).
     pub(super) fn owe_more(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
         let owes = self.fan_out.stand_ins.owed_by(me);
@@ -170,8 +168,8 @@ impl PutOp {
         self.role = Role::StandIn(owes);
     }
 
-    /// Homes that are refilling a lost disk count as stand-ins for themselves where no other node
-    /// can help (rule S2). So a write is never refused while enough nodes can be reached.
+    /// Counts homes that are refilling a lost disk as stand-ins for themselves, if no other node can help (rule S2). So
+    /// a write is never refused while enough nodes can be reached.
     pub(super) fn ask_abstaining(&mut self, step: &mut CoordinatorStep<'_>) {
         for home in core::mem::take(&mut self.fan_out.abstaining) {
             if self.fan_out.stand_ins.seat_itself(step, &mut self.fan_out.tally, home) {
@@ -182,7 +180,7 @@ impl PutOp {
         }
     }
 
-    /// Waits for homes that repair their copies, where no other node can take the write (rule D2).
+    /// Retries the homes that are repairing their copies, when no other node can store the write (rule D2).
     pub(super) fn wait_for_repair(&mut self) {
         for home in core::mem::take(&mut self.fan_out.repairing) {
             self.fan_out.tally.ask_again(home);
@@ -211,13 +209,13 @@ impl PutOp {
     }
 }
 
-/// Whether stand-ins may help. Rows of uploads are for homes only.
+/// Whether a write may use stand-ins. One with rows of a multipart upload may not, because only homes store those.
 pub(crate) fn is_sloppy(settings: &BucketSettings, multipart: &[MultipartRow]) -> bool {
     settings.sloppy && multipart.is_empty()
 }
 
-/// Marks which homes can be asked. If this node's disk may have forgotten acknowledged writes, the
-/// node counts as a stand-in for itself at most (rules S1, S2).
+/// Marks each home in the tally as asked or as down. If this node's disk may have forgotten acknowledged writes, the
+/// node counts at most as a stand-in for itself (rules S1, S2).
 pub(crate) fn ask_those_up(step: &CoordinatorStep<'_>, tally: &mut Tally, is_sloppy: bool) {
     let me = step.me();
     if step.disk().abstains() && tally.get(me).is_some() {

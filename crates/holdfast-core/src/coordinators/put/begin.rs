@@ -1,4 +1,4 @@
-//! How a write begins: may this node coordinate it, and has it been here before?
+//! Begins a put: checks whether this node may coordinate it, and whether it is a retry of an earlier attempt.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -26,27 +26,26 @@ use crate::wire::fault::{unavailable_write, unchanged, unknown};
 use crate::wire::message::{MultipartRow, RecordCopy};
 use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 
-/// A write that no coordinator has looked at yet.
+/// A write that this node has received, but has not begun to coordinate.
 pub(crate) struct IncomingPut {
     pub(crate) origin: Origin,
     pub(crate) request: RequestId,
     pub(crate) deadline_ms: u32,
-    /// When the client sent it, in Unix milliseconds. Its content is that old (rule G2).
+    /// When the client sent the write, in Unix milliseconds. Its messages expire relative to this time (rule G2).
     pub(crate) content_ms: u64,
     pub(crate) put: Put,
-    /// Rows of an upload that change in the same batch.
+    /// The rows of a multipart upload that must be stored atomically with this write.
     pub(crate) multipart: Vec<MultipartRow>,
-    /// Another node may have begun this write, so no answer may say that nothing has changed.
+    /// Whether another node may have begun this write, so that no error may claim that nothing has changed.
     pub(crate) may_have_begun: bool,
-    /// Other homes may have done the write already, with ticks up to this one. Zero: no other home
-    /// had a go-ahead.
+    /// The highest tick with which other homes may have stored this write. Zero if no other home had a go-ahead.
     pub(crate) granted_up_to: Tick,
-    /// The homes have refused the write, so it is not forwarded to them again.
+    /// Whether the homes have refused the write, so that it must not be forwarded to them again.
     pub(crate) was_refused: bool,
 }
 
 impl IncomingPut {
-    /// The write in a request. `None`: the request is no put.
+    /// Extracts the put from a client's request. `None` if the request is not a put.
     pub(crate) fn of(origin: Origin, request: ClientRequest, content_ms: u64) -> Option<Self> {
         let Request::Put(put) = request.what else { return None };
         Some(Self {
@@ -79,7 +78,7 @@ impl IncomingPut {
         version_of(put, *request, !self.multipart.is_empty())
     }
 
-    /// The place of that record.
+    /// The location of the record that the write changes: partition, bucket, key and version.
     pub(super) fn place(&self, step: &CoordinatorStep<'_>) -> Place {
         Place {
             version: self.version(step),
@@ -87,7 +86,7 @@ impl IncomingPut {
         }
     }
 
-    /// Undoes [`Self::of`].
+    /// Converts the write back into a client's request.
     pub(crate) fn into_request(self) -> ClientRequest {
         ClientRequest {
             request: self.request,
@@ -107,13 +106,13 @@ impl IncomingPut {
     }
 }
 
-/// Why a coordinator did not begin.
+/// Why this node did not begin to coordinate a put.
 pub(crate) enum NotBegun {
-    /// The client has been answered.
+    /// Nothing is left to do: the client has been answered, or the go-ahead has expired.
     Answered,
-    /// The tick bound must be on disk first.
+    /// The put needs a tick above the bound on disk, so a higher bound must be synced first.
     Bound(BoundNotDurable, Tick),
-    /// The node that forwarded the write must first allow a tick as high as this one.
+    /// The put needs this tick, so the forwarding node must first grant a go-ahead that allows it.
     NoGoAhead(Tick),
     /// This node's copy cannot be read, so another home must coordinate.
     Damaged,
@@ -145,7 +144,7 @@ impl PutOp {
             return Err(NotBegun::Damaged);
         }
         if origin.has_lapsed(step.now().mono_us) {
-            // The go-ahead is over: the node that forwarded the write gives it to another home.
+            // The go-ahead has expired, so drop the write. The forwarding node will send it to another home.
             return Err(NotBegun::Answered);
         }
         let (content, body) = content_of(put);
@@ -208,8 +207,8 @@ impl PutOp {
             above: Tick(0),
         });
         if matches!(put.value, PutValue::Imported(_)) {
-            // Its dot is fixed, so a retry can simply be merged again (rule M2). It has a context only in a demoted bucket,
-            // where it replaces what clients have written (rule M14).
+            // An imported version has a fixed dot, so a retry is simply merged again (rule M2). It has a context only
+            // in a demoted bucket, where it replaces what clients have written (rule M14).
             op.write_own(step, before, put.context.clone().unwrap_or_default())?;
         } else if op.place.version.is_null() {
             op.write_first(step, before, put.context.as_ref())?;
@@ -236,7 +235,7 @@ impl PutOp {
             .cloned();
         let is_known = earlier.is_some() || step.rows().replaced_writes().find(self.request.id).is_some();
         if is_known && !step.disk().trust().is_confirmed() {
-            // The other homes know what became of it. The client's next attempt asks them.
+            // Fail the retry: this disk is not trusted yet, so only other homes know the earlier attempt's outcome.
             self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
             return Err(NotBegun::Answered);
         }
@@ -257,9 +256,9 @@ impl PutOp {
                     self.request.granted_up_to == Tick(0) && !(self.request.is_blind && copy.record.sibling_count() > 1)
                 };
                 let Some(before) = before.filter(is_told) else {
-                    // The replacement cannot be confirmed here: its record is gone, or another home
-                    // may have made siblings that the replacement did not see, or others that
-                    // this write should have replaced may be alive.
+                    // Fail the retry, because this node cannot confirm what replaced the earlier attempt. The record is
+                    // gone, or another home may have made unseen siblings, or siblings that this write should have
+                    // replaced may be alive.
                     self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
                     return Err(NotBegun::Answered);
                 };
@@ -301,9 +300,8 @@ pub(super) fn seat_nodes(
     (tally, stand_ins, role)
 }
 
-/// Whether this node may no longer write the sibling, because every home would refuse it. Either
-/// the commit deadline of its body has passed, so its chunks may be gone (rule D10), or its content
-/// is older than a message may be (rule G2).
+/// The error for a write that is so old that every home would refuse it. Either the commit deadline of its body has
+/// passed, so its chunks may be gone (rule D10), or its messages would have expired (rule G2).
 pub(crate) fn too_late(step: &CoordinatorStep<'_>, content: &Content, content_ms: u64) -> Option<WriteFault> {
     if content.is_past_commit(step.now().wall_ms) {
         return Some(WriteFault::CommitDeadlinePassed);

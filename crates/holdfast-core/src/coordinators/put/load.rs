@@ -1,5 +1,5 @@
-//! A write waits for its key's rows before it begins (rule Q5). It has changed nothing until then, so
-//! it is as if it had arrived later.
+//! Loads a key's rows from disk before a write begins (rule Q5). The write changes nothing while it waits, so the
+//! effect is the same as if it had arrived later.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -17,15 +17,15 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Put, PutValue, WantedBodies, WriteFault};
 
-/// A write that waits checks at this interval whether the disk has stalled, in milliseconds.
+/// How often a write that waits for its rows checks whether the disk has stalled, in milliseconds.
 const POLL_MS: u64 = 100;
 
 /// What becomes of a write once its rows are in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Resume {
-    /// It is routed anew, because another home may have become the better coordinator.
+    /// The write is routed again, because another home may have become the better coordinator.
     Route,
-    /// This node coordinates it: no other home would, or it closes an upload.
+    /// This node coordinates the write, because no other home would, or because the write closes an upload.
     Begin,
 }
 
@@ -38,7 +38,7 @@ struct LoadingPutOp {
 }
 
 impl CoordinatorStep<'_> {
-    /// Returns a write if its rows are in memory. Otherwise loads them, and then resumes it.
+    /// Returns the write if its key's rows are in memory. Otherwise loads the rows, and resumes the write later.
     pub(crate) fn loaded_put(&mut self, incoming: IncomingPut, resume: Resume) -> Option<IncomingPut> {
         let load = self.load_for_put(&incoming);
         if self.take_loaded(&load) {
@@ -76,7 +76,7 @@ impl CoordinatorStep<'_> {
             ..rows
         };
         let place = incoming.place(self);
-        // A version's earlier attempt may have another request id, and is sent again with its body.
+        // Load all bodies of a version: an earlier attempt, perhaps with another request id, is resent with its body.
         let bodies = if place.version.is_null() {
             rows.bodies
         } else {
@@ -87,8 +87,8 @@ impl CoordinatorStep<'_> {
     }
 }
 
-/// The homes to which a client's write can go instead, if one of them is up. This node takes the write back
-/// if none of them does it, which it may only in a sloppy bucket.
+/// The homes to which a client's write can be forwarded when this node's disk stalls, if one of them is up. Only in a
+/// sloppy bucket, because this node must be able to take the write back if no other home executes it.
 fn other_homes(step: &CoordinatorStep<'_>, incoming: &IncomingPut) -> Option<Vec<NodeId>> {
     let Put { settings, key, .. } = &incoming.put;
     let partition = step.buckets().place(settings, key).partition;
@@ -98,7 +98,7 @@ fn other_homes(step: &CoordinatorStep<'_>, incoming: &IncomingPut) -> Option<Vec
 }
 
 impl LoadingPutOp {
-    /// The write, with the time that is left of its deadline.
+    /// Takes the waiting write out of this operation, and reduces its deadline to the time that is left.
     fn take(&mut self, step: &CoordinatorStep<'_>) -> Option<IncomingPut> {
         let deadline_ms = (self.deadline_us - step.now().mono_us).div_ceil(1_000) as u32;
         self.incoming.take().map(|incoming| IncomingPut {

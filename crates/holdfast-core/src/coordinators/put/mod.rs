@@ -1,11 +1,10 @@
-//! Put and delete: one quorum write, or two when homes knew more than the writer (rules Q1, D4, D7;
-//! Dynamo §4.5).
+//! Put and delete: one quorum write, or two if homes hold siblings unknown to the writer (rules Q1, D4, D7; Dynamo
+//! §4.5).
 //!
-//! The coordinator is a home of the key, or a stand-in when no home can be reached. It writes its
-//! own copy, sends the whole record to the other homes, and answers once W copies are synced, its
-//! own among them. A write without a context that meets siblings it did not know is written once
-//! more, above them all. So a later plain write always replaces an earlier acknowledged one,
-//! whatever the clocks say.
+//! The coordinator is a home of the key, or a stand-in when no home can be reached. It writes its own copy, sends the
+//! whole record to the other homes, and answers once W copies are synced, its own among them. A blind write that meets
+//! unknown siblings supersedes them in a second fan-out. So a later plain write always replaces an earlier acknowledged
+//! one, whatever the clocks say.
 
 pub(crate) mod answer;
 pub(crate) mod ask;
@@ -48,10 +47,10 @@ use crate::wire::request::WriteFault;
 
 pub(crate) use crate::coordinators::put::begin::{IncomingPut, NotBegun};
 
-/// Siblings that a put with an old context may leave at most (rule D4).
+/// A put with an outdated context is refused if it would leave more siblings than this (rule D4).
 const SIBLINGS_MAX: usize = 100;
 
-/// A write in flight.
+/// The coordinator of one plain put or delete.
 pub(crate) struct PutOp {
     id: OpId,
     request: PutRequest,
@@ -68,42 +67,41 @@ pub(crate) struct PutOp {
     clocks: Vec<(NodeId, Context)>,
     phase: Phase,
     fan_out: FanOut,
-    /// The first refusal. It is told when too few homes are left.
+    /// The first refusal by any node. The client gets it as the error if the quorum becomes unreachable.
     refusal: Option<Refusal>,
     /// The highest tick that homes have seen among the key's other versions (rule V3).
     above: Tick,
-    /// Set once a write in a bucket with stand-ins is acknowledged (rule H4).
+    /// Tracks the homes that need hints. Set once a write to a sloppy bucket is acknowledged (rule H4).
     missed: Option<MissedHomes>,
 }
 
-/// What the client asked for, and until when.
+/// The parameters and the deadline of a client's put.
 struct PutRequest {
     origin: Origin,
     id: RequestId,
     settings: BucketSettings,
-    /// Another node may have begun this write, so no refusal may say that nothing has changed.
+    /// Whether another node may have begun this write, so that no error may claim that nothing has changed.
     may_have_begun: bool,
-    /// The client gave no context: it wants to replace whatever is there (rule D4).
+    /// Whether the client gave no context, and so wants to replace all existing siblings (rule D4).
     is_blind: bool,
-    /// A job deletes what it has read (rule D6).
+    /// Whether the write is a job's expiry, which deletes only the siblings that the job has read (rule D6).
     is_expiry: bool,
-    /// Set for a write whose dot does not come from the clock: a removal, a lifecycle job's marker, or a copy.
+    /// Set for a write whose dot does not come from the clock: a removal, a lifecycle job's marker, or an import.
     fixed_dot: Option<Dot>,
-    /// A client writes to a bucket with a source. A plain removal has no tick, so it needs a mark by which an import
-    /// tells it from its own (rule M3).
+    /// Whether a removal gets a client's mark, because the bucket is being imported. A plain removal has no tick, so
+    /// the import needs that mark to tell a client's removal from its own (rule M3).
     marks_removal: bool,
-    /// The write must end up above all versions of its key (rule V3).
+    /// Whether the write must rank above all other versions of its key (rule V3).
     becomes_current: bool,
-    /// The client waits for every home, not only for W.
+    /// Whether the client waits for every home, not only for W.
     waits_for_all: bool,
-    /// Rows of an upload that change in the same batch.
+    /// The rows of a multipart upload that must be stored atomically with this write.
     multipart: Vec<MultipartRow>,
     /// The context that the client gave.
     given: Context,
-    /// When the client asked, in Unix milliseconds.
+    /// When the client sent the write, in Unix milliseconds.
     content_ms: u64,
-    /// Other homes may have done the write already, with ticks up to this one. Zero: no other home
-    /// had a go-ahead.
+    /// The highest tick with which other homes may have stored this write. Zero if no other home had a go-ahead.
     granted_up_to: Tick,
     begun_us: u64,
     deadline_us: u64,
@@ -129,17 +127,17 @@ struct OwnSibling {
     body: Bytes,
 }
 
-/// How far a write has come.
+/// The phase of a put's coordinator.
 enum Phase {
-    /// Homes are asked to store it.
+    /// The put is waiting for W nodes to store its record.
     Writing {
-        /// Fan-outs that were followed by another because homes knew more (rule D4).
+        /// How many further fan-outs the put has made because homes held unknown siblings (rule D4).
         fan_outs_above: u8,
-        /// No fan-out follows this one, whatever homes know.
+        /// Whether the put must end with this fan-out, even if homes report unknown siblings.
         is_last_fan_out: bool,
     },
-    /// An earlier attempt took effect and was replaced since. Nothing more is written; W homes must
-    /// have the replacement (rule D7).
+    /// An earlier attempt at the put took effect, and has been overwritten since. The put writes nothing new, and only
+    /// makes sure that W homes have the newer record (rule D7).
     Settling,
     /// The client has its answer. Slow homes are still sent the write.
     Answered,
@@ -149,16 +147,15 @@ enum Phase {
 struct FanOut {
     tally: Tally,
     stand_ins: StandIns,
-    /// When the nodes of this fan-out were asked first.
+    /// When this fan-out first sent the write.
     asked_us: u64,
-    /// Batches that must be synced before this node's copy counts.
+    /// How many batches must still be synced before this node's copy counts towards W.
     own_waits: u8,
-    /// The batch in which this node has written the dot that it has issued.
+    /// The batch in which this node has written the put's new dot.
     dot_written_in: WriteSeq,
-    /// What homes knew beyond `own_context`.
+    /// The merged contexts of homes that hold writes outside `own_context`. If set, a second fan-out may follow.
     beyond: Option<Context>,
-    /// Homes that hold the write but are refilling a lost disk, so they do not count as homes (rule
-    /// S2).
+    /// Homes that hold the write but are refilling a lost disk, and so do not count as homes (rule S2).
     abstaining: Vec<NodeId>,
     /// Homes whose copy is damaged and under repair.
     repairing: Vec<NodeId>,
@@ -188,20 +185,21 @@ impl PutOp {
         matches!(self.phase, Phase::Settling)
     }
 
-    /// Begins a fan-out under a new id, so late replies to the old fan-out find no operation.
+    /// Gives the put a new operation id for the next fan-out, so that late replies to the last one are dropped.
     fn begin_fan_out(&mut self, step: &mut CoordinatorStep<'_>) {
         self.id = step.new_op();
         self.fan_out.own_waits = 0;
     }
 
-    /// This node's copy counts once this batch, and all that it waits for already, are synced.
+    /// Delays counting this node's copy towards W until batch `seq` and all earlier awaited batches are synced.
     fn wait_for_own(&mut self, step: &mut CoordinatorStep<'_>, seq: WriteSeq) {
         self.fan_out.own_waits = self.fan_out.own_waits.saturating_add(1);
         step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
     }
 
-    /// Issues a dot above all that was seen. An expiry takes the highest tick that its job has read: one
-    /// more could tie with the next write, and hide it. No node may use so old a tick, so its actor is the request.
+    /// Issues a dot above all ticks that the write has seen. An expiry instead reuses the highest tick that its job has
+    /// read, because one more could tie with the next write and hide it. No node may issue so old a tick, so an
+    /// expiry's actor is its request id.
     fn new_dot(
         &self,
         step: &mut CoordinatorStep<'_>,
@@ -274,13 +272,13 @@ impl PutOp {
         own: &Context,
     ) -> Result<(), NotBegun> {
         let (buckets, settings) = (step.buckets(), &self.request.settings);
-        // This node may have answered the read before a lock since the write's first fan-out.
+        // Recheck the settings: since the first fan-out, this node may have answered the read that precedes a lock.
         let is_stale = self.place.version.is_null()
             && buckets.knows_lock(settings.id, settings.version)
             && buckets
                 .refuse_if_versioning_changed(settings.id, settings.version)
                 .is_err();
-        // Only a copy may pass, if its receiver has read the fenced record and has therefore checked the lock.
+        // Only an import passes the lock fence, if its receiver has read the fenced record and checked the lock.
         let is_fenced = if own.has_lock_fence() {
             settings.versioning != Versioning::Locked || self.request.fixed_dot.is_none() || self.request.is_expiry
         } else {
@@ -355,8 +353,8 @@ impl PutOp {
         Ok(())
     }
 
-    /// The record with this sibling alone. If this disk is an old copy, the other homes may have
-    /// forgotten the rest of it, and must not get it back (rule S1).
+    /// Reduces the record to this put's own sibling, for a node whose disk may be an old copy. The other homes may have
+    /// deleted and forgotten the remaining siblings, and must not get them back (rule S1).
     fn alone(&self, record: Record, bodies: Vec<(Dot, Bytes)>) -> RecordCopy {
         let mut alone = Record::new();
         if !self.place.version.is_null() {
@@ -364,7 +362,7 @@ impl PutOp {
         } else if let Some(sibling) = record.find(self.sibling.dot) {
             alone.put(&self.own_context, sibling.clone());
         } else {
-            // An imported sibling has given way at once (rule M2).
+            // The put's own sibling is missing if it was imported, and a higher one superseded it at once (rule M2).
             alone.put(&self.own_context, self.own_sibling());
         }
         let bodies = bodies.into_iter().filter(|(dot, _)| *dot == self.sibling.dot).collect();
@@ -380,7 +378,7 @@ impl PutOp {
         }
     }
 
-    /// Looks at the tally: answers, begins another fan-out, or waits.
+    /// Checks the put's quorum, and then answers the client, begins another fan-out, or keeps waiting.
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if !self.is_answered() {
             if self.fan_out.tally.verdict() == QuorumState::Unreachable {
@@ -390,7 +388,7 @@ impl PutOp {
                 self.wait_for_repair();
             }
             match self.fan_out.tally.verdict() {
-                // The copy of a spare or a former home counts in no set, but its dot must be on its disk (rule Q1).
+                // Wait for the local sync: a spare's or former home's copy is uncounted but must be durable (rule Q1).
                 QuorumState::Met if self.awaits_uncounted_copy(step) => {}
                 QuorumState::Met if self.wants_second_fan_out(step) => return self.begin_second_fan_out(step),
                 QuorumState::Met if self.is_settling() && self.replacement_is_behind() => {
@@ -407,7 +405,7 @@ impl PutOp {
             }
         }
         self.leave_hints(step, false);
-        // Slow homes are sent the write again until they have it, or until the deadline.
+        // After the answer, keep resending the write to slow homes until they confirm it or the deadline passes.
         if self.is_answered() && self.fan_out.tally.is_settled() {
             Progress::Done
         } else {
@@ -425,16 +423,16 @@ impl PutOp {
 
     fn note(&mut self, step: &CoordinatorStep<'_>, from: NodeId, result: Result<WriteReceipt, Refusal>) {
         match result {
-            // The node has dropped this write in its merge (rule V8).
+            // Count the reply as a refusal, because the replica's lock fence has dropped this write (rule V8).
             Ok(written) if written.context.has_lock_fence() && !self.copy.record.context().has_lock_fence() => {
                 self.note(step, from, Err(Refusal::SettingsChanged));
             }
             Ok(written) => {
-                // The reply may be to a message from before this node stood in for more homes.
+                // Count the reply only if it covers all homes that the sender now stands in for. It may be outdated.
                 if usize::from(written.stands_for) >= self.fan_out.stand_ins.owed_by(from).len() {
                     self.fan_out.stand_ins.count_stored(step, &mut self.fan_out.tally, from);
                 }
-                // A home with a later round's sibling shows it, unless that has replaced this write.
+                // A later round that the home does not report as a sibling has replaced this put, so stop fanning out.
                 if written.beyond.is_none()
                     && written.higher.is_none()
                     && round_tick(&written.context) > self.sibling.dot.tick
@@ -452,7 +450,7 @@ impl PutOp {
             }
             Err(refusal) => {
                 self.fan_out.tally.set(from, Vote::No);
-                // Two stand-ins that refuse would otherwise replace each other until the deadline.
+                // Exclude the node, or two refusing stand-ins would replace each other until the deadline.
                 self.fan_out.stand_ins.exclude(from);
                 self.refusal.get_or_insert(refusal);
             }
@@ -470,7 +468,7 @@ impl Operation<CoordinatorLayer> for PutOp {
         self.is_answered().then(|| bodies.sum())
     }
 
-    /// The key is read again for a second fan-out, for a hint that is owed to more homes, and in a new layout.
+    /// Loads the key's rows again if an event may need them: for a second fan-out, a wider hint, or a new layout.
     fn load(&self, _: &CoordinatorStep<'_>, event: &OperationEvent) -> Load {
         let has_seen_more = match event {
             OperationEvent::Start => return Load::NONE,
@@ -506,7 +504,7 @@ impl Operation<CoordinatorLayer> for PutOp {
             }
             let may_help = is_sloppy(&self.request.settings, &self.request.multipart);
             if matches!(result, Err(Refusal::Damaged | Refusal::Abstains)) && !may_help {
-                // The home repairs its copy or its disk. It is asked again before long.
+                // The home is repairing its copy or disk, and no stand-in may replace it, so the put retries it soon.
                 return self.judge(step);
             }
             let is_like_away = matches!(result, Err(Refusal::DiskFull | Refusal::Damaged | Refusal::Abstains));
@@ -520,10 +518,9 @@ impl Operation<CoordinatorLayer> for PutOp {
             let is_passing = matches!(result, Err(Refusal::Overloaded | Refusal::Io));
             self.note(step, from, result);
             if is_like_away || is_passing && !self.fan_out.tally.may_have_zones() {
-                // A home without room, or with a damaged copy, is treated like one that is down: a
-                // stand-in takes the write.
+                // A home that is full or has a damaged copy is treated as down, so a stand-in gets the write.
                 self.ask_stand_ins(step, Vote::No);
-                // The refusal may also be that of the stand-in for a home that is down.
+                // The refusing node may itself be the stand-in for a home that is down, so replace such stand-ins too.
                 self.ask_stand_ins(step, Vote::Down);
             }
         }

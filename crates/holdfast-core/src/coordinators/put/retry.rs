@@ -1,5 +1,5 @@
-//! A write that was here before (rule D7). If its sibling is alive it is continued, if it has been
-//! replaced it is settled. It is never written a second time where that could undo a later write.
+//! Handles the retry of a put (rule D7). A put whose sibling is alive is continued. A put that has been overwritten is
+//! only confirmed (*settled*), and never written again where that could undo a later write.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -35,10 +35,10 @@ impl PutOp {
             _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
             _ => (step.me(), request.content_ms),
         };
-        // Release 0.3.0 would neither recognise nor cover an attempt with a nonce.
+        // Use no nonce if a coordinator may run release 0.3.0, which would neither recognise nor cover the attempt.
         let mut coordinators = self.fan_out.tally.homes().chain([receiver]);
         let has_older = coordinators.any(|node| step.membership().is_known_to_lack(node, LEVEL_OF_0_4));
-        // All attempts of these have the same dot, so their bytes must be the same, too.
+        // Use no nonce if the dot is fixed: all attempts then have the same dot, so their bytes must be equal too.
         let has_fixed_dot = request.fixed_dot.is_some() || request.is_expiry;
         if has_older || has_fixed_dot || step.is_planted(Planted::RetryCoveredAsAttempt) {
             return None;
@@ -55,12 +55,12 @@ impl PutOp {
         Some(hash as u32)
     }
 
-    /// Continues an earlier attempt: the same dot, W synced copies, and rule D4 as for any write.
-    /// This node does not know what the first attempt had seen. If its sibling is alone, it has
-    /// replaced all else that the copy covers, and a blind retry may claim that. If siblings are
-    /// alive, the retry claims only its own dot and earlier attempts; the siblings then cause a
-    /// second fan-out. To claim them, too, would leave an earlier acknowledged write beside this one,
-    /// and perhaps above it.
+    /// Continues an earlier attempt at the put under the same dot, with W synced copies and rule D4 as usual.
+    ///
+    /// This node does not know the first attempt's context. If that attempt's sibling is alone, it has replaced all
+    /// that the copy covers, so a blind retry adopts the copy's context. Otherwise the retry covers only its own dot
+    /// and earlier attempts, and the other siblings cause a second fan-out. Covering those too would leave an earlier
+    /// acknowledged write as a sibling, perhaps ranked above this put.
     pub(super) fn carry_on(
         &mut self,
         step: &mut CoordinatorStep<'_>,
@@ -103,7 +103,7 @@ impl PutOp {
     ) -> Result<(), NotBegun> {
         self.refuse_another(step, earlier)?;
         let known = before.as_ref().map(|copy| copy.record.context().clone());
-        // The earlier sibling's dot is left out: it would cover all earlier dots of its life.
+        // Leave the earlier attempt's dot out of the context, because it would cover all earlier dots of its life.
         let mut own = context.cloned().or(known).unwrap_or_default();
         if step.is_planted(Planted::AttemptCoveredByDot) {
             own.add(earlier.dot);
@@ -124,17 +124,16 @@ impl PutOp {
         Err(self.request.refuse(step, WriteFault::RequestIdReused))
     }
 
-    /// Settles a write that took effect and was then replaced by a client that had seen it. To
-    /// write it again would undo the replacement (rule D7). W homes must have the replacement, so
-    /// the answer is as durable as any. The client has seen nothing of what came later, so it gets
-    /// no context that covers it.
+    /// Confirms the retry of a write that took effect and was then overwritten, without writing it again, which would
+    /// undo the overwrite (rule D7). The answer waits until W homes have the newer record, so it is as durable as any.
+    /// The client has not seen the later writes, so the context that it gets does not cover them.
     pub(super) fn settle(
         &mut self,
         step: &mut CoordinatorStep<'_>,
         copy: LocalCopy,
         context: Option<&Context>,
     ) -> Result<(), NotBegun> {
-        // A lock fence also drops writes that no client has seen or replaced.
+        // Check the lock fence first, because it also drops writes that no client has seen or overwritten.
         self.refuse_if_fenced(step, &copy.record, &Context::new())?;
         let bodies = step
             .hints()
@@ -146,8 +145,8 @@ impl PutOp {
         self.send_as_it_is(step, copy.record, bodies)
     }
 
-    /// Sends this node's copy as it is. The copy may not be synced yet, and counts once it is. Rows
-    /// of the upload may be missing if the copy came by a repair.
+    /// Prepares a fan-out of this node's unchanged copy, which counts towards W once it is synced. Also writes the
+    /// upload's rows, which may be missing if the copy came from a repair.
     pub(super) fn send_as_it_is(
         &mut self,
         step: &mut CoordinatorStep<'_>,
@@ -165,7 +164,7 @@ impl PutOp {
         Ok(())
     }
 
-    /// [`PutOp::settle`] in the middle of a write: with a new count and a new id.
+    /// Switches a running put to [`PutOp::settle`], with a new tally and a new operation id.
     pub(super) fn settle_now(&mut self, step: &mut CoordinatorStep<'_>, before: LocalCopy) -> Progress {
         self.begin_fan_out(step);
         let own = self.own_context.clone();
@@ -177,15 +176,13 @@ impl PutOp {
         self.judge(step)
     }
 
-    /// Another client replaced this write while homes were asked. That was so long ago that another
-    /// attempt may have been answered in between, so writing once more could undo what came later.
-    /// If the replacement also covers what this write should have replaced, nothing is left to do.
-    /// If not, the outcome is unknown.
+    /// Handles a put that another client overwrote during its fan-out. The put is old enough that another attempt may
+    /// have been answered, so a second fan-out could undo later writes. The put succeeds if the newer record covers all
+    /// that the put should have replaced. Otherwise its outcome is unknown.
     pub(super) fn replaced_meanwhile(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let copy = match step.hints().read_held(&self.place, &self.role) {
             Ok(Some(copy)) => copy,
-            // This stand-in has delivered its hint meanwhile. The homes know the outcome, this node
-            // does not.
+            // The outcome is unknown here, because this node is a stand-in and has handed off its hint meanwhile.
             Ok(None) => {
                 return self.fail(step, timed_out_write(&self.fan_out.tally));
             }
@@ -193,15 +190,15 @@ impl PutOp {
         };
         let beyond = self.fan_out.beyond.clone().unwrap_or_default();
         let alive = copy.record.siblings().iter().any(|sibling| beyond.covers(sibling.dot));
-        // For a version with an id, the other attempt may rank below the versions that the homes reported to this one.
+        // Never confirm a version with an id: its other attempt may rank below versions that the homes have reported.
         if alive || !self.place.version.is_null() || !copy.record.context().includes(&beyond) {
             return self.fail(step, timed_out_write(&self.fan_out.tally));
         }
         self.settle_now(step, copy)
     }
 
-    /// Homes hold siblings that the replacement has not seen. This write should have replaced them,
-    /// and cannot tell whether the replacement will.
+    /// Whether homes hold siblings that the write which overwrote this put has not seen. This put should have replaced
+    /// those siblings, so it cannot report success.
     pub(super) fn replacement_is_behind(&self) -> bool {
         let known = self.copy.record.context();
         self.fan_out

@@ -1,6 +1,5 @@
-//! The second fan-out of a write without a context (rule D4). Homes held siblings that the write did
-//! not know, so it takes a tick above them all, merges their contexts into its own, and is written
-//! once more.
+//! The second fan-out of a blind write (rule D4). If homes hold siblings that the write did not know, the write merges
+//! their contexts into its own, takes a tick above them all, and is sent once more.
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::forward::attempt::NEXT_HOME_MS;
@@ -14,12 +13,12 @@ use crate::types::planted::Planted;
 use crate::wire::operation::Progress;
 use crate::wire::request::WriteFault;
 
-/// Fan-outs that may follow each other when stand-ins helped to meet the quorum. One more follows
-/// if homes alone meet it then.
+/// The most further fan-outs that a put makes while its quorum depends on stand-ins. One more may follow if homes alone
+/// then meet the quorum.
 const FAN_OUTS_ABOVE_MAX: u8 = 2;
 
-/// A write younger than this has had no second attempt that was answered, since no node forwards it
-/// to another home so soon. What replaced it is concurrent with it, and either order is right.
+/// A write younger than this cannot have had an answered second attempt, since no node forwards it to another home so
+/// soon. Whatever overwrote such a write is concurrent with it, so either order is correct.
 const YOUNG_MS: u64 = NEXT_HOME_MS / 2;
 
 impl PutOp {
@@ -38,16 +37,16 @@ impl PutOp {
         is_due && !is_left_out
     }
 
-    /// A conditional write has replaced this one, and with it all that homes had acknowledged. To
-    /// write once more would undo the conditional write (rule C4).
+    /// Forbids further fan-outs, for example because a conditional write has replaced this put and all that homes had
+    /// acknowledged. Another fan-out would undo the conditional write (rule C4).
     pub(super) const fn write_no_more(&mut self) {
         if let Phase::Writing { is_last_fan_out, .. } = &mut self.phase {
             *is_last_fan_out = true;
         }
     }
 
-    /// Writes once more, above all that homes have shown. Only once: two blind writers must not
-    /// chase each other.
+    /// Writes the put again, above all siblings that homes have reported. After a quorum of homes that happens only
+    /// once, so that two blind writers do not keep superseding each other.
     pub(super) fn begin_second_fan_out(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let mut own = self.own_context.clone();
         if let Some(beyond) = &self.fan_out.beyond {
@@ -75,7 +74,7 @@ impl PutOp {
             return self.fail(step, fault);
         }
         if self.request.origin.has_lapsed(step.now().mono_us) {
-            // The next home finds this sibling and continues it.
+            // The go-ahead has expired, so end without an answer. The next home finds and continues this put.
             self.phase = Phase::Answered;
             return Progress::Done;
         }
@@ -98,8 +97,8 @@ impl PutOp {
             }
             Err(NotBegun::Damaged) => return self.fail(step, WriteFault::Damaged),
         }
-        // If W homes did not know a sibling, homes had not acknowledged it before this write began.
-        // Stand-ins cannot show that, so a fan-out that they helped to meet is not the last one.
+        // The new fan-out is the last only if homes alone met the previous quorum. A sibling unknown to W homes was not
+        // acknowledged by homes before this write began, but stand-ins cannot prove that.
         if let Phase::Writing {
             fan_outs_above,
             is_last_fan_out,

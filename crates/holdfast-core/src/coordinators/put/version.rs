@@ -18,8 +18,7 @@ use crate::types::storage::ReadError;
 use crate::wire::fault::write_fault;
 use crate::wire::request::{PutValue, WantedBodies, WriteFault};
 
-/// The dot of a write that takes no tick from the clock: the removal of a version, a job's marker, or an imported
-/// version.
+/// The dot of a write that takes no tick from the clock: a removal, a job's delete marker, or an imported version.
 pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue, request: RequestId) -> Option<Dot> {
     match value {
         PutValue::Imported(imported) if step.is_planted(Planted::CopyAtPresentTime) => Some(Dot {
@@ -59,8 +58,8 @@ impl PutOp {
                 if is_final || self.request.granted_up_to == Tick(0) {
                     self.carry_on_version(step, copy, is_final)
                 } else {
-                    // Another home may have coordinated an attempt with a higher tick, which would reorder the version
-                    // when it is merged later.
+                    // Write with a new tick: another home's attempt may have a higher one, and would reorder the
+                    // version when it is merged later.
                     self.write_own(step, Some(copy), Context::new())
                 }
             }
@@ -73,7 +72,7 @@ impl PutOp {
         }
     }
 
-    /// Resends the record of an earlier attempt. Unless its rank is final, it may still need a higher tick.
+    /// Resends the record of an earlier attempt at this put. Unless its rank is final, it may still need a higher tick.
     fn carry_on_version(
         &mut self,
         step: &mut CoordinatorStep<'_>,
@@ -128,7 +127,7 @@ impl PutOp {
         Ok(())
     }
 
-    /// Asks for another fan-out, above this tick (rule V3).
+    /// Requests another fan-out with a tick above `tick`, so that the put becomes the current version (rule V3).
     pub(super) fn rise_above(&mut self, tick: Tick) {
         self.above = self.above.max(tick);
         self.fan_out.beyond.get_or_insert_default();

@@ -25,21 +25,21 @@ use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, PutOutcome, WriteFault};
 use crate::wire::round_message::{Proposal, RoundId, RoundRequest};
 
-/// How long slow homes are sent the commit when no client waits for them, in milliseconds.
+/// How long a round's commit is resent to slow homes when no client waits for them, in milliseconds.
 const STRAGGLE_MS: u64 = 5_000;
 
 pub(super) struct CommitOp {
     id: OpId,
     commit: RoundRequest,
     about: About,
-    /// The context of the chosen record.
+    /// The context of the record that the round has chosen.
     context: Context,
     siblings: u32,
     body_bytes: usize,
     unanswered: Vec<(RoundWrite, Decision)>,
     tally: Tally,
     refusal: Option<Refusal>,
-    /// Set if the round has written to a bucket with stand-ins (rule H4).
+    /// Tracks the homes that need hints. Set if the round has written to a sloppy bucket (rule H4).
     missed: Option<MissedHomes>,
     begun_us: u64,
     until_us: u64,
@@ -121,7 +121,7 @@ impl CommitOp {
             .has_quorum(&self.tally, place.partition, place.copies(*n), majority)
     }
 
-    /// The answer to a write. `None`: it has to wait for more homes.
+    /// The client's answer for one write of the round, or `None` while more homes must confirm the commit.
     fn answer(&self, step: &CoordinatorStep<'_>, write: &RoundWrite, decision: &Decision) -> Option<Answer> {
         let tally = self.tally.needing(write.w);
         let (needed, synced) = (tally.needed() as u8, tally.yes() as u8);
@@ -186,7 +186,7 @@ impl Operation<CoordinatorLayer> for CommitOp {
     }
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
-        // A home that is busy, or repairs its copy, is asked again.
+        // Ignore the refusal of a home that is busy or is repairing its copy, so that the commit is resent to it.
         if let Message::RoundReply { result, .. } = message
             && !matches!(result, Err(Refusal::Overloaded | Refusal::Damaged | Refusal::Io))
         {

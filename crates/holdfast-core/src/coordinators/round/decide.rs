@@ -1,7 +1,7 @@
-//! Builds the proposal of a round from what a majority has shown (rules C2, C4, C8).
+//! Builds a round's proposal from the promises of a majority (rules C2, C4, C8).
 //!
-//! **Invariant**: a proposal contains the accepted proposal with the highest ballot, and no other
-//! unfinished one. So each chosen record continues the one that was chosen before it.
+//! **Invariant**: a proposal contains the accepted proposal with the highest ballot, and no other unfinished one. So
+//! each chosen record continues the one that was chosen before it.
 
 use alloc::vec::Vec;
 
@@ -21,7 +21,7 @@ use crate::wire::message::{ReadResult, RecordCopy};
 use crate::wire::request::{PutValue, WriteFault};
 use crate::wire::round_message::{AcceptorCopy, PrepareReply, Proposal};
 
-/// A proposal that inherits this many receipts takes no new write, so that it stays small.
+/// A proposal that inherits this many receipts from earlier rounds accepts no new write, so that it stays small.
 const INHERITED_MAX: usize = 128;
 
 /// A proposal takes no further write once the bodies of its versions have this many bytes.
@@ -38,20 +38,20 @@ pub(super) struct Written {
     pub(super) context: Context,
 }
 
-/// A proposal in the making.
+/// The proposal of a round while the proposer is still adding writes to it.
 pub(super) struct Draft {
     proposal: Proposal,
     /// Receipts that homes have stored for the requests of this round.
     stored: Vec<Receipt>,
-    /// The time of new siblings, in Unix milliseconds.
+    /// The timestamp that the round gives to new siblings, in Unix milliseconds.
     now_ms: u64,
     versions: DraftVersions,
-    /// How many writes it has decided.
+    /// How many writes this draft of a proposal has decided.
     decided: usize,
 }
 
 impl Draft {
-    /// Begins with the key as found. `own` is the copy whose digest the homes were told.
+    /// Begins a draft from the merged promises. `own` is this node's copy, whose digest the prepare sent to the homes.
     pub(super) fn new(
         step: &CoordinatorStep<'_>,
         own: RecordCopy,
@@ -81,7 +81,7 @@ impl Draft {
             .filter(|_| !step.is_planted(Planted::ProposalLeftUnfinished))
         {
             Some(unfinished) => unfinished,
-            // A majority has stored the last receipts, so every later round will find them.
+            // Drop the last round's receipts, because a majority has stored them and every later round will find them.
             None if committed_by_all == Some(highest.state.committed) => Proposal::default(),
             None => Proposal {
                 receipts: highest.state.receipts,
@@ -138,12 +138,12 @@ impl Draft {
         }
     }
 
-    /// The question that the homes must answer before this draft can be proposed. `None`: nothing is missing.
+    /// The query about versions that the homes must answer before this draft is proposed, or `None` if it needs none.
     pub(super) fn missing_versions(&self) -> Option<VersionQuestion> {
         self.versions.missing(self.decided > 0)
     }
 
-    /// Decides one write, after all that were decided before it.
+    /// Decides one write of the round, on top of the writes that the draft has decided before.
     pub(super) fn decide(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> Decision {
         self.decided += 1;
         let earlier = self
@@ -155,7 +155,7 @@ impl Draft {
                 self.proposal.uploads.push(row.clone());
             }
         }
-        // The client of a retry has not seen what others have written since.
+        // Return the whole context only if no other sibling exists: a retrying client has not seen later writes.
         let record = &self.proposal.copy.record;
         let is_alone = version.is_null() && record.siblings().iter().all(|sibling| sibling.dot == dot);
         let mut context = if is_alone {
@@ -175,7 +175,7 @@ impl Draft {
             .find(|receipt| receipt.request == request)
     }
 
-    /// What an earlier attempt was told. A sibling that lives needs no receipt.
+    /// The outcome of an earlier attempt at this write, taken from its receipt, or else from its live sibling.
     fn earlier_decision(&mut self, write: &RoundWrite) -> Option<Result<(Dot, VersionId), WriteFault>> {
         let (is_same, outcome) = if let Some(receipt) = self.receipt(write.receipt) {
             let written = |tick| (round_dot(tick), receipt.version.unwrap_or_default());
@@ -222,7 +222,7 @@ impl Draft {
         }
         let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
         let tick = if write.put.is_by_import() {
-            // A removal wins by its class and an amendment by its revision, so any tick below the import boundary will do.
+            // An import needs no fresh tick, because a removal wins by its kind, and an amendment by its revision.
             Tick(1)
         } else {
             Tick::from_millis(self.now_ms).max(highest.max(write.put.settings.client_tick_floor()).next())

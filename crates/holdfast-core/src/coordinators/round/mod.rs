@@ -38,28 +38,28 @@ use crate::wire::request::WriteFault;
 
 pub(crate) use crate::coordinators::round::write::Intent;
 
-/// Writes that may wait for the rounds of one key.
+/// The most writes that may be queued for the rounds of one key.
 const QUEUED_PER_KEY_MAX: usize = 1_024;
 
-/// What a node has done in rounds since its start.
+/// Counters of the rounds that a node has taken part in since its start.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RoundStats {
-    /// Rounds of this node whose proposal was chosen.
+    /// How many of this node's proposals were chosen.
     pub chosen: u64,
-    /// Rounds of this node that met a higher ballot and began again.
+    /// How many of this node's rounds met a higher ballot and began again.
     pub outbid: u64,
-    /// Keys for which this node has accepted a proposal and waits for the commit.
+    /// For how many keys this node has accepted a proposal and waits for the commit.
     pub unfinished: usize,
 }
 
 /// The rounds that this node coordinates.
 #[derive(Default)]
 pub(crate) struct Rounds {
-    /// A key has a queue exactly while it has a [`ProposeOp`].
+    /// The writes that wait for a round, by key. A key has a queue exactly while it has a [`ProposeOp`].
     queues: BTreeMap<Place, VecDeque<RoundWrite>>,
-    /// Writes in all queues, in whole reads, and in the rounds that are not chosen yet.
+    /// How many writes are queued, are waiting for a whole read, or are in a round that is not chosen yet.
     waiting: usize,
-    /// The highest number in a ballot that this run has issued or met.
+    /// The highest ballot number that this process has issued or seen.
     ballot_number: u64,
     stats: RoundStats,
 }
@@ -137,7 +137,7 @@ impl CoordinatorStep<'_> {
         }
     }
 
-    /// A count that needs a majority of a key's homes. Those that are up are noted as asked.
+    /// A tally that needs a majority of a key's homes. The homes that are up are marked as asked.
     fn voters(&self, place: &Place, n: u8) -> Tally {
         let (layout, n) = (self.layout(), place.copies(n));
         let mut tally = if self.is_planted(Planted::StandInVotes) {

@@ -1,7 +1,7 @@
-//! The proposer of one key: prepare and accept, round after round, until no write waits (rule C1).
+//! The Paxos proposer of one key: runs prepare and accept, round after round, until no write waits (rule C1).
 //!
-//! **Invariants**: a ballot has one proposal. Votes count only for the life of a vote after they
-//! were asked for, which is what a home without acceptor states waits out (rule C6).
+//! **Invariants**: a ballot has one proposal. Votes count only for `vote_life_ms` after they were requested, and a home
+//! that has lost its registers waits longer than that before it votes again (rule C6).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -28,18 +28,19 @@ use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{WantedBodies, WriteFault};
 use crate::wire::round_message::{PrepareReply, RoundId, RoundReply, RoundRequest};
 
-/// Writes that one round decides.
+/// The most writes that one round decides.
 const BATCH_MAX: usize = 64;
-/// The longest pause after a higher ballot was met, in microseconds.
+/// The longest backoff after a proposer has met a higher ballot, in microseconds.
 const BACKOFF_US_MAX: u64 = 1_000_000;
-/// A round without writes ends after one pause, and a waiting read begins the next. So its pause never grows, and has this many
-/// doublings at once. Homes that all finish one proposal would otherwise outbid each other for as long as reads arrive.
+/// How often the backoff of a round without writes is doubled from the start. Such a round ends after one backoff, and
+/// a waiting read begins the next, so the backoff never grows. Homes that all finish the same proposal would otherwise
+/// outbid each other for as long as reads arrive.
 const FINISHING_DOUBLINGS: u32 = 3;
-/// How long a round waits for this node's copy, in microseconds.
+/// How long a round waits for this node's disk to load the key, in microseconds.
 const LOAD_WAIT_US: u64 = 200_000;
-/// The pause after homes have refused, in milliseconds.
+/// How long a proposer sleeps after homes that are starting or repairing have refused a round, in milliseconds.
 const REFUSED_PAUSE_MS: u64 = 200;
-/// Pauses before such a refusal is told. They outlast a home's wait after its start (rule S1).
+/// How often a round is tried while homes abstain or repair. The retries outlast a home's wait after a start (rule S1).
 const REFUSED_MAX: u32 = 30;
 
 pub(super) struct ProposeOp {
@@ -48,29 +49,29 @@ pub(super) struct ProposeOp {
     n: u8,
     /// The writes of the present round. An entry is `None` if its write has failed, or is suspended for a whole read.
     batch: Vec<Option<RoundWrite>>,
-    /// What the homes are asked. `None`: the proposer pauses.
+    /// The prepare or accept request that the homes are being sent. `None` while the proposer sleeps.
     ask: Option<RoundRequest>,
     tally: Tally,
     refusal: Option<Refusal>,
-    /// This node's copy at the prepare.
+    /// This node's copy of the key when the prepare was sent.
     own: RecordCopy,
     promises: Vec<PrepareReply>,
-    /// What the prepare asks about versions. It grows until a proposal is made.
+    /// The prepare's query about the key's versions. It grows with each repeated prepare until a proposal is made.
     question: Option<VersionQuestion>,
-    /// One for each of `batch`, once the proposal is made.
+    /// The decision for each write in `batch`, once the proposal is made.
     decisions: Vec<Option<Decision>>,
     /// When the round or its earliest whole read began, in Unix milliseconds. No record in it was read earlier (rule G2).
     content_ms: u64,
     prepared_us: u64,
     asked_us: u64,
     wake_us: u64,
-    /// Rounds in a row that met a higher ballot.
+    /// How many consecutive rounds have met a higher ballot.
     outbid: u32,
-    /// Rounds in a row that too many homes refused.
+    /// How many consecutive rounds have failed because too many homes refused.
     refused: u32,
-    /// The first round is run even without a write, to finish a proposal.
+    /// Whether a prepare was sent. Until then a round runs even without a write, to finish an earlier proposal.
     has_prepared: bool,
-    /// The present pause waits for the rows of the key.
+    /// Whether the proposer sleeps because it waits for the key's rows to load.
     is_loading: bool,
 }
 
@@ -103,7 +104,7 @@ impl ProposeOp {
         step.coordinators.rounds.queues.entry(self.place.clone()).or_default()
     }
 
-    /// Answers the writes, in this round or behind it, for which `fault_of` has an error.
+    /// Fails each write of this round or of the key's queue for which `fault_of` returns an error.
     fn fail(&mut self, step: &mut CoordinatorStep<'_>, fault_of: impl Fn(&RoundWrite) -> Option<WriteFault>) {
         let mut queue = core::mem::take(self.queue(step));
         let mut fails = |write: &RoundWrite| {
@@ -167,8 +168,8 @@ impl ProposeOp {
         Progress::Done
     }
 
-    /// The first home gets all new writes, and a proposer that is always busy wins every contest. So the
-    /// writes that came here before it was first, or while it was away, would wait for ever.
+    /// Forwards the waiting writes to a better proposer. The key's first home gets all new writes, and a busy proposer
+    /// wins every contest, so writes that came here before that home was first, or while it was away, would starve.
     fn yield_to_better_proposer(&mut self, step: &mut CoordinatorStep<'_>) {
         let homes = step.better_proposers(&self.place, self.n);
         if homes.is_empty() {
@@ -189,7 +190,7 @@ impl ProposeOp {
         };
         let load = Load::key(&self.place, rows);
         let is_loaded = step.take_loaded(&load);
-        // A round can do without this node's copy, so it waits for that once, and not for long.
+        // A round can do without this node's copy, so it waits for the disk only once, and briefly.
         if !core::mem::take(&mut self.is_loading) && !is_loaded && !step.is_disk_stalled() {
             let paused = self.pause(step, LOAD_WAIT_US);
             step.load_for(self.id, load);
@@ -255,7 +256,7 @@ impl ProposeOp {
         ))
     }
 
-    /// Asks under a new id, so that late replies to the last question find no operation.
+    /// Sends a request to the homes under a new operation id, so that late replies to the last one are dropped.
     fn ask_homes(&mut self, step: &mut CoordinatorStep<'_>, ask: RoundRequest) -> Progress {
         (self.id, self.ask, self.refusal) = (step.new_op(), Some(ask), None);
         self.asked_us = step.now().mono_us;
@@ -328,8 +329,8 @@ impl ProposeOp {
             "rule C1: all promises are for the ballot of the proposal"
         );
         let (own, promises) = (core::mem::take(&mut self.own), core::mem::take(&mut self.promises));
-        // A clock that is far ahead finds all promises expired. The lower reading keeps a clock that
-        // has jumped during the round out of the ticks, too (rule S4).
+        // Use the earlier clock reading, so that a jump during the round stays out of the ticks (rule S4). A clock that
+        // was far ahead all along gets no further, because it finds all promises expired.
         let now_ms = self.content_ms.min(step.now().wall_ms);
         let mut draft = Draft::new(step, own, promises, self.question.take().unwrap_or_default(), now_ms);
         self.decisions.clear();
@@ -350,7 +351,7 @@ impl ProposeOp {
         }
         self.question = draft.missing_versions();
         if self.question.is_some() {
-            // The round must go on after a pause, even if it only finishes a proposal.
+            // Clear the flag so that the round resumes after a backoff, even if it has no writes of its own.
             self.has_prepared = false;
             return self.prepare(step);
         }
@@ -388,7 +389,7 @@ impl ProposeOp {
         self.refused += 1;
         let adds_data = matches!(self.ask, Some(RoundRequest::Prepare { adds_data: true, .. }));
         match self.refusal {
-            // The homes have just started, or are repairing their copies.
+            // Retry after a pause, because the homes have just started or are repairing their copies.
             Some(Refusal::Abstains | Refusal::Damaged) if self.refused < REFUSED_MAX => {
                 return self.pause(step, REFUSED_PAUSE_MS * 1_000);
             }
@@ -407,7 +408,7 @@ impl ProposeOp {
         self.next_round(step)
     }
 
-    /// Gives the other proposer time to finish: a random multiple of what this step has taken.
+    /// Backs off after a higher ballot, for a random multiple of this phase's duration, so the rival can finish.
     fn back_off(&mut self, step: &mut CoordinatorStep<'_>, higher: Ballot) -> Progress {
         let rounds = &mut step.coordinators.rounds;
         rounds.ballot_number = rounds.ballot_number.max(higher.number);
@@ -461,7 +462,7 @@ impl Operation<CoordinatorLayer> for ProposeOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        // A new round also reaches homes that have returned.
+        // Begin a new round if a home has returned, so that this home can vote too.
         let has_returned = self.tally.with(Vote::Down).any(|home| step.is_up(home));
         if self.ask.is_none() || has_returned {
             return self.next_round(step);

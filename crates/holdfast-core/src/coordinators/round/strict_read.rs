@@ -1,9 +1,9 @@
-//! Reads of strict buckets (rule C5): a home answers only when the rounds that were unfinished
-//! there at the arrival of the read are committed.
+//! Reads of strict buckets (rule C5): a home delays its reply until the rounds that were unfinished there when the read
+//! arrived are committed.
 //!
-//! A value that any client has seen was accepted by a majority, and a strict read asks a majority.
-//! So one of its homes has the value in its record, or waits for it. Gets and listings need nothing
-//! else, and cost what plain ones do while no write is in flight.
+//! A value that any client has seen was accepted by a majority, and a strict read asks a majority. So one of the read's
+//! homes has the value in its record, or waits for it. Gets and listings need nothing else, and cost the same as plain
+//! ones while no write is in flight.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -22,17 +22,17 @@ use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, ClientRequest, ReadFault, Request, SALVAGE_READ};
 
-/// After this long the round's coordinator may be gone, and this home finishes the round itself.
+/// After a read has waited this long for a round, this home finishes the round itself, as its proposer may be gone.
 const FINISH_AFTER_US: u64 = 200_000;
-/// After this long the fault may lie with this home, and its reads go to the others if they suffice.
+/// After waiting this long for a round, a read skips this home, which may be at fault, if the other homes suffice.
 const SKIP_OWN_AFTER_US: u64 = 1_000_000;
-/// The shortest time between two polls. It grows with the wait.
+/// The shortest interval at which a strict read polls an unfinished round. The interval grows with the wait.
 const POLL_US_MIN: u64 = 500;
-/// How long a member's question is kept, in milliseconds. The member repeats it.
+/// How long another member's read may wait here for a round, in milliseconds. That member retries a dropped read.
 const QUESTION_MS: u64 = 3_000;
 
 enum WaitingRead {
-    /// This node will coordinate the read, and count its own copy.
+    /// A read that this node will coordinate, and in which its own copy counts.
     Own(Origin, ClientRequest),
     Member(NodeId, Envelope),
 }
@@ -46,7 +46,7 @@ struct StrictReadOp {
 }
 
 impl CoordinatorStep<'_> {
-    /// Begins a get or a listing, at once if it need not wait for a round.
+    /// Begins a get or a listing, after waiting for any unfinished rounds that could change its result.
     pub(crate) fn read_after_rounds(&mut self, origin: Origin, request: ClientRequest) {
         let rounds = match &request.what {
             Request::Get(get) if self.acceptor().may_delay_reads(get.settings.id) => self
@@ -65,10 +65,10 @@ impl CoordinatorStep<'_> {
         self.delay(rounds, request.deadline_ms.into(), WaitingRead::Own(origin, request));
     }
 
-    /// Answers a member, at once unless its message is a read that must wait for a round.
+    /// Serves a member's request. A read first waits for any unfinished rounds that could change its result.
     pub(crate) fn serve_after_rounds(&mut self, from: NodeId, envelope: Envelope) {
         let mut rounds = match &envelope.message {
-            // Without a majority, the round would never end.
+            // A salvage read waits for no round, because without a majority the round would never end.
             _ if envelope.header.request == SALVAGE_READ => Vec::new(),
             Message::Read {
                 place, to_merge: false, ..
@@ -80,7 +80,7 @@ impl CoordinatorStep<'_> {
             }
             _ => Vec::new(),
         };
-        // This is decided on arrival, because the member counts the answer in the layout of its question.
+        // Check for a former home when the read arrives, because the sender counts the reply in its request's layout.
         rounds.retain(|round| !self.is_former_home(round));
         if rounds.is_empty() {
             return serve(self.replica_mut(), from, envelope);
@@ -88,7 +88,8 @@ impl CoordinatorStep<'_> {
         self.delay(rounds, QUESTION_MS, WaitingRead::Member(from, envelope));
     }
 
-    /// A former home keeps its proposal until the handover, but gets no commit. No read counts its copy.
+    /// Whether this node is no longer a home of the round's key. It then keeps its proposal until the handover, but
+    /// gets no commit, and no read counts its copy.
     fn is_former_home(&self, round: &AwaitedRound) -> bool {
         let copies = self.buckets().known_n(round.place.bucket);
         copies.is_some_and(|n| !self.layout().is_home(self.me(), round.place.partition, n))
@@ -132,7 +133,7 @@ impl StrictReadOp {
             && self.rounds.iter().all(others_suffice)
     }
 
-    /// Why the wait for a round is in vain.
+    /// The error for a read that waits in vain for a round: no majority is up, or the deadline has passed.
     fn fault(&self, step: &CoordinatorStep<'_>, round: &AwaitedRound) -> Option<ReadFault> {
         let voters = step.voters(&round.place, step.buckets().n_of(round.place.bucket));
         let needed = voters.needed() as u8;
@@ -190,7 +191,7 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
                 step.begin_read(origin, request, self.rounds.is_empty());
             }
             (Some(WaitingRead::Member(from, envelope)), None) => serve(step.replica_mut(), from, envelope),
-            // No other home can answer instead, so silence would make the client wait until its deadline (rule T5).
+            // In a half, refuse the read: no other home can answer, so the client would time out (rule T5).
             (Some(WaitingRead::Member(from, envelope)), Some(_)) if step.half().is_some() => {
                 abstain(step, from, &envelope.message);
             }

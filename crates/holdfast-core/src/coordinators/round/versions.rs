@@ -28,13 +28,13 @@ use crate::wire::message::{RecordCopy, VersionsHeld};
 use crate::wire::request::{PutValue, WriteFault};
 use crate::wire::round_message::Proposal;
 
-/// What a draft knows of its key's versions. The null version is the proposal's own record.
+/// What a round's draft proposal knows of its key's versions. The null version is the proposal's own record.
 pub(super) struct DraftVersions {
     answers: VersionAnswers,
     asked: VersionQuestion,
-    /// What the next prepare would have to ask.
+    /// The query about versions that a repeated prepare would have to send.
     next: VersionQuestion,
-    /// An inherited receipt names a version that the prepare did not ask for.
+    /// Whether a receipt from an earlier round names a version that the prepare did not request.
     lacks_inherited: bool,
     /// The versions whose records go into the proposal.
     proposed: BTreeSet<VersionId>,
@@ -58,7 +58,7 @@ impl RoundWrite {
             && (step.hints().index().are_of(of) || step.membership().gossip.hint_holders(of).next().is_some())
     }
 
-    /// Whether this is a client's first lock of a null version, which a plain write could replace until then (rule V8).
+    /// Whether the write is a client's first lock on a null version, which plain writes can still replace (rule V8).
     pub(super) fn is_first_null_lock(&self, null: &Record) -> bool {
         let sibling = self
             .null_sibling_to_lock()
@@ -76,13 +76,13 @@ impl RoundWrite {
     }
 }
 
-/// The error of a write that cannot be decided without these members.
+/// The error for a write that a round cannot decide while the members in `down` do not answer.
 pub(super) const fn unavailable(down: Vec<NodeId>) -> WriteFault {
     let (needed, reached) = (1, 0);
     WriteFault::Unavailable { needed, reached, down }
 }
 
-/// Fails unless every member obeys a lock fence. An older one would let a plain write replace the locked version.
+/// Fails unless every member obeys lock fences. An older release would let a plain write replace the locked version.
 pub(super) fn require_lock_fences(step: &CoordinatorStep<'_>) -> Result<(), WriteFault> {
     let layout = step.layout();
     let may_be_older = |node: &NodeId| {
@@ -121,7 +121,7 @@ impl DraftVersions {
         self.answers.add(held, true);
     }
 
-    /// Inherits the versions of the proposal that this one continues, and those that its receipts name. A commit may
+    /// Inherits the versions of the previous proposal, and those that its receipts name. That proposal's commit may
     /// have reached only one home, and a retry must not report success for a version that the other homes lack.
     pub(super) fn inherit(&mut self, proposal: &mut Proposal) {
         core::mem::take(&mut proposal.versions)
@@ -173,12 +173,12 @@ impl DraftVersions {
         }
     }
 
-    /// Whether enough is known to decide a write.
+    /// Whether the homes' promises say enough about the key's versions to decide a write.
     pub(super) fn suffice_for(&mut self, write: &RoundWrite, null: &Record) -> bool {
         !self.lacks_inherited && (!write.depends_on_current() || matches!(self.current(null), Current::Known(_)))
     }
 
-    /// The question to prepare with again, if the round would otherwise be incomplete or decide nothing.
+    /// The query about versions for a repeated prepare, if the round would otherwise be incomplete or decide nothing.
     pub(super) fn missing(&self, has_decided: bool) -> Option<VersionQuestion> {
         (self.lacks_inherited || !has_decided && self.next != self.asked).then(|| self.next.clone())
     }
@@ -225,8 +225,8 @@ impl DraftVersions {
             return Err(Unmet::OtherObject);
         }
         write.check(&found.record)?;
-        // Freezes the rank of the matched version. Otherwise the second fan-out of its put could raise it above the
-        // version that replaces it. An imported version stays below the import boundary, and a copy may have to move it (rule M1).
+        // Freeze the rank of the matched version, or its put's second fan-out could raise it above its replacement.
+        // Imported versions are exempt: they stay below the import boundary, and the import may move them (rule M1).
         let may_rise = |sibling: &&Sibling| {
             sibling.dot.actor != ROUND_ACTOR && !sibling.dot.is_imported() && !sibling.content.revision.is_found
         };
@@ -240,7 +240,7 @@ impl DraftVersions {
         Ok(())
     }
 
-    /// Adds the new version of a write, and returns its dot.
+    /// Adds a write's new version to the proposal, and returns its dot.
     pub(super) fn put(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, dot: Dot) -> Dot {
         let dot = fixed_dot(step, &write.put.value, write.request).unwrap_or(dot);
         let sibling = Sibling {
@@ -267,12 +267,12 @@ impl DraftVersions {
         self.propose_if_stale(write.version);
         let record = self.answers.record(write.version).cloned().unwrap_or_default();
         write.check(&record)?;
-        // The removal by a copy is collected, and the source may show the version again (rule M3).
+        // Rewrite an import's removal as a client's, or it would be collected and the version could return (rule M3).
         let replaces_copy = write.put.settings.has_source()
             && record.is_tombstone()
             && record.tick_max() < IMPORT_BOUNDARY
             && !write.put.is_by_import();
-        // The put of this version may still be on its way to a replica, and no stand-in takes it there (rule M12).
+        // A replica stores the removal of an absent version, whose put may be in transit but is in no hint (rule M12).
         let precedes_copy = write.put.settings.import == ImportState::Replica
             && write.put.is_by_import()
             && record.siblings().is_empty()
@@ -295,14 +295,14 @@ impl DraftVersions {
         Ok(dot)
     }
 
-    /// A write of the null version replaces all its siblings, so the lock of each must allow that (rule V8).
+    /// Fails if a lock protects any sibling of the null version, because a write replaces all of them (rule V8).
     pub(super) fn refuse_if_null_locked(&self, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
         let bypasses = matches!(write.put.value, PutValue::Removal { bypasses_governance, .. } if bypasses_governance);
         let is_free = |own: &Sibling| own.content.lock().allows_removal(self.earliest_ms, bypasses);
         null.siblings().iter().all(is_free).then_some(()).ok_or(Unmet::Locked)
     }
 
-    /// Merges a copy into the null version as a plain write would, unless it replaces a locked sibling (rules M2, V8).
+    /// Merges an imported null version as a plain write would, unless it replaces a locked sibling (rules M2, V8).
     pub(super) fn import_null(
         &self,
         step: &CoordinatorStep<'_>,
@@ -313,7 +313,7 @@ impl DraftVersions {
         let (dot, new) = (imported.dot(write.request), &write.content);
         let is_protected = |own: &Sibling| {
             let (old, lock) = (&own.content, own.content.lock());
-            // MinIO rewrites its locked folder objects, which are empty.
+            // An empty object may replace an equal one with no stronger lock, as MinIO rewrites its locked folders.
             let is_renewed = (old.size, new.size, &old.etag) == (0, 0, &new.etag)
                 && lock.legal_hold != Some(true)
                 && new.lock().is_as_strong_as(&lock, self.earliest_ms);
@@ -322,7 +322,7 @@ impl DraftVersions {
         if null.record.siblings().iter().any(is_protected) && !step.is_planted(Planted::CopyReplacesLockedNull) {
             return Err(Unmet::Locked);
         }
-        // A home notices by the round's tick that it has lost this commit.
+        // Add the round's dot to the context, so that a home can detect that it has lost this commit.
         let mut context = Context::new();
         context.add(round_dot(dot.tick));
         if null.record.context().has_lock_fence() {
@@ -336,7 +336,7 @@ impl DraftVersions {
         Ok(())
     }
 
-    /// Amends a sibling of the null version, or another version.
+    /// Changes the tags, the ACL or the lock of a version, or of one sibling of the null version.
     pub(super) fn amend(
         &mut self,
         write: &RoundWrite,
@@ -346,7 +346,7 @@ impl DraftVersions {
         let version = amendment.version;
         self.propose_if_stale(version);
         let is_first_null_lock = write.is_first_null_lock(&null.record);
-        // The whole read may have found a later sibling. The client has then read a value that is no longer shown.
+        // Refuse the lock if the whole read has found a later sibling, because the client's value is no longer visible.
         if is_first_null_lock && null.record.visible().is_none_or(|own| own.request != amendment.sibling) {
             return Err(Unmet::NoObject);
         }
@@ -364,7 +364,7 @@ impl DraftVersions {
         Ok(())
     }
 
-    /// Completes a proposal. Each of its versions is named by a receipt, so that later rounds pass it on.
+    /// Adds the proposed versions to the proposal. A receipt names each version, so that later rounds inherit it.
     pub(super) fn add_to(self, proposal: &mut Proposal) {
         debug_assert!(
             !self.lacks_inherited,

@@ -19,13 +19,13 @@ use crate::wire::message::{OpId, RecordCopy};
 use crate::wire::request::{Answer, Get, WantedBodies};
 
 struct PausedWrite {
-    /// `None` once it is back in its queue.
+    /// The write that waits for the whole read. `None` once it is back in its key's queue.
     write: Option<RoundWrite>,
     begun_ms: u64,
 }
 
 impl RoundWrite {
-    /// Reads the record that this write changes, and then queues the write again.
+    /// Makes a whole read of the record that this write changes, and then queues the write for another round.
     pub(super) fn begin_whole_read(self, step: &mut CoordinatorStep<'_>) {
         let get = Get {
             settings: self.put.settings,
@@ -71,12 +71,12 @@ impl WholeReader for PausedWrite {
     }
 }
 
-/// Whether every acknowledged write has a copy outside these members. That also depends on the members that have lost
-/// their disks or have been removed (rule T1).
+/// Whether every acknowledged write has a copy outside the `silent` members. Members that have lost their disks or have
+/// been removed count as losses too (rule T1).
 fn are_within_budget(step: &CoordinatorStep<'_>, silent: &[NodeId]) -> bool {
     let (layout, registry) = (step.layout(), step.buckets().registry());
     let facts = code_facts(layout, step.membership(), registry, step.config().planted);
-    // Refills and removals do not wait for a spare, so the other copies of its hints may be gone.
+    // A silent spare may hold the last copy of its hints, because refills and removals do not wait for spares.
     let may_hide_hints = |node: &NodeId| {
         layout.role(*node) == Some(MemberRole::Spare)
             && !step.membership().is_unstarted_spare(layout, *node)

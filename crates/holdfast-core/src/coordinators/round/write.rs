@@ -26,27 +26,27 @@ use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Intent {
     Write,
-    /// Only to tell what became of an upload that is completed already. Its chunks may be gone, so
-    /// the object must not be written again (rule D10).
+    /// Only report the outcome of an upload that is already completed. Its chunks may be gone, so the object must not
+    /// be written again (rule D10).
     RepeatCompletion,
-    /// To close an upload and leave the record alone, unless a completion has come first.
+    /// Abort an upload without changing the key's record, unless a completion has come first.
     AbortUpload,
 }
 
-/// What all members together hold of the record that a write changes (rule V8).
+/// The result of a whole read of the record that a round's write changes (rule V8).
 pub(super) struct WholeRead {
     pub(super) copy: RecordCopy,
     /// Set if the read may have missed an acknowledged write, with the silent members as far as they are known.
     pub(super) gap: Option<Vec<NodeId>>,
-    /// When the read began, in Unix milliseconds (rule G2).
+    /// When the whole read began, in Unix milliseconds (rule G2).
     pub(super) begun_ms: u64,
 }
 
 pub(super) struct RoundWrite {
     pub(super) origin: Origin,
-    /// The id that the sibling keeps.
+    /// The request id that is stored in the write's sibling.
     pub(super) request: RequestId,
-    /// The id of the receipt.
+    /// The id under which the round stores the write's outcome, so that a retry finds it.
     pub(super) receipt: RequestId,
     pub(super) fingerprint: u64,
     pub(super) content: Content,
@@ -56,17 +56,17 @@ pub(super) struct RoundWrite {
     /// The version whose record the write changes.
     pub(super) version: VersionId,
     pub(super) put: Put,
-    /// When the client sent it, in Unix milliseconds.
+    /// When the client sent the write, in Unix milliseconds.
     content_ms: u64,
-    /// The write stores an object, so a full disk refuses it.
+    /// Whether the write stores an object, in which case a full disk refuses it.
     pub(super) adds_data: bool,
-    /// Homes that must have synced the commit, if that is more than a majority.
+    /// How many homes must sync the commit before the answer. At least a majority must, even if this is lower.
     pub(super) w: usize,
-    /// Until when the answer waits for every home that is up. That leaves time for the way back.
+    /// Until when the answer waits for every home that is up. At most half the deadline, so that it arrives in time.
     pub(super) waits_for_all_us: u64,
     pub(super) deadline_us: u64,
     pub(super) intent: Intent,
-    /// A proposal with this write may exist, so no error may say that nothing has changed.
+    /// Whether a proposal with this write may exist, so that no error may claim that nothing has changed.
     pub(super) is_proposed: bool,
     was_refused: bool,
     pub(super) whole_read: Option<WholeRead>,
@@ -85,7 +85,7 @@ impl RoundWrite {
         Self {
             origin: incoming.origin,
             request,
-            // Every completion has the id of its upload. One with another condition is no retry.
+            // Mix in the fingerprint: all completions share their upload's id, but another condition is not a retry.
             receipt: if incoming.multipart.is_empty() {
                 request
             } else {
@@ -118,7 +118,7 @@ impl RoundWrite {
         }
     }
 
-    /// The id of the receipt that the one request leaves which closes an upload.
+    /// The id of the receipt that marks an upload as closed, if this write closes one. Only one request can leave it.
     pub(super) fn closing_receipt(&self) -> Option<RequestId> {
         (!self.uploads.is_empty()).then_some(self.request)
     }
@@ -128,13 +128,13 @@ impl RoundWrite {
         self.put.settings.versioning.has_versions() || !self.version.is_null()
     }
 
-    /// The version of the bucket's settings, if a bucket that is being deleted refuses the write (rule B5).
+    /// The version of the bucket's settings, if this is a write that a bucket being deleted must refuse (rule B5).
     pub(super) fn shown_under(&self) -> Option<u64> {
         let is_shown = self.put.is_shown() && self.intent != Intent::AbortUpload;
         (is_shown && self.put.settings.id != SYSTEM_BUCKET).then_some(self.put.settings.version)
     }
 
-    /// A round leaves no siblings. So a context is a condition, too: it must cover all that lives.
+    /// Tests the write's condition. A round leaves no siblings, so a given context must also cover all live ones.
     pub(super) fn check(&self, record: &Record) -> Result<(), Unmet> {
         if let Some(condition) = &self.put.condition {
             condition.check(record)?;
@@ -149,20 +149,20 @@ impl RoundWrite {
         (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
     }
 
-    /// Keeps the node that forwarded the write from beginning a competing round elsewhere.
+    /// Renews the go-ahead, so that the forwarding node does not begin a competing round on another home.
     pub(super) fn renew_go_ahead(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
         if let Origin::Forwarded { up_to, .. } = self.origin {
             self.origin.request_go_ahead(step, op, up_to);
         }
     }
 
-    /// The rows that close an upload do not travel with a forwarded write. Homes that have refused a write would
-    /// refuse it again, and their ballots would outbid this node's until the deadline.
+    /// Whether the write may go to a better proposer. A forwarded write cannot carry the rows that close an upload.
+    /// Homes that have refused the write would refuse it again, and outbid this node until the deadline.
     pub(super) const fn may_be_forwarded(&self) -> bool {
         self.uploads.is_empty() && !self.was_refused
     }
 
-    /// Leaves the write to one of these homes. If it was chosen here already, they find its receipt.
+    /// Forwards the write to one of `homes`. If a round has chosen the write already, that home finds its receipt.
     pub(super) fn forward(self, step: &mut CoordinatorStep<'_>, homes: &[NodeId]) {
         let request = ClientRequest {
             request: self.request,
@@ -188,13 +188,13 @@ impl RoundWrite {
     }
 }
 
-/// Hashes what two attempts at one write have in common. Their chunks may differ.
+/// Hashes the parts of a write that all its retries share. Chunks are left out, because they may differ.
 fn fingerprint(content: &Content, put: &Put) -> u64 {
     let mut bytes = Encoder::with_capacity(128);
     bytes.flag(content.is_deletion());
     bytes.u64(content.size);
     bytes.str(&content.etag);
-    // The server reads the count of amendments anew for each attempt, and a first attempt that succeeded has changed it.
+    // Leave out the count of amendments: each attempt reads it anew, and a successful attempt has changed it.
     let condition = WriteCondition {
         amendments: None,
         ..put.condition.as_deref().cloned().unwrap_or_default()

@@ -20,7 +20,7 @@ use crate::wire::operation::Progress;
 use crate::wire::request::{Put, PutValue, UploadInfo, UploadState, WriteFault};
 
 impl UploadOp {
-    /// The write that completes the upload. `None`: this operation has another goal.
+    /// The write that completes the upload, or `None` if this operation is not a completion.
     fn completion(&self, step: &CoordinatorStep<'_>, mut info: UploadInfo) -> Option<IncomingPut> {
         let Goal::Complete {
             etag,
@@ -64,7 +64,7 @@ impl UploadOp {
         Progress::Done
     }
 
-    /// Of an abort and a completion that race in a strict bucket, only one succeeds (rule C5).
+    /// Aborts an upload in a strict bucket by a round, so that a racing completion cannot succeed too (rule C5).
     pub(super) fn abort_by_round(&self, step: &mut CoordinatorStep<'_>, mut info: UploadInfo) -> Progress {
         info.state = UploadState::Aborted;
         let incoming = self.closing(step, &info, PutValue::Deletion, None);
@@ -72,7 +72,7 @@ impl UploadOp {
         Progress::Done
     }
 
-    /// The request id is the upload's id, so that closing twice is one write (rule D7).
+    /// The write that closes the upload. Its request id is the upload id, so closing twice is one write (rule D7).
     fn closing(
         &self,
         step: &CoordinatorStep<'_>,
@@ -101,17 +101,17 @@ impl UploadOp {
         }
     }
 
-    /// An upload that is not young may have been completed a commit span ago, even if R homes show it as open. Its body would
-    /// then get another sibling, so R homes are told first. A collector that does without this node reaches one of them (rule X1).
+    /// Whether a completion must first notify R homes. An older upload may have been completed a commit span ago, even
+    /// if R homes show it as open, and its body would then get a second sibling. A garbage collection that runs without
+    /// this node reaches one of the notified homes (rule X1).
     pub(super) fn must_announce(&self, step: &CoordinatorStep<'_>, info: &UploadInfo) -> bool {
         let is_young = info.created_ms.abs_diff(step.now().wall_ms) < step.config().commit_span_ms() / 3;
         self.announced_ms.is_none() && !is_young
     }
 
-    /// The upload was completed before. If its object is still there, that write is continued.
-    /// Otherwise the object was replaced since and its chunks may be gone, so no sibling may name
-    /// them again (rule D10). To find out, this node first makes the copies of the key equal: the
-    /// homes that told of the completion have one or the other.
+    /// Handles a repeated completion by starting a read repair, which shows whether the upload's object still exists:
+    /// the homes that reported the completion have the object or its replacement. An existing object's write is
+    /// continued. A replaced object's chunks may be gone, so no sibling may name them again (rule D10).
     pub(super) fn check_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.was_completed = true;
         let place = self.completed_place(step);

@@ -40,21 +40,20 @@ use crate::wire::request::{Answer, ReadFault, Upload, UploadInfo, UploadPart, Up
 /// milliseconds: seven days.
 pub const UPLOAD_LIFE_MS: u64 = 7 * 24 * 3600 * 1000;
 
-/// A new part extends the deadline if less than this is left, in milliseconds. It is an hour less
-/// than the full time, so that not every part writes the deadline.
+/// A new part extends its upload's deadline if fewer milliseconds than this are left. That is an hour less than the
+/// full time, so that not every part rewrites the deadline.
 const UPLOAD_RENEW_MS: u64 = UPLOAD_LIFE_MS - 3600 * 1000;
 
 /// How long the abort of an expired upload waits for homes, in milliseconds.
 const EXPIRE_MS: u64 = 10_000;
 
-/// How often to check whether the copies of a completed upload's key are equal yet, in
-/// milliseconds.
+/// How often a repeated completion polls whether the read repair of its key has ended, in milliseconds.
 const RECHECK_MS: u64 = 20;
 
-/// S3 allows 10,000 parts, so no range has more rows than this.
+/// The most rows that one read of an upload's parts requests. S3 allows 10,000 parts, so no upload has more.
 const PARTS_MAX: u32 = 10_001;
 
-/// What the operation is for.
+/// The step of a multipart upload that an operation carries out.
 enum Goal {
     Create(UploadInfo),
     PutPart(UploadPart),
@@ -80,28 +79,27 @@ pub(crate) struct UploadOp {
     upload: UploadId,
     goal: Goal,
     tally: Tally,
-    /// Rows read so far, merged, by key. The keys of an upload and of its parts never collide.
+    /// The merged rows that homes have returned so far, by row key. An upload's key never collides with a part's.
     rows: BTreeMap<Vec<u8>, MultipartRow>,
-    /// The key at which reading parts continues. One message may not hold all of them.
+    /// The row key at which the read of the parts resumes, because one message may not hold all of them.
     parts_from: Option<Vec<u8>>,
-    /// From this key on, the parts of some home that answered are missing.
+    /// The lowest row key at which some home has truncated its list of parts.
     cut_at: Option<Vec<u8>>,
-    /// Rows being written. Empty while reading.
+    /// The rows that the operation is writing to the homes. Empty while it is reading.
     writing: Vec<MultipartRow>,
     refusal: Option<Refusal>,
-    /// When the client asked, in Unix milliseconds (rule G2).
+    /// When the client sent the request, in Unix milliseconds (rule G2).
     content_ms: u64,
     deadline_us: u64,
     answered: bool,
-    /// The upload was completed before. The copies of its key are being made equal, to see what
-    /// became of the object.
+    /// Whether the upload was completed before, so that a read repair is finding out what became of its object.
     was_completed: bool,
-    /// When the upload was created, once the homes are told of its completion (rule X1).
+    /// The upload's creation time. Set once the completion has begun to notify the homes (rule X1).
     announced_ms: Option<u64>,
 }
 
 impl UploadOp {
-    /// An operation for a step. `None` for a listing, which has an operation of its own.
+    /// Creates the operation for one step of an upload. `None` for a listing of uploads, which has its own operation.
     pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, ask: Upload) -> Option<Self> {
         let place = step.buckets().place(&ask.settings, &ask.key);
         let (upload, goal) = match ask.step {
@@ -165,8 +163,8 @@ impl UploadOp {
         })
     }
 
-    /// An operation that aborts an upload whose deadline has passed according to this node's row. Any
-    /// home may know a later one, so all are read (rule J1).
+    /// Creates an operation that aborts an upload whose deadline has passed according to this node's row. It reads all
+    /// homes, because any of them may know a later deadline (rule J1).
     pub(crate) fn expire(
         step: &mut CoordinatorStep<'_>,
         settings: BucketSettings,
@@ -204,7 +202,7 @@ impl UploadOp {
     }
 
     fn question(&self, step: &CoordinatorStep<'_>, home: NodeId) -> Message {
-        // An earlier release frees nothing without this node, and can only repeat its read.
+        // A home of an earlier release is just read again: it cannot be notified, but frees nothing without this node.
         if let Some(created_ms) = self
             .announced_ms
             .filter(|_| !step.membership().is_known_to_lack(home, LEVEL_OF_0_5))
@@ -246,7 +244,7 @@ impl UploadOp {
         core::iter::once(range_of(Space::Uploads, key)).chain(parts).collect()
     }
 
-    /// Asks every home that is up, this node included.
+    /// Sends the operation's current read or write to every home that is up, this node included.
     fn ask_all(&mut self, step: &mut CoordinatorStep<'_>) {
         for home in self.tally.homes().collect::<Vec<_>>() {
             if step.is_up(home) {
@@ -349,7 +347,7 @@ impl UploadOp {
         Progress::Done
     }
 
-    /// Decides what follows from the rows of R homes.
+    /// Carries out the step of the upload, once its rows have been read from R homes.
     fn decide(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let info = self.info();
         match (&self.goal, info) {
@@ -388,7 +386,7 @@ impl UploadOp {
         }
     }
 
-    /// Stamps the part above every earlier attempt at its number that R homes know. So a later part
+    /// Stores a part with a tick above every earlier upload of that part number that R homes know. So the later part
     /// wins, whatever the clocks say.
     fn put_part(&mut self, step: &mut CoordinatorStep<'_>, mut part: UploadPart, mut info: UploadInfo) -> Progress {
         let earlier = self.parts().into_iter().find(|row| row.part.number == part.number);
@@ -405,8 +403,8 @@ impl UploadOp {
             }
         };
         if !self.origin.allows(tick) {
-            // Another home may have stored this part by now, and the client may have sent another
-            // one with its number. So a higher tick needs a new go-ahead.
+            // A higher tick needs a new go-ahead, because another home may have stored this part by now, and the client
+            // may have sent a newer part with the same number.
             self.origin
                 .request_go_ahead(step, self.id, go_ahead_tick_max(step).max(with_room(tick)));
             return Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us));
@@ -465,7 +463,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if let Goal::Create(info) = &self.goal {
-            // A node without connections says that nothing has changed, so that a gateway asks another one.
+            // Fail with *nothing changed* if too few homes are reachable, so that a gateway tries another node.
             let mut reach = step
                 .buckets()
                 .tally(self.place.partition, &self.settings, self.settings.w);
