@@ -22,7 +22,7 @@ pub struct VersionFacts {
     pub is_marker: bool,
     pub etag: String,
     pub size: u64,
-    /// Last-Modified, in Unix milliseconds.
+    /// The version's Last-Modified time, in Unix milliseconds.
     pub date_ms: u64,
 }
 
@@ -53,7 +53,7 @@ pub enum CopyStep {
 /// Why an import skips a write that it had planned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unwritten {
-    /// A client has replaced, deleted or removed the version here.
+    /// A client has replaced, deleted or removed the version in this cluster.
     ChangedHere,
     /// A concurrent import of the key has written the version meanwhile.
     Present,

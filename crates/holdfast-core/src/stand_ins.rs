@@ -295,9 +295,9 @@ impl<'a> HostRanking<'a> {
         ([host_clashes, zone_clashes], (is_elsewhere, host_rank))
     }
 
-    /// The number of sets of homes in which the node's copy would add no host, and the rank of its host. Lower is
-    /// better. The home's own host ranks first, so that hosts without a home stay free for homes whose host is down.
-    /// If the home is only slow, its host ranks after those. The host of another home ranks last.
+    /// Ranks a possible stand-in by its host; lower is better. The first number counts the sets of homes to which it
+    /// would add no host. The second prefers the home's own host, so that hosts without a home stay free for homes
+    /// whose host is down. If the home is only slow, its host ranks after those. The host of another home ranks last.
     fn of_host(&self, node: NodeId) -> (usize, u8) {
         let Some(occupied) = &self.occupied else { return (0, 0) };
         let host = host_of(self.layout, node);

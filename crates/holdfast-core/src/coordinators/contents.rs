@@ -107,8 +107,8 @@ pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> 
             bytes = Encoder::with_capacity(256);
             request.write(&mut bytes);
             bytes.str(etag);
-            // Each attempt encrypts the body under a new key, which also masks the checksum. These headers differ
-            // between retries, so the id must not depend on them.
+            // Leave the encryption and checksum headers out of the version id. They differ between retries, because
+            // each attempt encrypts the body under a new key, which also masks the checksum.
             let is_sealed = headers.iter().any(|(name, _)| name == SEALED_HEADER);
             let differs = |name: &str| is_sealed && (name == SEALED_HEADER || name.starts_with("x-amz-checksum-"));
             for (name, value) in headers.iter().filter(|(name, _)| !differs(name)) {

@@ -23,7 +23,7 @@ pub(crate) struct CountOp {
     partitions: Vec<Partition>,
     /// The partitions that each node was asked to count.
     asked: BTreeMap<NodeId, Vec<Partition>>,
-    /// Nodes that were slow, were down or refused.
+    /// The nodes that the count no longer asks, because they were slow, were down or refused.
     avoid: Vec<NodeId>,
     sum: ObjectCount,
     deadline_us: u64,

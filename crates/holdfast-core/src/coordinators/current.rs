@@ -27,9 +27,9 @@ pub(super) struct VersionAnswers {
 pub(super) enum Current {
     /// The current version is certain. `None`: the key has neither a version nor a delete marker.
     Known(Option<VersionRank>),
-    /// This version is current, unless a node that has not reported it holds its removal.
+    /// The given version is current, unless a node that has not reported it holds its removal.
     Unconfirmed(VersionRank),
-    /// A node's newest version is removed or outdated after the merge, and may hide the current version on that node.
+    /// The current version is unknown: a node reported a newest version that proved removed or outdated.
     Hidden,
 }
 

@@ -149,7 +149,7 @@ impl Operation<CoordinatorLayer> for GoAheadOp {
         Progress::Done
     }
 
-    /// The go-ahead was not granted in time. Nothing has begun, and nobody waits for an answer.
+    /// Drops a write whose go-ahead was not granted in time. It has not begun, and nobody waits for its answer.
     fn timer(&mut self, _: &mut CoordinatorStep<'_>) -> Progress {
         Progress::Done
     }

@@ -35,7 +35,7 @@ pub(super) fn read_tally(step: &CoordinatorStep<'_>, partition: Partition, setti
         .iter()
         .filter(may_hide_write)
         .count();
-    // A conditional write is committed by a majority, even if W is higher.
+    // Assume at most a majority of copies, because a majority commits a conditional write, even if W is higher.
     let acknowledged = copies_of_write(step, settings, partition).min(majority(old_homes.len()));
     let homes_count = old_homes.len().max(layout.homes_count(n));
     let wants_majority = settings.r != ALL_HOMES && tally.needed() == majority(homes_count);
@@ -53,7 +53,7 @@ pub(super) fn refusal_by_half(step: &CoordinatorStep<'_>, request: &mut Request)
     let (reached, down) = (half.lost.len() as u8, half.lost.clone());
     let is_read = request.is_read();
     let (settings, w) = match request {
-        // A strict bucket promises the latest value, and a restarted half cannot know whether the other half has newer writes.
+        // Fail strict reads in a restarted half, which cannot know whether the other half has newer writes.
         Request::Get(Get { settings, .. }) | Request::List(List { settings, .. })
             if settings.strict && half.has_restarted =>
         {

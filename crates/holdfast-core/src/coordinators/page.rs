@@ -141,7 +141,7 @@ pub(crate) struct ShardFeed {
     /// Whether the shard's last fetch ended at a tombstone (rule X3).
     pub(crate) is_among_tombstones: bool,
     ready: VecDeque<(String, EncodedRecord)>,
-    /// The last key that a fetch has covered with all its versions.
+    /// The last key of the shard that the listing has fetched with all its versions.
     reached: Option<String>,
 }
 

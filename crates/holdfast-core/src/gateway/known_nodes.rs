@@ -63,7 +63,7 @@ impl KnownNodes {
         self.is_changed = true;
     }
 
-    /// All nodes with their addresses, if any has changed since the last call.
+    /// All nodes that the gateway knows, with their addresses, if any has changed since the last call.
     pub(super) fn take_changed(&mut self) -> Option<Vec<(NodeId, String)>> {
         let list = || self.known.iter().map(|(node, entry)| (*node, entry.address.clone()));
         core::mem::take(&mut self.is_changed).then(|| list().collect())

@@ -326,7 +326,7 @@ impl GatewayDispatch<'_> {
             Message::FindReply { op, route } => self.route_found(from, op, route),
             Message::GoAheadRequest { op, forward, up_to } => self.go_ahead_requested(from, op, forward, up_to),
             Message::ForwardReply { op, answer } => self.answered(from, op, answer),
-            // Nodes send nothing else to gateways.
+            // Ignore all other messages, because nodes send none of them to gateways.
             _ => {}
         }
     }

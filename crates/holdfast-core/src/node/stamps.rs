@@ -135,7 +135,7 @@ impl NodeDispatch<'_> {
         self.fetch_layout(from);
         if matches!(&envelope.message, Message::Layout { op, ask } if *op == OpId::default() && matches!(**ask, LayoutRequest::Report))
         {
-            // This request comes from `send_stamp`. No operation awaits its reply, so it is not queued.
+            // Do not queue a request from `send_stamp`, because no operation awaits its reply.
             return None;
         }
         let is_chunk = |envelope: &Envelope| match &envelope.message {

@@ -95,7 +95,7 @@ impl Node {
 pub enum EndCause {
     /// An operator has stopped or drained the node.
     Operator,
-    /// The disk, the clock or the program has failed.
+    /// The node stops because its disk, its clock or the program has failed.
     Failure,
 }
 

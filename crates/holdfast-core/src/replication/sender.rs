@@ -13,8 +13,8 @@ use crate::types::import::ImportedValue;
 use crate::types::record::Record;
 use crate::wire::request::{PutValue, ReadGap};
 
-/// How long an entry waits for a write that a whole read does not show. By then the messages of a write whose outcome is
-/// unknown have expired (rule G2), and the write of a client that asked for fewer than W copies has usually spread.
+/// How long a replication queue entry waits for a write that a whole read does not show. By then the messages of a
+/// write whose outcome is unknown have expired (rule G2), and a write with a lower W has usually spread.
 const ARRIVAL_WAIT_MS: u64 = 3 * MESSAGE_LIFE_MS;
 
 /// The kind of change that an entry of the replication queue stands for.
@@ -93,7 +93,7 @@ impl QueuedWrite {
         let is_removed = !self.version.is_null() && record.is_tombstone();
         is_removed
             || self.dot.is_some_and(|dot| match self.change {
-                // An amendment leaves no dot, but W homes have committed it (rule C3).
+                // An amendment has no dot to look for, but W homes committed it, so any record suffices (rule C3).
                 QueuedChange::Amendment => record.newest().is_some(),
                 _ if self.version.is_null() => record.context().covers(dot),
                 // Require the put's final tick: an earlier fan-out has a lower one, and so another rank (rule V3).

@@ -193,7 +193,7 @@ impl RecordTask {
         }
     }
 
-    /// Whether the record has data, and the creation of its bucket or the start of its versioning was lost, too.
+    /// Whether a salvaged record has data, but its bucket's creation or start of versioning was lost too.
     fn lacks_bucket(&self, step: &ReplicaStep<'_>) -> bool {
         let (registry, record) = (step.buckets().registry(), &self.offer.copy.record);
         let is_lacking = match registry.bucket_by_id(self.offer.place.bucket) {

@@ -14,9 +14,8 @@ use crate::types::time::Now;
 /// trying another home adds no second coordinator. The timeout doubles with each lap through all homes.
 const GO_AHEAD_WAIT_MS: u64 = 300;
 
-/// A home with a go-ahead that has not answered after this long counts as stuck, and the next one is
-/// tried, in milliseconds. A write may need two fan-outs on slow disks, and trying another home early
-/// costs a second coordinator.
+/// How long the forwarding node waits for a home with a go-ahead before it tries the next home, in milliseconds. The
+/// wait is long because a write may need two fan-outs on slow disks, and a second coordinator is costly.
 pub(crate) const NEXT_HOME_MS: u64 = 2_000;
 
 /// A home that keeps renewing its go-ahead is abandoned after this many microseconds, because another home may reach

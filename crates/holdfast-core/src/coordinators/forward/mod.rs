@@ -33,9 +33,9 @@ pub(crate) struct ForwardOp {
     /// When the client sent the write, in Unix milliseconds (rule G2).
     content_ms: u64,
     attempt: ForwardAttempt,
-    /// This node may coordinate the write if no home does.
+    /// Whether this node may coordinate the forwarded write itself if no home does.
     may_stand_in: bool,
-    /// Attempts that a home has refused without changing anything.
+    /// How many times a home has refused the forwarded write without changing anything.
     refusals: usize,
     /// The stamp of the layout in which the key's homes were looked up.
     stamp: LayoutStamp,

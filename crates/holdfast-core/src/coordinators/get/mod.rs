@@ -87,7 +87,7 @@ pub(crate) struct GetOp {
     asks_others: bool,
     /// The state of the search for the current version. `None` if the get reads one known record.
     versions: Option<VersionsAsked>,
-    /// The coordinator reads its own copy by a message to itself, so that the read waits for rounds again (rule C5).
+    /// Whether the get reads the local copy by a message to this node, so that it waits for rounds again (rule C5).
     asks_itself: bool,
     /// Whether the get queries all homes, because R homes may all have missed a write.
     asks_all_homes: bool,
@@ -348,7 +348,7 @@ impl GetOp {
     }
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
-        // Back off: a frozen node finds every retry queued when it resumes.
+        // Back off exponentially, because a frozen node finds every retry queued when it resumes.
         let wait_us = (hedge_us(step) << self.hedges.min(8)).min(RESEND_MS * 1_000);
         Progress::Until(step.now().after_us(wait_us).min(self.deadline_us))
     }

@@ -152,12 +152,12 @@ impl GetOp {
         let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
         let homes = Vec::from_iter(layout.old_homes(partition, n));
         let owed_by = |node: NodeId, record: &Record| match survey.testimony_of(node) {
-            // A former home answers a search for the current version from its hints alone.
+            // With versions, trust any member's reply: even a former home answers such a search from its hints alone.
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),
-            // Without testimony, trust a non-home that runs an earlier release, which cannot describe its hints, or
-            // that refills a lost disk: it refuses the survey, but has no rows of a former home either.
+            // A non-home that did not describe its hints is assumed to hold a hint for all homes in two cases. It runs
+            // an earlier release, or it refills a lost disk, and so refuses surveys but has no rows from being a home.
             None => {
                 let facts = step.membership().gossip.facts_of(node);
                 let is_believed = survey.has_answered(node) || facts.is_some_and(|facts| facts.trust == Trust::Filling);

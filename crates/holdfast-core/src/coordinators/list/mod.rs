@@ -38,8 +38,8 @@ use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::paging::group_of;
 use crate::wire::request::{Answer, List, ListOutcome, Listed, ReadFault};
 
-/// Rows read per shard and fetch. This limit keeps replies small and steps short, even if most rows
-/// are deletions.
+/// The most rows that a listing reads per shard and fetch. The limit keeps replies small and steps short, even if most
+/// rows are deletions.
 const ROWS_PER_SHARD_MAX: u32 = 4_000;
 
 /// A listing that allows short pages returns one after this fraction of its deadline. That is 2.5 s of the usual 20,
@@ -105,9 +105,9 @@ pub(crate) struct ListOp {
     avoid: Vec<NodeId>,
     /// Homes that abstain for a shard's partition (rule S2). They count as down.
     abstaining: Vec<(Partition, NodeId)>,
-    /// Nodes that were asked only for hints, and were slow or damaged. They are not asked again.
+    /// The nodes that the listing asked only for hints, and does not ask again because they were slow or damaged.
     silent_holders: Vec<NodeId>,
-    /// Set if the listing is a whole read. That needs no particular node, so all nodes are treated like hint holders.
+    /// The state of a listing that is a whole read. Such a listing can drop any one node that is slow or damaged.
     whole: Option<Box<WholeListing>>,
     repairs: usize,
     /// Whether copies may skip runs of deleted keys in the present fetch (rule X3).

@@ -63,7 +63,7 @@ pub(crate) struct PutOp {
     own_context: Context,
     /// The record that is sent to the homes.
     copy: RecordCopy,
-    /// The context of each copy after the write.
+    /// The context that each replica has reported after storing the put.
     clocks: Vec<(NodeId, Context)>,
     phase: Phase,
     fan_out: FanOut,
@@ -97,7 +97,7 @@ struct PutRequest {
     waits_for_all: bool,
     /// The rows of a multipart upload that must be stored atomically with this write.
     multipart: Vec<MultipartRow>,
-    /// The context that the client gave.
+    /// The causal context that the client sent with the put.
     given: Context,
     /// When the client sent the write, in Unix milliseconds.
     content_ms: u64,
@@ -139,7 +139,7 @@ enum Phase {
     /// An earlier attempt at the put took effect, and has been overwritten since. The put writes nothing new, and only
     /// makes sure that W homes have the newer record (rule D7).
     Settling,
-    /// The client has its answer. Slow homes are still sent the write.
+    /// The client has its answer, and the put keeps running only to reach slow homes.
     Answered,
 }
 

@@ -31,7 +31,7 @@ impl PutOp {
         let request = &self.request;
         let (receiver, received_ms) = match request.origin {
             Origin::Forwarded { by, received_ms, .. } => (by, received_ms),
-            // No other home had a go-ahead for this request, so there is nothing to deduplicate.
+            // Use no nonce if no other home had a go-ahead, because there is nothing to deduplicate.
             _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
             _ => (step.me(), request.content_ms),
         };

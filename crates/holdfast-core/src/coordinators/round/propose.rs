@@ -32,9 +32,9 @@ use crate::wire::round_message::{PrepareReply, RoundId, RoundReply, RoundRequest
 const BATCH_MAX: usize = 64;
 /// The longest backoff after a proposer has met a higher ballot, in microseconds.
 const BACKOFF_US_MAX: u64 = 1_000_000;
-/// How often the backoff of a round without writes is doubled from the start. Such a round ends after one backoff, and
-/// a waiting read begins the next, so the backoff never grows. Homes that all finish the same proposal would otherwise
-/// outbid each other for as long as reads arrive.
+/// The fixed backoff exponent of a round that only finishes an earlier proposal. Such a round ends after one backoff,
+/// and a waiting read starts a new round, so its backoff cannot grow. Without a long backoff, homes that all finish the
+/// same proposal would outbid each other for as long as reads arrive.
 const FINISHING_DOUBLINGS: u32 = 3;
 /// How long a round waits for this node's disk to load the key, in microseconds.
 const LOAD_WAIT_US: u64 = 200_000;
@@ -306,7 +306,7 @@ impl ProposeOp {
                     CommitOp::spawn(step, round, proposal, decided, self.content_ms);
                     step.coordinators.rounds.stats.chosen += 1;
                     (self.outbid, self.refused) = (0, 0);
-                    // The next prepare follows the commit at once, so that both share a sync.
+                    // Send the next prepare right after the commit, so that both share a sync.
                     self.next_round(step)
                 }
                 _ => self.next_round(step),

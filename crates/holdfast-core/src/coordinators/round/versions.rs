@@ -39,8 +39,8 @@ pub(super) struct DraftVersions {
     /// The versions whose records go into the proposal.
     proposed: BTreeSet<VersionId>,
     highest: Tick,
-    /// The earliest clock among the homes that promised, in Unix milliseconds. One clock that is far ahead must
-    /// not end a retention (rule V8).
+    /// The earliest clock among the homes that promised, in Unix milliseconds. Locks are judged by it, so that one
+    /// clock that is far ahead cannot end a retention (rule V8).
     earliest_ms: u64,
 }
 
@@ -200,7 +200,7 @@ impl DraftVersions {
         let is_missing = match &write.put.value {
             _ if write.intent == Intent::AbortUpload || step.is_planted(Planted::UnreadVersionRemoved) => false,
             PutValue::Amendment(amendment) if write.version.is_null() => null.find_request(amendment.sibling).is_none(),
-            // A plain removal counts as missing, too, because a hinted locked version would supersede it.
+            // A version with only a plain removal counts as missing, because a hinted locked version would beat that.
             PutValue::Removal { .. } if !write.version.is_null() => record
                 .and_then(Record::newest)
                 .is_none_or(|held| held.dot == Dot::default()),
