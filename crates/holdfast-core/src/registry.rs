@@ -22,7 +22,7 @@ use crate::types::shared_map::SharedMap;
 pub struct Registry {
     buckets: SharedMap<String, Arc<Bucket>>,
     names: SharedMap<BucketId, String>,
-    /// By name. Most names have none.
+    /// The N of deleted buckets, by bucket name. Most names have no entry.
     past_copies: SharedMap<String, PastCopies>,
     keys: SharedMap<String, AccessKey>,
     settings: SharedMap<String, StoredSetting>,
@@ -32,12 +32,12 @@ pub struct Registry {
 /// and tombstones are still on that many homes.
 pub type PastCopies = Vec<(BucketId, u8)>;
 
-/// The longest value of a setting. With its name, it fits an inline body.
+/// The longest value of a setting, chosen so that name and value together fit an inline body.
 pub const SETTING_BYTES_MAX: usize = 30 * 1024;
 
-/// The beginning of the setting of each user. Nodes look it up to keep older gateways from its keys (rule I7).
+/// The prefix of the setting that holds a user. Nodes look it up to hide the user's keys from older gateways (rule I7).
 pub const USER_PREFIX: &str = "user/";
-/// The beginning of the setting of each role. Nodes keep older gateways from dropping its named policies (rule I7).
+/// The prefix of the setting that holds a role. Nodes stop older gateways from dropping its named policies (rule I7).
 pub const ROLE_PREFIX: &str = "role/";
 /// The value that a deleted user, group, policy or role leaves in its setting.
 pub const IDENTITY_TOMBSTONE: &str = "null";
@@ -46,11 +46,11 @@ pub const IDENTITY_TOMBSTONE: &str = "null";
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredSetting {
     pub name: String,
-    /// `None`: never set, or removed.
+    /// The setting's value, or `None` if it was never set or has been removed.
     pub value: Option<Arc<str>>,
 }
 
-/// Some values are secrets.
+/// Omits the setting's value, because some values are secrets.
 impl core::fmt::Debug for StoredSetting {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("StoredSetting")
@@ -61,16 +61,16 @@ impl core::fmt::Debug for StoredSetting {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RegistryEntry {
-    /// Stored under `b/<name>`.
+    /// A bucket, stored under the row key `b/<name>`.
     Bucket(Bucket),
-    /// Stored under `k/<id>`.
+    /// An access key, stored under the row key `k/<id>`.
     Key(AccessKey),
-    /// Stored under `s/<name>`.
+    /// A setting, stored under the row key `s/<name>`.
     Setting(StoredSetting),
 }
 
 impl RegistryEntry {
-    /// Whether only programs of format level 5 can read the entry.
+    /// Whether a program needs at least format level 5 to read this registry entry.
     #[must_use]
     pub fn needs_versions_level(&self) -> bool {
         match self {
@@ -112,7 +112,7 @@ pub fn bucket_setting_name(bucket: BucketId, kind: &str) -> String {
     format!("bucket/{:016x}/{kind}", bucket.0)
 }
 
-/// What a row that was never written stands for: a setting without a value, or nothing.
+/// The entry that a missing registry row stands for: a setting without a value, or `None` for a bucket or key.
 #[must_use]
 pub fn unwritten_entry(row_key: &str) -> Option<RegistryEntry> {
     let name = row_key.strip_prefix("s/")?.into();
@@ -123,7 +123,7 @@ pub fn unwritten_entry(row_key: &str) -> Option<RegistryEntry> {
 /// majority decides.
 #[must_use]
 pub const fn system_settings(members: usize) -> BucketSettings {
-    // No layout has more members than fit (`layout::MEMBERS_MAX`).
+    // The number of members fits a `u8`, because `layout::MEMBERS_MAX` limits every layout.
     let n = members as u8;
     let majority = n / 2 + 1;
     BucketSettings {
@@ -135,15 +135,15 @@ pub const fn system_settings(members: usize) -> BucketSettings {
         w: majority,
         // Every member is a home, so no node could stand in.
         sloppy: false,
-        // Its changes have conditions instead, because a release without rounds must be able to
-        // read these settings. Its reads are strict all the same.
+        // The system bucket is not marked strict, because a release without rounds must be able to read these settings.
+        // Its writes have conditions instead, and its reads are strict all the same.
         strict: false,
         versioning: Versioning::Off,
         import: ImportState::Never,
     }
 }
 
-/// Deleted buckets of one name that are remembered, the latest. Their ids are computed.
+/// Limits how many deleted buckets of one name are recognised by their computed ids. The latest ones count.
 const PAST_OF_NAME_MAX: u32 = 10_000;
 
 /// Default number of index shards of a new bucket: `min(Q, 16 × ⌈members/8⌉)` (rule B1).
@@ -152,9 +152,8 @@ pub fn default_shards(members: usize, partitions: usize) -> u16 {
     (16 * members.div_ceil(8)).min(partitions).min(usize::from(u16::MAX)) as u16
 }
 
-/// Id of a bucket: a hash of its name and of how often a bucket of that name was deleted. So two
-/// nodes that create the same bucket at once agree, and a bucket that is created again is another
-/// one (rule B1). Never 0.
+/// The id of a bucket: a hash of its name and of how often a bucket of that name was deleted. So two nodes that create
+/// the same bucket at once agree, and a recreated bucket gets a new id (rule B1). Never 0.
 #[must_use]
 pub fn bucket_id(name: &str, deletions: u32) -> BucketId {
     let mut hasher = blake3::Hasher::new();
@@ -180,14 +179,14 @@ impl Registry {
             .filter(|bucket| bucket.state != BucketState::Deleted)
     }
 
-    /// The bucket with this id, live or deleted. `None` for a bucket whose name was used again.
+    /// The bucket with this id, live or deleted. `None` if a later bucket has reused its name.
     #[must_use]
     pub fn bucket_by_id(&self, id: BucketId) -> Option<&Arc<Bucket>> {
         self.buckets.get(self.names.get(&id)?)
     }
 
-    /// Ids of deleted buckets whose names were used again. What is left of them belongs to no
-    /// bucket. Each comes with the present row of its name, which has the same number of shards.
+    /// The ids of deleted buckets whose names were reused, and whose remaining rows belong to no bucket. Each id comes
+    /// with the present bucket of that name, which has the same number of shards.
     #[must_use]
     pub fn past_buckets(&self) -> BTreeMap<BucketId, Arc<Bucket>> {
         let mut past = BTreeMap::new();
@@ -198,14 +197,14 @@ impl Registry {
         past
     }
 
-    /// Whether this is the id of such a bucket.
+    /// Whether the id belongs to a deleted bucket whose name was reused.
     #[must_use]
     pub fn is_past(&self, id: BucketId) -> bool {
         !self.names.contains_key(&id) && self.settings_of(id).is_some()
     }
 
-    /// The settings of a bucket, which may be deleted. If its name was used again, only its shards and its N are known,
-    /// and its quorums are a majority of its homes.
+    /// The settings of a live or deleted bucket. If a later bucket has reused the name, only the shards and the N of
+    /// the deleted one are known, and its quorums are a majority of its homes.
     #[must_use]
     pub fn settings_of(&self, id: BucketId) -> Option<BucketSettings> {
         if let Some(bucket) = self.bucket_by_id(id) {
@@ -251,7 +250,7 @@ impl Registry {
         }
     }
 
-    /// The N and W of all buckets, and of the registry itself. In a joint layout they are the old ones.
+    /// The N and W of all buckets, and of the registry itself. During a layout change, the old values count.
     #[must_use]
     pub fn quorums(&self, layout: &Layout) -> QuorumsInUse {
         self.buckets()
@@ -298,7 +297,7 @@ impl Registry {
             .filter_map(|setting| Some((setting.name.as_str(), setting.value.as_ref()?)))
     }
 
-    /// All entries, including the deleted ones.
+    /// All registry entries, including the deleted ones.
     pub fn entries(&self) -> impl Iterator<Item = RegistryEntry> {
         let buckets = self
             .buckets
@@ -345,13 +344,12 @@ impl Registry {
         }
     }
 
-    /// Applies a row of the system bucket.
+    /// Applies a row of the system bucket to the registry in memory.
     pub fn apply(&mut self, entry: RegistryEntry) {
         match entry {
             RegistryEntry::Bucket(bucket) => {
                 let (id, name) = (bucket.settings.id, bucket.name.clone());
-                // Only the present id is kept, so nodes that missed a past one agree with those
-                // that did not.
+                // Keeps only the present id of a bucket name, so nodes that missed an earlier id agree with the others.
                 if let Some(past) = self.buckets.insert(name.clone(), Arc::new(bucket)) {
                     self.names.remove(&past.settings.id);
                 }

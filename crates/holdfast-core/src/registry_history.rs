@@ -11,10 +11,10 @@ use alloc::string::String;
 
 use crate::types::ids::{Dot, Tick};
 
-/// Changes that are remembered. A gateway that has missed more must read its rows again.
+/// How many registry changes a node remembers. A gateway that has missed more must read its rows again.
 pub const CHANGES_KEPT: usize = 1_024;
 
-/// The exclusive or of a hash of each row's key and dot. It does not depend on the order of changes.
+/// The digest of a registry: the XOR of a hash of each row's key and dot. It is independent of the order of changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RegistryDigest(pub u128);
 
@@ -38,7 +38,7 @@ impl RegistryHistory {
         }
         self.changes.push_back((self.digest, row_key.into()));
         self.digest.0 ^= row_hash(row_key, dot) ^ replaced.map_or(0, |replaced| row_hash(row_key, replaced));
-        // The repair of a damaged row can bring an older version.
+        // Clears the history if a row goes back to an older version, as the repair of a damaged row can cause.
         if replaced > Some(dot) {
             self.changes.clear();
         }
@@ -49,20 +49,20 @@ impl RegistryHistory {
         self.digest
     }
 
-    /// Whether a row is known to be at least as new as the write with this tick.
+    /// Whether the applied version of a registry row is known to be at least as new as the write with this tick.
     #[must_use]
     pub fn has_applied(&self, row_key: &str, tick: Tick) -> bool {
         self.dots.get(row_key).is_some_and(|dot| dot.tick >= tick)
     }
 
-    /// Whether this registry is known to have all that a registry with this digest has.
+    /// Whether this registry is known to include every change of a registry with the given digest.
     #[must_use]
     pub fn includes(&self, digest: RegistryDigest) -> bool {
         self.changed_since(digest).is_some()
     }
 
-    /// The keys of the rows that have changed since the registry had this digest. `None`: it never
-    /// had it, or too long ago.
+    /// The keys of the rows that have changed since the registry had this digest, or `None` if the digest is not in the
+    /// history.
     #[must_use]
     pub fn changed_since(&self, digest: RegistryDigest) -> Option<impl Iterator<Item = &str>> {
         let first = if digest == self.digest {

@@ -1,27 +1,27 @@
-//! The time that the registry stores every hour, by which a wrong clock is told from a right one (rule J2).
+//! The trusted time, which the registry stores every hour so that a wrong clock can be detected (rule J2).
 //!
-//! **Weak**: a long shutdown looks like a jump, and a jump of less than three days looks like a shutdown.
+//! **Weak**: a long shutdown looks like a clock jump, and a jump of less than three days looks like a shutdown.
 
 use alloc::sync::Arc;
 use core::fmt;
 
-/// The cluster setting with the last trusted time, in Unix milliseconds. Gateways cannot write below this prefix, and
-/// backups leave it out. Release 0.3.0 would report a setting with a new prefix as a gap of each backup.
+/// The cluster setting that holds the last trusted time, in Unix milliseconds. Gateways cannot write under `replaced/`,
+/// and backups skip it. Release 0.3.0 would report a setting with a new prefix as a gap in each backup.
 pub const TIME_SETTING: &str = "replaced/trusted-time";
 
 const HOUR_MS: u64 = 3_600_000;
-/// A machine that was switched off over a weekend needs no operator.
+/// How far a clock may be ahead of the stored time. Long enough that a weekend's shutdown needs no operator.
 const AHEAD_MS_MAX: u64 = 72 * HOUR_MS;
-/// Time never runs backwards, so this only allows for the correction of a clock that has drifted.
+/// How far a clock may be behind the stored time. This only allows for the correction of a clock that has drifted.
 const BEHIND_MS_MAX: u64 = HOUR_MS / 4;
 
-/// No upload and no body that was open before a jump can be committed this long after it (rule D10).
+/// How long after a clock jump every upload and body from before the jump has passed its commit deadline (rule D10).
 const JUMP_SETTLES_MS: u64 = 8 * 24 * HOUR_MS;
 
-/// How a clock relates to the stored time.
+/// How a clock compares with the trusted time in the registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimeVerdict {
-    /// No time is stored, or this node has not received it yet.
+    /// No trusted time is stored, or this node has not received it yet.
     Unknown,
     Behind,
     Fresh,
@@ -52,7 +52,7 @@ impl TimeVerdict {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TrustedTime {
     pub stored_ms: u64,
-    /// The times before and after a recent jump that no operator has accepted.
+    /// The times before and after a recent clock jump that no operator has accepted.
     jump_ms: Option<(u64, u64)>,
 }
 
@@ -74,7 +74,7 @@ impl TrustedTime {
         })
     }
 
-    /// The value to store when the cluster goes on to this time by itself.
+    /// The value to store when the cluster advances the trusted time to `now_ms` without an operator.
     #[must_use]
     pub fn advanced_to(self, now_ms: u64) -> Self {
         let jump_ms = match TimeVerdict::of(Some(self.stored_ms), now_ms) {
@@ -89,13 +89,13 @@ impl TrustedTime {
         }
     }
 
-    /// The time that has surely come. A jump counts only when all that was open before it has expired anyway.
+    /// The time that has surely been reached. A clock jump counts only once all that was open before it has expired.
     #[must_use]
     pub fn reached_ms(self) -> u64 {
         self.jump_ms.map_or(self.stored_ms, |(before_ms, _)| before_ms)
     }
 
-    /// Whether a sweep may believe a clock that is past this deadline. The stored time is up to an hour old.
+    /// Whether the sweep may trust a clock that is past this deadline. Allows for a stored time up to an hour old.
     pub(crate) fn allows_expiry(self, deadline_ms: u64) -> bool {
         deadline_ms < self.reached_ms().saturating_add(HOUR_MS)
     }

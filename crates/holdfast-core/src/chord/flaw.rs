@@ -2,16 +2,16 @@
 //! "Using lightweight modeling to understand Chord", CCR 2012). The simulator plants them to prove
 //! that its checkers notice.
 
-/// A mistake to plant.
+/// A flaw of the published Chord protocol that the simulator can plant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChordFlaw {
     /// A node that joins knows only one successor until its first cycle.
     JoinsWithOneSuccessor,
-    /// A successor's predecessor is taken for the new successor without being asked.
+    /// A node adopts its successor's predecessor as its new successor without first checking that it answers.
     CandidateUnasked,
     /// A dead predecessor is kept until a nearer node comes.
     DeadPredecessorKept,
-    /// The rest of a successor's list is appended to the own list instead of replacing it.
+    /// A node keeps its old successor list instead of replacing it with its successor's list.
     OldListKept,
 }
 
@@ -23,7 +23,7 @@ impl ChordFlaw {
         Self::OldListKept,
     ];
 
-    /// Whether this mistake is the one planted. Never in the product.
+    /// Whether this flaw is the planted one. Always false without the cargo feature `planted`.
     pub(super) fn is(self, planted: Option<Self>) -> bool {
         cfg!(feature = "planted") && planted == Some(self)
     }

@@ -8,42 +8,40 @@ use alloc::vec::Vec;
 use crate::chord::{ChordPeer, Hop, distance};
 use crate::types::ids::{NodeId, Position};
 
-/// Nodes that one lookup asks. Far more than any path, so that tables which lead in circles end it.
+/// The most nodes that one lookup asks. Far above any real path, it only ends lookups that run in circles.
 const ASKED_MAX: usize = 256;
 
-/// Dead nodes that a question names.
+/// The most dead nodes that one lookup request lists.
 pub const DEAD_MAX: usize = 64;
 
-/// The result of a lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LookupResult {
-    /// The nodes that answered, beginning with the asker. The last one is the owner, if it was
-    /// found.
+    /// The nodes that answered the lookup, beginning with the asker. The last one is the owner, if it was found.
     pub path: Vec<ChordPeer>,
-    /// How many nodes did not answer.
+    /// How many nodes did not answer during the lookup.
     pub timeouts: usize,
     /// The owner of the position on the Chord ring.
     pub owner: Option<ChordPeer>,
 }
 
-/// A lookup in progress.
+/// A Chord lookup in progress.
 #[derive(Clone, Debug)]
 pub struct Lookup {
     to: Position,
-    /// Nodes that may know more, sorted by their distance before the position.
+    /// Candidates for the lookup's next hop, sorted by their distance before the target position.
     known: BTreeMap<(u64, NodeId), ChordPeer>,
-    /// Candidates for the owner, most likely first.
+    /// Candidates for the owner of the target position, most likely first.
     owners: Vec<ChordPeer>,
     dead: Vec<NodeId>,
-    /// Nodes that have answered, each with the number of dead nodes known at that time. Once more
-    /// are known, its answer may change.
+    /// Nodes that have answered, each with the number of dead nodes known at that time. A node may be asked again once
+    /// more dead nodes are known, because its answer may change.
     asked: BTreeMap<NodeId, usize>,
     path: Vec<ChordPeer>,
     owner: Option<ChordPeer>,
 }
 
 impl Lookup {
-    /// A lookup that begins at any nodes of the ring.
+    /// Begins a lookup of the position `to` at the nodes `from`, which may lie anywhere on the ring.
     #[must_use]
     pub fn new(to: Position, from: impl IntoIterator<Item = ChordPeer>) -> Self {
         let mut lookup = Self {
@@ -59,22 +57,20 @@ impl Lookup {
         lookup
     }
 
-    /// The position.
+    /// The position whose owner is looked up.
     #[must_use]
     pub const fn to(&self) -> Position {
         self.to
     }
 
-    /// Nodes that did not answer, for [`crate::chord::ChordTable::hop`] to leave out. Only the
-    /// latest, as many as fit into a question.
+    /// The latest [`DEAD_MAX`] nodes that did not answer, for [`crate::chord::ChordTable::hop`] to leave out.
     #[must_use]
     pub fn dead(&self) -> &[NodeId] {
         &self.dead[self.dead.len().saturating_sub(DEAD_MAX)..]
     }
 
-    /// The node to ask next. A candidate for the owner only needs to answer at all; without one,
-    /// the node nearest before the position is next. `None`: the owner is found, or no node is left
-    /// that may know it.
+    /// The node to ask next: a candidate for the owner, which any answer confirms, or else the known node nearest
+    /// before the position. `None` if the owner is found, or no node is left that may know it.
     #[must_use]
     pub fn next(&self) -> Option<ChordPeer> {
         if self.owner.is_some() || self.path.len() + self.dead.len() >= ASKED_MAX {
@@ -85,7 +81,7 @@ impl Lookup {
         owner.or_else(|| self.known.values().find(|peer| !is_exhausted(peer)).copied())
     }
 
-    /// Notes a node's answer.
+    /// Advances the lookup with a node's answer.
     pub fn answered(&mut self, by: ChordPeer, hop: Hop) {
         self.path.push(by);
         if self.owners.first() == Some(&by) {
@@ -103,26 +99,26 @@ impl Lookup {
         }
     }
 
-    /// Notes that a node does not answer.
+    /// Marks a node that did not answer as dead for the rest of the lookup.
     pub fn unanswered(&mut self, peer: ChordPeer) {
         self.dead.push(peer.node);
         self.known.remove(&(distance(peer.at, self.to), peer.node));
         self.owners.retain(|owner| *owner != peer);
     }
 
-    /// The owner of the position, once it has answered.
+    /// The owner of the target position, once that node has answered.
     #[must_use]
     pub const fn owner(&self) -> Option<ChordPeer> {
         self.owner
     }
 
-    /// The nodes that answered, in order. The last one is the owner, if it was found.
+    /// The nodes that answered the lookup, in order. The last one is the owner, if it was found.
     #[must_use]
     pub fn path(&self) -> &[ChordPeer] {
         &self.path
     }
 
-    /// How many nodes did not answer.
+    /// How many nodes did not answer during the lookup.
     #[must_use]
     pub fn timeouts(&self) -> usize {
         self.dead.len()

@@ -6,27 +6,27 @@ use alloc::vec::Vec;
 use crate::chord::{Hop, Neighbours};
 use crate::types::ids::{NodeId, Position};
 
-/// A message about the ring. It may be lost, repeated or late. Questions are repeated, and an
-/// answer that no node waits for is ignored.
+/// A message that maintains or queries the Chord ring. It may be lost, duplicated or late: requests are retried, and a
+/// reply that no node waits for is ignored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChordMessage {
-    /// Asks a node for its neighbours.
+    /// Asks a node for its predecessor and successors on the Chord ring.
     NeighboursRequest {
-        /// Chosen by the asker.
+        /// An id that the asker chooses, and that the reply repeats.
         token: u64,
     },
     /// The answer to [`Self::NeighboursRequest`].
     NeighboursReply {
-        /// Token of the question.
+        /// The token of the request that this reply answers.
         token: u64,
-        /// The sender's neighbours.
+        /// The sender's predecessor and successors on the Chord ring.
         neighbours: Neighbours,
     },
-    /// The sender takes the receiver for its successor.
+    /// Notifies the receiver that the sender regards it as its successor.
     Notify,
-    /// Asks for the next hop towards a position.
+    /// Asks for the next hop towards a position on the Chord ring.
     Find {
-        /// Chosen by the asker.
+        /// An id that the asker chooses, and that the reply repeats.
         token: u64,
         to: Position,
         /// Nodes that did not answer the asker. The answer leaves them out.
@@ -34,9 +34,9 @@ pub enum ChordMessage {
     },
     /// The answer to [`Self::Find`].
     FindReply {
-        /// Token of the question.
+        /// The token of the request that this reply answers.
         token: u64,
-        /// The owners, or nodes that may know them.
+        /// The candidates for the position's owner, or nodes that are closer to the position.
         hop: Hop,
     },
 }

@@ -31,23 +31,22 @@ pub use crate::chord::stabilizer::{Stabilizer, StabilizerMessage};
 pub use crate::chord::route::Hop;
 use crate::types::ids::{NodeId, Position};
 
-/// Fingers of a node: one for each power of two.
+/// The size of a node's Chord finger table: one finger for each power of two.
 pub const FINGERS: usize = 64;
 
-/// Successors that a member keeps. More than can die between two cycles.
+/// The length of a member's successor list. It must exceed the nodes that can die between two stabilization cycles.
 pub const SUCCESSORS: usize = 8;
 
 /// A node and its position on the ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ChordPeer {
-    /// A hash of the id, so that neighbours on the ring have nothing else in common.
+    /// The node's ring position: a hash of its id, so that neighbours on the ring have nothing else in common.
     pub at: Position,
-    /// The node's id.
     pub node: NodeId,
 }
 
 impl ChordPeer {
-    /// The node with the position that follows from its id.
+    /// Derives a node's ring position from its id.
     #[must_use]
     pub fn of(node: NodeId) -> Self {
         let hash = blake3::derive_key("holdfast chord position v1", &node.0.to_be_bytes());
@@ -62,24 +61,23 @@ impl ChordPeer {
 /// A node's neighbours on the ring, as the node itself knows them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Neighbours {
-    /// The node itself.
+    /// The node whose neighbours are listed.
     pub of: ChordPeer,
-    /// Its predecessor.
     pub predecessor: Option<ChordPeer>,
-    /// Its successors, nearest first.
+    /// The node's successors on the ring, nearest first.
     pub successors: Vec<ChordPeer>,
 }
 
-/// What a node knows of the ring.
+/// A node's Chord routing table: its predecessor, successors and fingers.
 #[derive(Clone, Debug)]
 pub struct ChordTable {
     me: ChordPeer,
     predecessor: Option<ChordPeer>,
-    /// Nearest first. Empty only if the node is alone.
+    /// The node's successors, nearest first. Empty only if the node is alone on the ring.
     successors: Vec<ChordPeer>,
-    /// Length of the successor list. It must be more than can die between two cycles.
+    /// The length of the successor list. It must exceed the nodes that can die between two stabilization cycles.
     successors_max: usize,
-    /// For each power of two, the first known node at or after that distance.
+    /// The finger table: for each power of two, the first known node at or after that distance.
     fingers: Vec<Option<ChordPeer>>,
     next_finger: usize,
     flaw: Option<ChordFlaw>,
@@ -97,7 +95,7 @@ impl ChordTable {
         Self::with_sorted_members(me, &ring, successors_max)
     }
 
-    /// The same from members sorted by position, this node among them.
+    /// Like [`Self::with_members`], for members that are sorted by position and include this node.
     #[must_use]
     pub fn with_sorted_members(me: ChordPeer, ring: &[ChordPeer], successors_max: usize) -> Self {
         let own = ring.partition_point(|peer| *peer < me);
@@ -117,9 +115,9 @@ impl ChordTable {
         table
     }
 
-    /// Joins the ring between another node and its successor. Takes over the whole successor list
-    /// (Zave), since with a single successor the first failure would cut this node off. Returns
-    /// false if this node's position is not there. [`Lookup`] finds the right place.
+    /// Joins the ring between the node `before.of` and its successor. Adopts that node's whole successor list (Zave),
+    /// since with a single successor the first failure would cut this node off. Returns false if this node's position
+    /// does not lie between the two. [`Lookup`] finds the right place.
     pub fn join(&mut self, before: &Neighbours) -> bool {
         let next = before.successors.first().copied().unwrap_or(before.of);
         let is_its_place = self.me.at != before.of.at && is_between(before.of.at, self.me.at, next.at);
@@ -130,7 +128,7 @@ impl ChordTable {
         is_its_place
     }
 
-    /// The table of a node that is alone.
+    /// The routing table of a node that is alone on the ring.
     #[must_use]
     pub fn alone(me: ChordPeer, successors_max: usize) -> Self {
         Self {
@@ -144,7 +142,7 @@ impl ChordTable {
         }
     }
 
-    /// The same table with a mistake planted.
+    /// Plants a protocol flaw in the routing table, for the simulator.
     #[must_use]
     pub const fn with_flaw(mut self, flaw: Option<ChordFlaw>) -> Self {
         self.flaw = flaw;
@@ -161,13 +159,13 @@ impl ChordTable {
         self.predecessor
     }
 
-    /// The successors, nearest first.
+    /// This node's successors on the ring, nearest first.
     #[must_use]
     pub fn successors(&self) -> &[ChordPeer] {
         &self.successors
     }
 
-    /// The known fingers, each with its power of two.
+    /// The known entries of the finger table, each with the exponent of its distance.
     pub fn fingers(&self) -> impl Iterator<Item = (u32, ChordPeer)> + '_ {
         (0..)
             .zip(&self.fingers)
@@ -190,8 +188,8 @@ pub(crate) const fn distance(from: Position, to: Position) -> u64 {
     to.0.wrapping_sub(from.0)
 }
 
-/// Whether a position lies strictly between two others, going up and around. If both are the same,
-/// every other position lies between them.
+/// Whether `at` lies strictly between `after` and `before`, going up and around the ring. If both ends are equal, every
+/// other position lies between them.
 pub(crate) const fn is_between(after: Position, at: Position, before: Position) -> bool {
     let whole = distance(after, before).wrapping_sub(1);
     let part = distance(after, at).wrapping_sub(1);

@@ -1,20 +1,20 @@
-//! Answers how a lookup goes on from this node: the owners of the position, if it lies before this
-//! node's successor, else the nearest known nodes before it.
+//! Computes the next hop of a Chord lookup: the owners of the position if it lies before this node's successor, or else
+//! the nearest known nodes before the position.
 
 use alloc::vec::Vec;
 
 use crate::chord::{ChordPeer, ChordTable, FINGERS, distance, is_between};
 use crate::types::ids::{NodeId, Position};
 
-/// Nodes that an answer names. More than one, because the nearest may have died.
+/// The most nodes that a [`Hop::Closer`] lists. More than one, because the nearest may have died.
 const NAMED: usize = 4;
 
-/// The next hop of a lookup.
+/// The next hop of a Chord lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Hop {
-    /// The first of these that is alive owns the position.
+    /// Candidates for the owner: the first live node in this list owns the position.
     Owners(Vec<ChordPeer>),
-    /// These nodes are nearer to the position and before it, nearest first. Empty if none is known.
+    /// Nodes that lie before the target position and closer to it, nearest first. Empty if none is known.
     Closer(Vec<ChordPeer>),
 }
 
@@ -46,8 +46,8 @@ impl ChordTable {
         Hop::Closer(before)
     }
 
-    /// The finger to look up next, and the position at or after which it lies. There is one in each
-    /// cycle. Fingers within reach of the successor are set to it without a lookup.
+    /// The finger to refresh in this stabilization cycle, and the position to look up for it. Fingers whose positions
+    /// lie before the successor are set to the successor without a lookup.
     pub fn next_finger(&mut self) -> (usize, Position) {
         let reach = self.successor().map_or(0, |peer| distance(self.me.at, peer.at));
         let near = FINGERS - reach.leading_zeros() as usize;
@@ -61,7 +61,7 @@ impl ChordTable {
         (power, Position(self.me.at.0.wrapping_add(1 << power)))
     }
 
-    /// Sets a finger after its lookup.
+    /// Stores the result of a finger's lookup in the finger table.
     pub fn set_finger(&mut self, power: usize, peer: ChordPeer) {
         if let Some(finger) = self.fingers.get_mut(power) {
             *finger = Some(peer).filter(|peer| *peer != self.me);

@@ -11,18 +11,17 @@ use alloc::vec::Vec;
 use crate::chord::{ChordFlaw, ChordPeer, ChordTable, Neighbours, distance, is_between};
 
 impl ChordTable {
-    /// The node to ask next for its neighbours. `None`: this node is alone.
+    /// This node's nearest successor, which stabilization asks next, or `None` if this node is alone.
     #[must_use]
     pub fn successor(&self) -> Option<ChordPeer> {
         self.successors.first().copied()
     }
 
-    /// Takes over what the successor has answered. Returns a candidate that may lie between this
-    /// node and the successor. It must be asked itself, and [`Self::candidate_answered`] takes its
-    /// answer.
+    /// Adopts the successor's list of successors. Returns a candidate that may lie between this node and the successor.
+    /// The caller must ask that candidate, and pass its answer to [`Self::candidate_answered`].
     pub fn successor_answered(&mut self, neighbours: &Neighbours) -> Option<ChordPeer> {
         if self.successor() != Some(neighbours.of) {
-            // A nearer node was found meanwhile, or this one was taken for dead.
+            // Ignores the answer of a former successor: a nearer node was found meanwhile, or it was presumed dead.
             return None;
         }
         let claims = neighbours.predecessor;
@@ -38,7 +37,7 @@ impl ChordTable {
         }
     }
 
-    /// Makes a candidate the successor, now that it has answered, if it is still nearer.
+    /// Makes a candidate that has answered the new successor, if it is still nearer than the present one.
     pub fn candidate_answered(&mut self, neighbours: &Neighbours) {
         if self.is_nearer(neighbours.of) {
             self.adopt_successors(neighbours.of, &neighbours.successors);
@@ -53,9 +52,8 @@ impl ChordTable {
         peer != self.me && self.successor().is_none_or(is_nearer)
     }
 
-    /// Removes a dead node, or one that has left. The next in the list takes its place, and the
-    /// list stays shorter until the next cycle. The predecessor stays until another node claims to
-    /// be it ([`Self::notified`]).
+    /// Removes a dead or departed node from the successors and fingers. The successor list stays shorter until the next
+    /// stabilization cycle. A dead predecessor stays until another node claims its place ([`Self::notified`]).
     pub fn remove(&mut self, peer: ChordPeer) {
         self.successors.retain(|own| *own != peer);
         self.fingers
@@ -64,15 +62,14 @@ impl ChordTable {
             .for_each(|finger| *finger = None);
     }
 
-    /// Handles a node's notice that it takes this one for its successor. If the known predecessor
-    /// lies nearer, returns it. It must be asked whether it is still alive, and if not,
-    /// [`Self::replace_predecessor`] follows.
+    /// Handles Chord's *notify* from a node that regards this node as its successor. Returns the known predecessor if
+    /// that lies nearer: the caller must probe it, and call [`Self::replace_predecessor`] if it is dead.
     pub fn notified(&mut self, by: ChordPeer) -> Option<ChordPeer> {
         if by == self.me {
             return None;
         }
         if self.successors.is_empty() {
-            // This node was alone.
+            // This node was alone on the ring, so the notifying node also becomes its successor.
             self.successors.push(by);
         }
         match self.predecessor {
@@ -101,8 +98,7 @@ impl ChordTable {
         } else {
             let mut last = 0;
             for peer in core::iter::once(&next).chain(rest) {
-                // Each successor lies farther away than the one before it, and none beyond this
-                // node.
+                // The list must ascend by distance, so it ends where it would wrap around to this node.
                 let far = distance(self.me.at, peer.at);
                 if far <= last || list.len() == self.successors_max {
                     break;

@@ -6,34 +6,33 @@ use alloc::collections::BTreeMap;
 
 use crate::chord::{ChordPeer, ChordTable, Neighbours};
 
-/// What a cycle wants to send.
+/// A message that Chord's stabilization asks its caller to send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StabilizerMessage {
-    /// Ask a node for its neighbours. The caller reports the answer, or that there is none, with
-    /// this token.
+    /// Asks a node for its neighbours. The caller reports the answer or a timeout, with the same token.
     Ask {
         to: ChordPeer,
-        /// Names the question.
+        /// The id by which the answer or the timeout is matched to this request.
         token: u64,
     },
-    /// Tell a node that this one takes it for its successor.
+    /// Notifies a node that this node regards it as its successor.
     Notify { to: ChordPeer },
 }
 
-/// A question that waits for an answer, by its purpose.
+/// The purpose of a stabilization request that awaits its answer.
 #[derive(Clone, Copy, Debug)]
 enum PendingQuestion {
     Successor(ChordPeer),
     Candidate,
-    /// Another node claims the place of this predecessor. Is it still there?
+    /// Probes whether the predecessor `old` is alive, because the node `by` claims its place.
     Predecessor {
         old: ChordPeer,
         by: ChordPeer,
     },
 }
 
-/// A node's table, and its questions that wait for an answer. There is at most one for the current
-/// cycle, one for each claim to be the predecessor, and one for each node that has joined.
+/// A node's Chord table, and its stabilization requests that await an answer. There is at most one request for the
+/// current cycle, one for each claim to be the predecessor, and one for each node that has joined.
 #[derive(Clone, Debug)]
 pub struct Stabilizer {
     table: ChordTable,
@@ -51,18 +50,17 @@ impl Stabilizer {
         }
     }
 
-    /// What this node knows of the ring.
     #[must_use]
     pub const fn table(&self) -> &ChordTable {
         &self.table
     }
 
-    /// The same, to set fingers and to remove dead nodes.
+    /// The Chord table, for the caller to set fingers and to remove dead nodes.
     pub const fn table_mut(&mut self) -> &mut ChordTable {
         &mut self.table
     }
 
-    /// Begins a cycle by asking the successor, unless the last cycle is still running.
+    /// Begins a stabilization cycle by asking the successor, unless the last cycle is still running.
     pub fn begin(&mut self) -> Option<StabilizerMessage> {
         let mut pending = self.pending.values();
         let is_running = pending.any(|what| !matches!(what, PendingQuestion::Predecessor { .. }));
@@ -70,7 +68,7 @@ impl Stabilizer {
         Some(self.ask(successor, PendingQuestion::Successor(successor)))
     }
 
-    /// Handles the answer to a question.
+    /// Handles a node's answer to the request for its neighbours that had this token.
     pub fn answered(&mut self, token: u64, neighbours: &Neighbours) -> Option<StabilizerMessage> {
         match self.pending.remove(&token)? {
             PendingQuestion::Successor(_) => match self.table.successor_answered(neighbours) {
@@ -86,7 +84,7 @@ impl Stabilizer {
         }
     }
 
-    /// Handles a question without an answer in time.
+    /// Handles the timeout of the request for neighbours that had this token.
     pub fn unanswered(&mut self, token: u64) -> Option<StabilizerMessage> {
         match self.pending.remove(&token)? {
             PendingQuestion::Successor(peer) => {
@@ -102,13 +100,13 @@ impl Stabilizer {
         }
     }
 
-    /// Handles a node's notice that it takes this one for its successor.
+    /// Handles Chord's *notify* from a node that regards this node as its successor.
     pub fn notified(&mut self, by: ChordPeer) -> Option<StabilizerMessage> {
         let old = self.table.notified(by)?;
         Some(self.ask(old, PendingQuestion::Predecessor { old, by }))
     }
 
-    /// Handles the news that a node has joined. It is asked if it may be the new successor.
+    /// Handles the news that a node has joined: asks it for its neighbours if it may be the new successor.
     pub fn arrived(&mut self, peer: ChordPeer) -> Option<StabilizerMessage> {
         self.table
             .is_nearer(peer)

@@ -14,39 +14,39 @@ use crate::types::lock::{Lock, Retention};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Amendment {
     pub version: VersionId,
-    /// The request that wrote the sibling. The null version may have been overwritten since it was read.
+    /// The request that wrote the sibling to amend, since the null version may have been overwritten after the read.
     pub sibling: RequestId,
     pub change: Change,
     pub bypasses_governance: bool,
     pub by: Amender,
 }
 
-/// Who amends a sibling. Its number is part of the format.
+/// Who amends a sibling. The discriminants are part of the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Amender {
     Client = 0,
-    /// The migration of side records. Its values are older than any amendment, so it replaces none.
+    /// The job that converts side records. Its values are older than any amendment, so it overwrites none.
     Migration = 1,
-    /// A copy from the bucket's source. It replaces only the amendments of other copies (rule M4).
+    /// An import from the bucket's source. It overwrites only the amendments of earlier imports (rule M4).
     Import = 2,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// The stored form of the tags. Empty: there are none.
+    /// Sets the tags, in their stored form. An empty string removes them.
     Tags(String),
-    /// The stored form of the ACL. Empty: the default.
+    /// Sets the ACL, in its stored form. An empty string restores the default.
     Acl(String),
     Retention(Option<Retention>),
     LegalHold(bool),
 }
 
 impl Amendment {
-    /// Changes the content of the sibling, unless its lock forbids that at this time. In a replica, the amendments of
-    /// clients date from before its demotion, so a copy replaces them (rule M14).
+    /// Applies the amendment to a sibling's content, unless its object lock forbids that at `now_ms`. In a replica
+    /// bucket, clients' amendments date from before its demotion, so an import overwrites them (rule M14).
     pub(crate) fn apply(&self, content: &mut Content, now_ms: u64, is_replica: bool) -> Result<(), Unmet> {
         let mut lock = content.lock();
-        // A copy never bypasses governance, but follows its source from there to compliance (rule M7).
+        // An import never bypasses governance, but may raise it to compliance as its source has done (rule M7).
         let is_raised_copy =
             |retention| self.by == Amender::Import && Lock { retention, ..lock }.is_as_strong_as(&lock, now_ms);
         let (header, value) = match &self.change {

@@ -1,17 +1,17 @@
-//! What a node says of its disk at its start, and what the others answer (rule S1).
+//! The announcement in which a starting node describes its disk, and the other members' answers (rule S1).
 //!
-//! A disk that was restored from an old copy cannot tell that it is old. The other members can:
-//! they remember later starts of the same node.
+//! A disk that was restored from an old copy cannot tell that it is old. The other members can: they remember later
+//! starts of the same node.
 
 use crate::types::ids::{ActorId, Tick};
 
-/// What a node says of its disk at its start.
+/// A starting node's description of its disk, which the other members check for a rollback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Announcement {
     pub actor: ActorId,
-    /// When that data began, in Unix milliseconds of the node's clock.
+    /// When the actor's data was created, in Unix milliseconds of the node's clock.
     pub born_ms: u64,
-    /// Drawn anew by every start. Distinguishes two starts with the same number.
+    /// A random id, drawn at every start. It distinguishes two starts with the same boot number.
     pub run: u64,
     pub boot: u64,
     /// The tick bound that the disk had at this start, or at the first start since others last
@@ -20,24 +20,24 @@ pub struct Announcement {
     pub former: FormerActor,
 }
 
-/// The actor that complete data had before they went on under another one, because the clock had
-/// been far ahead (rule S4). All zero: there was none.
+/// The previous actor of a disk that kept all its data, but took a new actor because its clock had been far ahead (rule
+/// S4). All zeros if the disk never did that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FormerActor {
     pub actor: ActorId,
-    /// The number of the last start under that actor.
+    /// The boot number of the last start under the former actor.
     pub boot: u64,
-    /// The tick bound of the disk at that moment.
+    /// The disk's tick bound when it gave up the former actor.
     pub bound: Tick,
 }
 
 /// What a member has heard of the announcing node before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PriorKnowledge {
-    /// The member knows of nothing later than this announcement.
+    /// The member knows of no start or write of the announcing node that is later than the announcement.
     Nothing,
-    /// The node had other data before. Those are lost, or were put aside.
+    /// The announcing node had different data before, which was lost or put aside.
     OtherData,
-    /// Later starts, or later writes, of the same data: the node's disk is an old copy.
+    /// The member knows of later starts or writes of the same data, so the announcing node's disk is an old copy.
     Later,
 }

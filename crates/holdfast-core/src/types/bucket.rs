@@ -9,31 +9,29 @@ use crate::types::lock::DefaultRetention;
 
 pub use holdfast_types::limits::is_valid_key_id;
 
-/// What coordinators need to know of a bucket. Travels with every request (rule B4).
+/// The settings of a bucket that coordinators need. They travel with every request (rule B4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BucketSettings {
     pub id: BucketId,
-    /// Raised by every change of the bucket's settings.
+    /// The version of the bucket's settings, raised by every change.
     pub version: u64,
-    /// Slices of the bucket's index, each a contiguous range of rows in one partition. Never
-    /// changes.
+    /// The number of index shards, each a contiguous range of rows in one partition. It never changes.
     pub shards: u16,
-    /// Homes of each key. The effective number is `min(n, members)` (rule B2).
+    /// N, the number of homes of each key. The effective number is `min(n, members)` (rule B2).
     pub n: u8,
-    /// Copies that a read asks.
+    /// R, the number of copies that a read asks.
     pub r: u8,
-    /// Synced copies that a write needs.
+    /// W, the number of synced copies that a write needs.
     pub w: u8,
     /// Whether stand-ins may take writes for homes that are down (sloppy quorum, Dynamo §4.6).
     pub sloppy: bool,
-    /// Every write is a round, and every read is linearizable (rule C5). Never changes, and excludes
-    /// `sloppy`.
+    /// Whether every write is a round, and every read linearizable (rule C5). It never changes, and excludes `sloppy`.
     pub strict: bool,
     pub versioning: Versioning,
     pub import: ImportState,
 }
 
-/// Whether a bucket keeps versions. Its number is part of the format.
+/// Whether a bucket keeps versions. The discriminants are part of the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Versioning {
     /// Versioning has never been enabled.
@@ -42,12 +40,12 @@ pub enum Versioning {
     Enabled = 1,
     /// Existing versions are kept, and new writes replace the null version (rule V4).
     Suspended = 2,
-    /// Enabled for ever, with object lock (rule V8).
+    /// Versioning is enabled permanently, with object lock (rule V8).
     Locked = 3,
 }
 
 impl Versioning {
-    /// Whether each write makes a version.
+    /// Whether each write creates a new version.
     #[must_use]
     pub const fn is_enabled(self) -> bool {
         matches!(self, Self::Enabled | Self::Locked)
@@ -59,7 +57,7 @@ impl Versioning {
     }
 }
 
-/// What a bucket's row says of versions, in addition to [`Versioning`].
+/// The fields of a bucket's row that concern versions, in addition to [`Versioning`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BucketVersions {
     /// The version of the settings in which versioning or the default retention last changed, or an import fenced
@@ -98,7 +96,7 @@ impl BucketSettings {
         Copies::of(self.id, self.n)
     }
 
-    /// Whether an import, a restore or another cluster fills the bucket.
+    /// Whether an import, a restore or another cluster's replication fills the bucket.
     #[must_use]
     pub const fn has_source(&self) -> bool {
         matches!(
@@ -107,22 +105,22 @@ impl BucketSettings {
         )
     }
 
-    /// Whether the bucket's source is a remote, which answers for the keys that no client has written (rule M6).
+    /// Whether an import from a remote store is running. The remote answers for keys that no client wrote (rule M6).
     #[must_use]
     pub const fn is_importing(&self) -> bool {
         matches!(self.import, ImportState::Running)
     }
 
-    /// A client's write takes a tick above this one, even on a node whose clock shows 1970 (rule M1).
+    /// The tick above which clients' writes must lie, even on a node whose clock shows 1970 (rule M1).
     pub(crate) const fn client_tick_floor(&self) -> Tick {
         if self.has_source() { IMPORT_BOUNDARY } else { Tick(0) }
     }
 }
 
-/// The N by which homes are looked up. If a layout names an N for the bucket, that one holds (rule B2).
+/// A bucket's N, for looking up homes. An N that the layout sets for the bucket overrides it (rule B2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Copies {
-    /// `None`: any bucket with this N.
+    /// The bucket whose homes are looked up, or `None` for any bucket with this N.
     pub bucket: Option<BucketId>,
     /// The N that the bucket's row has, or once had.
     pub n: u8,
@@ -147,10 +145,10 @@ impl From<u8> for Copies {
 /// What a read returns when a key has several siblings (rule B1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Conflict {
-    /// The one with the highest (tick, actor) is returned.
+    /// A read returns the sibling with the highest (tick, actor).
     #[default]
     Newest,
-    /// All are returned to clients that can take them.
+    /// A read returns all siblings, if the client's protocol supports that.
     Siblings,
 }
 
@@ -162,8 +160,8 @@ pub struct Bucket {
     pub owner: String,
     pub created_ms: u64,
     pub conflict: Conflict,
-    /// Whether the bucket exists. A deleted bucket keeps its row, because its next id depends on
-    /// how often the name was deleted.
+    /// Whether the bucket exists. A deleted bucket keeps its row, because the next id of its name depends on how often
+    /// the name was deleted.
     pub state: BucketState,
     pub deletions: u32,
     pub access: BucketAccess,
@@ -180,7 +178,7 @@ impl Bucket {
     }
 }
 
-/// Who may use a bucket, in addition to what the policies of keys allow. Only front ends understand it.
+/// Who may use a bucket, in addition to what the policies of keys allow. Only front ends interpret these fields.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct BucketAccess {
     /// The bucket policy, as JSON.
@@ -195,7 +193,7 @@ pub struct BucketAccess {
 /// The owner of a bucket and of its objects.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct BucketOwnership {
-    /// `None`: the bucket belongs to no user.
+    /// The user who owns the bucket, or `None` if it belongs to no user.
     pub user: Option<Arc<str>>,
     /// S3's object ownership. `None`: the default, in which ACLs are off.
     pub of_objects: Option<u8>,
@@ -211,16 +209,16 @@ pub enum BucketState {
     Deleted,
 }
 
-/// Length of the id of an access key that a cluster made. SDKs expect it.
+/// The length of a generated access key id, which is the length that S3 SDKs expect.
 const KEY_ID_LENGTH: usize = 20;
 
-/// How the id of such a key begins.
+/// The prefix of every generated access key id.
 const KEY_ID_PREFIX: &str = "HF";
 
-/// The other characters of the id: 32, so five bits each.
+/// The alphabet of a generated access key id after its prefix: 32 characters, so five bits each.
 const KEY_ID_ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-/// The characters that ids may have from format level 5 on.
+/// The characters that access key ids may contain only from format level 5 on.
 const NEWER_ID_CHARACTERS: [char; 2] = ['@', '+'];
 
 /// Makes the id of a new access key from at least 90 random bits.
@@ -234,7 +232,7 @@ pub fn key_id(random: u128) -> String {
     id
 }
 
-/// Whether [`key_id`] can have made this id. An id that an operator chose need not look so.
+/// Whether the id has the form that [`key_id`] generates. An id that an operator chose may have another form.
 #[must_use]
 pub fn is_key_id(id: &str) -> bool {
     id.len() == KEY_ID_LENGTH
@@ -243,7 +241,7 @@ pub fn is_key_id(id: &str) -> bool {
             .is_some_and(|rest| rest.bytes().all(|byte| KEY_ID_ALPHABET.contains(&byte)))
 }
 
-/// Whether programs below format level 5 accept this id, too.
+/// Whether an access key id is valid also for programs below format level 5.
 #[must_use]
 pub fn is_plain_key_id(id: &str) -> bool {
     is_valid_key_id(id) && !id.contains(NEWER_ID_CHARACTERS)
@@ -252,27 +250,27 @@ pub fn is_plain_key_id(id: &str) -> bool {
 /// An access key with its secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessKey {
-    /// The public half, by custom 20 characters.
+    /// The public id of the access key, by convention 20 characters.
     pub id: String,
-    /// The secret half. Never logged.
+    /// The secret of the access key. It is never logged.
     pub secret: String,
-    /// A name for people.
+    /// A human-readable name of the access key.
     pub name: String,
     pub created_ms: u64,
     pub state: KeyState,
-    /// What the key may do, as JSON. `None`: everything.
+    /// The access key's policy, as JSON. `None` allows everything.
     pub policy: Option<Arc<str>>,
-    /// The user to whose buckets the key is limited. `None`: all buckets.
+    /// The user to whose buckets the access key is limited, or `None` for all buckets.
     pub user: Option<Arc<str>>,
     /// A second policy, which must allow every request too, like a permissions boundary in AWS.
     pub boundary: Option<Arc<str>>,
-    /// From this Unix second on, the key is refused like a disabled one.
+    /// The Unix second from which the access key is refused like a disabled one.
     pub expires_s: Option<u64>,
-    /// `None` counts as both stamps being 0. Programs below format level 7 refuse a key with `Some` (rule I7).
+    /// The key's stamps. `None` means that both are 0. Programs below format level 7 refuse `Some` (rule I7).
     pub identity: Option<KeyIdentity>,
 }
 
-/// Ties an access key to one life of its id and of its user's name (rule I4). A first life has the stamp 0.
+/// Ties an access key to one incarnation of its id and of its user's name (rule I4). The first has the stamp 0.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyIdentity {
     pub stamp: u64,
@@ -297,13 +295,13 @@ impl AccessKey {
             || self.id.contains(NEWER_ID_CHARACTERS)
     }
 
-    /// Tells this key from earlier ones with its id.
+    /// The stamp that distinguishes this access key from earlier keys with the same id.
     #[must_use]
     pub fn stamp(&self) -> u64 {
         self.identity.as_ref().map_or(0, |identity| identity.stamp)
     }
 
-    /// The stamp that its user had when the key was made.
+    /// The stamp that the access key's user had when the key was created.
     #[must_use]
     pub fn user_stamp(&self) -> u64 {
         self.identity.as_ref().map_or(0, |identity| identity.user_stamp)
@@ -313,7 +311,7 @@ impl AccessKey {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyState {
     Enabled,
-    /// The key can be enabled again.
+    /// The access key is refused, but can be enabled again.
     Disabled,
     /// The row of a deleted key stays, so a late copy does not bring the key back.
     Deleted,

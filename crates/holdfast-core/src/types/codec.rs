@@ -15,7 +15,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// Why bytes could not be read.
+/// Why bytes could not be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The input ends within a value, or announces more than it holds.
@@ -27,28 +27,27 @@ pub enum DecodeError {
     /// A tag or flag has no meaning in this format.
     #[error("{tag} is no {what}")]
     BadTag { what: &'static str, tag: u8 },
-    /// A string is not UTF-8.
     #[error("a string is not UTF-8")]
     BadUtf8,
-    /// The value could have been written shorter or in another order, so no Holdfast wrote it.
+    /// The value has a shorter encoding or another order as its canonical form, so Holdfast did not write it.
     #[error("{what} is not in its one canonical form")]
     NotCanonical { what: &'static str },
-    /// The value ended before the input did.
+    /// The input has more bytes after the end of the value.
     #[error("bytes are left over")]
     TrailingBytes,
-    /// A newer program wrote it.
+    /// A newer program wrote the value, in an unknown format version.
     #[error("{what} is in format version {version}, which this program does not know")]
     UnknownVersion { what: &'static str, version: u8 },
-    /// A field that can only be one constant today holds another value. A newer program uses it.
+    /// A reserved field holds another value than its one constant, so a newer program has written it.
     #[error("{what} has a value that this program does not support")]
     Unsupported { what: &'static str },
 }
 
-/// Elements that a list may have. Far above any list that is written, and low enough that the
-/// largest list, of the shortest encodings, decodes to less than 100 MB.
+/// The most elements that a decoded list may have. Far above any list that is written, and low enough that the largest
+/// list, of the shortest encodings, decodes to less than 100 MB.
 pub const COUNT_MAX: usize = 1 << 20;
 
-/// Writes an encoding.
+/// Encodes values into a growing buffer.
 #[derive(Default, Debug)]
 pub struct Encoder {
     bytes: Vec<u8>,
@@ -105,12 +104,12 @@ impl Encoder {
         self.bytes.push(value as u8);
     }
 
-    /// Writes a number of elements or bytes.
+    /// Writes a number of elements or bytes as a varint.
     pub fn count(&mut self, value: usize) {
         self.varint(value as u64);
     }
 
-    /// Writes bytes whose length the reader knows.
+    /// Writes bytes without a length prefix, because the reader knows their length.
     pub fn raw(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
     }
@@ -127,7 +126,7 @@ impl Encoder {
     }
 }
 
-/// Reads an encoding from the front.
+/// Decodes values from the front of a buffer.
 #[derive(Clone, Debug)]
 pub struct Decoder<'a> {
     rest: &'a [u8],
@@ -136,7 +135,7 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Reads a frame. Byte strings are slices of it.
+    /// A decoder whose byte strings are slices of the frame, and not copies.
     #[must_use]
     pub fn over_frame(frame: &'a Bytes) -> Self {
         Self {
@@ -145,7 +144,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Reads a slice. Byte strings are copies.
+    /// A decoder whose byte strings are copied out of the slice.
     #[must_use]
     pub const fn over_slice(slice: &'a [u8]) -> Self {
         Self {
@@ -159,17 +158,17 @@ impl<'a> Decoder<'a> {
         self.rest.len()
     }
 
-    /// Reads the next byte if it is this one, and returns whether it was.
+    /// Consumes the next byte if it equals `byte`, and returns whether it did.
     pub fn takes(&mut self, byte: u8) -> bool {
         self.rest.first() == Some(&byte) && self.u8().is_ok()
     }
 
-    /// Takes all that has not been read yet.
+    /// Consumes and returns the rest of the input.
     pub fn take_rest(&mut self) -> &'a [u8] {
         core::mem::take(&mut self.rest)
     }
 
-    /// Fails unless everything was read.
+    /// Fails unless the whole input has been decoded.
     pub const fn finish(&self) -> Result<(), DecodeError> {
         if self.rest.is_empty() {
             Ok(())
@@ -219,7 +218,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Reads LEB128. Refused unless it is as short as it can be.
+    /// Reads a LEB128 varint, and refuses one that is longer than necessary.
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         const OVERLONG: DecodeError = DecodeError::NotCanonical { what: "number" };
         let first = self.u8()?;
@@ -230,7 +229,7 @@ impl<'a> Decoder<'a> {
         let mut shift = 7;
         loop {
             let byte = self.u8()?;
-            // The tenth byte has room for one bit only.
+            // The tenth byte of a 64-bit varint has room for one bit only.
             if shift == 63 && byte > 1 {
                 return Err(OVERLONG);
             }
@@ -250,9 +249,8 @@ impl<'a> Decoder<'a> {
         u16::try_from(self.varint()?).map_err(|_| DecodeError::TooLong { what })
     }
 
-    /// Reads a number of elements of at least `element_bytes_min` bytes each. Refused if they
-    /// cannot all be there, or if they are more than [`COUNT_MAX`]. So the number may be used as a
-    /// capacity.
+    /// Reads the length of a list whose elements have at least `element_bytes_min` bytes each. Refuses a length that
+    /// the remaining input cannot hold, or that exceeds [`COUNT_MAX`]. So the result is safe to use as a capacity.
     pub fn count(&mut self, element_bytes_min: usize) -> Result<usize, DecodeError> {
         let count = usize::try_from(self.varint()?).map_err(|_| DecodeError::Truncated)?;
         if count > COUNT_MAX {
@@ -289,7 +287,7 @@ impl<'a> Decoder<'a> {
         core::str::from_utf8(self.slice(what, bytes_max)?).map_err(|_| DecodeError::BadUtf8)
     }
 
-    /// Makes bytes that outlive the input.
+    /// Converts a slice of the input into `Bytes` that outlive the decoder, without a copy if there is a frame.
     fn own(&self, slice: &'a [u8]) -> Bytes {
         // For an empty slice, `slice_ref` would keep the frame alive for nothing.
         match self.frame {

@@ -1,5 +1,5 @@
-//! The arithmetic that the core asks for. It touches every byte of a body, so the runtime does it without
-//! the core's lock, by the crate `holdfast-erasure`.
+//! The erasure coding jobs that the core hands to the runtime. They touch every byte of a body, so the runtime runs
+//! them outside the core's lock, with the crate `holdfast-erasure`.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ pub struct FragmentSlice {
 pub struct CodingJob {
     pub stripe: Stripe,
     pub task: CodingTask,
-    /// Ignored without the cargo feature `planted`.
+    /// The fault that the simulator plants. Ignored without the cargo feature `planted`.
     pub planted: Option<Planted>,
 }
 
@@ -44,10 +44,10 @@ pub enum CodingTask {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CodingResult {
-    /// In the order of their indexes.
+    /// The encoded fragments, in the order of their indexes.
     Encoded(Vec<PieceBody>),
     Assembled(Bytes),
-    /// New parity has failed its test, a rebuilt block does not match its checksum, or the slices are too few or
-    /// too short.
+    /// Coding failed: new parity failed its test, a rebuilt block does not match its checksum, or the slices are too
+    /// few or too short.
     Mismatch,
 }

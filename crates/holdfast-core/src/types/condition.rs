@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::types::record::Record;
 
-/// Entity tags in one list. Front ends refuse more.
+/// The most ETags in one `If-Match` or `If-None-Match` list. Front ends refuse more.
 pub const ETAGS_MAX: usize = 32;
 
 /// What must be true of an object for a write to happen. All parts must hold.
@@ -13,33 +13,34 @@ pub const ETAGS_MAX: usize = 32;
 pub struct WriteCondition {
     pub if_match: Option<Etags>,
     pub if_none_match: Option<Etags>,
-    /// The object has this many bytes.
+    /// Requires that the object has this size in bytes.
     pub size: Option<u64>,
-    /// The object was written in this second of Unix time.
+    /// Requires that the object was written in this second of Unix time.
     pub modified_s: Option<u64>,
-    /// The bucket shows siblings to its clients, so a condition on one of several fails.
+    /// Whether the bucket shows siblings to its clients. If so, a key with several siblings matches no condition on its
+    /// ETag, size or date.
     pub shows_siblings: bool,
-    /// The object's siblings have had this many amendments in all (rule V9). Members below level 7 cannot read it.
+    /// Requires this total of amendments over the object's siblings (rule V9). Members below level 7 cannot read it.
     pub amendments: Option<u64>,
 }
 
 /// The value of `If-Match` or `If-None-Match`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Etags {
-    /// `*`: any object that exists.
+    /// `*`, which matches any object that exists.
     Any,
-    /// Entity tags without quotes.
+    /// Matches an object with one of these ETags, which have no quotes.
     OneOf(Vec<String>),
 }
 
-/// Why a condition does not hold.
+/// Why the condition of a write does not hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unmet {
-    /// The condition needs an object, and there is none.
+    /// The write's condition requires an object, but the key has none.
     NoObject,
-    /// There is an object, and the condition excludes it.
+    /// The key has an object that the write's condition excludes.
     OtherObject,
-    /// The version's lock forbids its removal, or this change of the lock (rule V8).
+    /// The version's object lock forbids its removal, or the requested change of the lock (rule V8).
     Locked,
 }
 
@@ -52,7 +53,7 @@ impl Etags {
     }
 }
 
-/// The value for [`WriteCondition::amendments`]. `None`: the record shows nothing.
+/// Counts a record's amendments for [`WriteCondition::amendments`]. `None` if it shows neither a value nor a marker.
 #[must_use]
 pub fn amendment_count(record: &Record) -> Option<u64> {
     let numbers = record.siblings().iter().map(|sibling| sibling.content.revision.number);
@@ -60,7 +61,7 @@ pub fn amendment_count(record: &Record) -> Option<u64> {
 }
 
 impl WriteCondition {
-    /// `If-None-Match: *`.
+    /// The condition `If-None-Match: *`, which requires that the object does not exist.
     #[must_use]
     pub fn absent() -> Self {
         Self {
@@ -69,7 +70,7 @@ impl WriteCondition {
         }
     }
 
-    /// `If-Match` with one entity tag.
+    /// The condition `If-Match` with one ETag.
     #[must_use]
     pub fn matching(etag: String) -> Self {
         Self {

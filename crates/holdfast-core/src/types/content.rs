@@ -10,7 +10,7 @@ use crate::types::lock::{LOCK_HEADER, Lock};
 pub use holdfast_types::amended_header::AmendedHeader;
 pub use holdfast_types::limits::INLINE_BYTES_MAX;
 
-/// Length of every chunk of a part but the last.
+/// The length of each chunk of a part, except the last one, which may be shorter.
 pub const CHUNK_BYTES: u32 = 4 * 1024 * 1024;
 
 /// The metadata of a sibling, and the form of its body. Only a round changes it after the put (rules
@@ -26,25 +26,25 @@ pub struct Content {
     /// returns (`content-type`, `cache-control` …), `x-amz-meta-*` and checksums
     /// (`x-amz-checksum-*`). At most [`HEADERS_BYTES_MAX`] in all.
     pub headers: Vec<(String, String)>,
-    /// What the body row beside the record holds.
+    /// What the sibling's body row holds: the body itself, a manifest, or nothing.
     pub body: BodyForm,
     pub revision: Revision,
 }
 
-/// What rounds have done to a sibling since its put.
+/// The changes that rounds have made to a sibling since its put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Revision {
-    /// How many amendments there were (rule V6).
+    /// How often the sibling has been amended (rule V6).
     pub number: u32,
-    /// A bit for each [`AmendedHeader`] that an amendment has set, and three bits higher one that says that an
-    /// import made its last amendment.
+    /// A bit for each [`AmendedHeader`] that an amendment has set. The bit three places higher is set if an import made
+    /// that header's last amendment.
     pub headers: u8,
-    /// A conditional write has matched this version as the current one, so its dot must never change (rule V7).
+    /// Whether a conditional write has matched this version as current, so that its dot must never change (rule V7).
     pub is_found: bool,
 }
 
-/// Holds the date of a lifecycle job's marker or of an imported version, in Unix milliseconds. Their ticks only order
-/// them (rules V9, M1).
+/// The header with the date of a lifecycle job's delete marker or of an imported version, in Unix milliseconds. The
+/// ticks of such versions only order them (rules V9, M1).
 pub const DATE_HEADER: &str = "holdfast-date";
 
 /// When a sibling was written, in Unix milliseconds.
@@ -59,7 +59,7 @@ pub(crate) fn modified_ms<'a>(
     date_ms.unwrap_or(dot.tick.millis())
 }
 
-/// The metadata of one object, names and values together. S3 allows 2 KiB of user metadata beside
+/// The most bytes of one object's headers, names and values together. S3 allows 2 KiB of user metadata in addition to
 /// the standard headers.
 pub const HEADERS_BYTES_MAX: usize = 16 * 1024;
 
@@ -68,25 +68,25 @@ pub const HEADERS_BYTES_MAX: usize = 16 * 1024;
 pub enum SiblingKind {
     Value,
     Deleted,
-    /// A deletion that is a version: it hides older versions, and is never collected (rule V10).
+    /// A delete marker: a version that hides older versions, and that garbage collection never removes (rule V10).
     Marker,
 }
 
 /// What the body row of a sibling holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BodyForm {
-    /// There is no row: the body is empty, or the sibling is a deletion.
+    /// The sibling has no body row, because its body is empty or it is a deletion.
     Empty,
-    /// The body.
+    /// The body row holds the body itself.
     Inline {
         length: u32,
-        /// First 16 bytes of the BLAKE3 hash of the row.
+        /// The first 16 bytes of the BLAKE3 hash of the body row.
         digest: [u8; 16],
     },
-    /// A [`Manifest`]: the body lies in chunks.
+    /// The body row holds a [`Manifest`], and the body lies in chunks.
     Manifest {
         length: u32,
-        /// First 16 bytes of the BLAKE3 hash of the row.
+        /// The first 16 bytes of the BLAKE3 hash of the body row.
         digest: [u8; 16],
         /// Number of parts, for `GetObjectAttributes` and ETags.
         parts: u32,
@@ -104,19 +104,19 @@ pub struct Manifest {
 /// One part of a chunked body.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestPart {
-    /// The attempt whose chunks hold the part.
+    /// The id of the upload attempt whose chunks hold the part.
     pub id: PartId,
-    /// The number that the client gave it (1 to 10,000); 1 for a plain body.
+    /// The part number that the client chose (1 to 10,000), or 1 for a body that was not uploaded in parts.
     pub number: u16,
     pub size: u64,
-    /// Length of each of its chunks but the last.
+    /// The length of each of the part's chunks, except the last one.
     pub chunk_bytes: u32,
-    /// `x-amz-checksum-*` pairs, for `GetObjectAttributes`. Often empty.
+    /// The part's `x-amz-checksum-*` names and values, for `GetObjectAttributes`. Often empty.
     pub checksums: Vec<(String, String)>,
 }
 
 impl ManifestPart {
-    /// The length of one of its chunks in bytes. The last one may be short.
+    /// The length in bytes of the part's chunk with this index. The last chunk may be short.
     #[must_use]
     pub fn chunk_length(&self, index: u64) -> u32 {
         let rest = self.size.saturating_sub(index.saturating_mul(self.chunk_bytes.into()));
@@ -127,12 +127,12 @@ impl ManifestPart {
 /// A body that is stored already, or is small enough to travel with its record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoredBody {
-    /// Up to [`INLINE_BYTES_MAX`] bytes.
+    /// A body of up to [`INLINE_BYTES_MAX`] bytes, which travels with its record.
     Inline(Bytes),
-    /// Chunks that are on disks already.
+    /// A body whose chunks are already stored.
     Chunked {
         manifest: Manifest,
-        /// Unix milliseconds until which a sibling that names them may be committed.
+        /// The deadline for committing a sibling that refers to the body's chunks, in Unix milliseconds.
         commit_deadline_ms: u64,
     },
 }
@@ -182,24 +182,24 @@ impl Content {
         Lock::decode(self.header(LOCK_HEADER))
     }
 
-    /// Whether the sibling has ever had a lock. Only a round may remove it then (rule V8).
+    /// Whether the sibling has ever had an object lock. Only a round may remove such a sibling (rule V8).
     pub(crate) fn has_had_lock(&self) -> bool {
         self.is_amended(AmendedHeader::Lock) || self.header(LOCK_HEADER).is_some()
     }
 
-    /// Whether a round has set this header, or removed it.
+    /// Whether an amendment has set or removed the given header.
     #[must_use]
     pub const fn is_amended(&self, header: AmendedHeader) -> bool {
         self.revision.headers & header as u8 != 0
     }
 
-    /// Whether the header has a value that no import may replace (rule M4).
+    /// Whether the header's last amendment came from anything but an import, so no import may overwrite it (rule M4).
     #[must_use]
     pub const fn is_amended_by_client(&self, header: AmendedHeader) -> bool {
         self.is_amended(header) && self.revision.headers & header.import_bit() == 0
     }
 
-    /// Sets a header as the next revision. An empty value removes it.
+    /// Sets a header and raises the sibling's revision. An empty value removes the header.
     pub(crate) fn amend(&mut self, header: AmendedHeader, value: &str, by_import: bool) {
         self.set_header(header.name(), value);
         self.revision.number = self.revision.number.saturating_add(1);
@@ -241,7 +241,7 @@ impl Content {
         }
     }
 
-    /// Whether this is no object. A marker is a deletion, too.
+    /// Whether the sibling is a deletion or a delete marker, and not an object.
     #[must_use]
     pub fn is_deletion(&self) -> bool {
         self.kind != SiblingKind::Value

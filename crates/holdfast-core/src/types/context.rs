@@ -21,15 +21,14 @@ pub enum Causality {
     Concurrent,
 }
 
-/// A version vector, sorted by (actor, life). It is small: one entry for each life in which a write
-/// of the key was coordinated.
+/// A version vector, sorted by (actor, life). It is small: one entry for each life that has coordinated a write.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Hash)]
 pub struct Context {
     entries: Vec<((ActorId, Life), Tick)>,
 }
 
 impl Context {
-    /// Covers nothing.
+    /// An empty context, which covers no write.
     #[must_use]
     pub const fn new() -> Self {
         Self { entries: Vec::new() }
@@ -39,13 +38,12 @@ impl Context {
         self.entries.iter().map(|((actor, life), tick)| (*actor, *life, *tick))
     }
 
-    /// The entries that belong to lives: what clients are shown. The others stand for attempts at
-    /// one write (rule D7).
+    /// The context's entries for lives, which clients see. Omits the entries for attempts at one write (rule D7).
     pub fn lives(&self) -> impl Iterator<Item = (ActorId, Life, Tick)> + '_ {
         self.entries().filter(|(_, life, _)| life.0 < ATTEMPTS)
     }
 
-    /// More than some tens of entries deserve an alarm (rule D3).
+    /// The number of entries in the context. More than a few dozen deserve an alarm (rule D3).
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
@@ -68,13 +66,13 @@ impl Context {
         Some(self.entries[at].1)
     }
 
-    /// The latest known life of an actor. A node begins each life above all before.
+    /// The latest life of an actor in this context. A node begins each life above all its earlier ones.
     pub(crate) fn last_life_of(&self, actor: ActorId) -> Option<Life> {
         let of = self.lives().filter(|(own, ..)| *own == actor);
         of.last().map(|(_, life, _)| life)
     }
 
-    /// Removes entries, when nothing that they covered exists anywhere (rule G3).
+    /// Removes entries from the context. No write that they cover may still exist anywhere (rule G3).
     pub(crate) fn forget(&mut self, entries: &[(ActorId, Life)]) {
         self.entries.retain(|(entry, _)| !entries.contains(entry));
     }
@@ -88,25 +86,25 @@ impl Context {
         earlier.all(|(actor, life, tick)| self.tick_of(actor, life).unwrap_or_default() >= tick.min(until))
     }
 
-    /// The highest tick of any entry, or zero.
+    /// The highest tick in the context, or zero if it is empty.
     #[must_use]
     pub fn tick_max(&self) -> Tick {
         self.entries.iter().map(|(_, tick)| *tick).max().unwrap_or_default()
     }
 
-    /// The highest dot that a life has reached, or the default.
+    /// The highest dot of any life in the context, or the default dot if there is no life.
     #[must_use]
     pub fn highest_dot(&self) -> Dot {
         let dots = self.lives().map(|(actor, life, tick)| Dot { actor, life, tick });
         dots.max().unwrap_or_default()
     }
 
-    /// Covers a dot, and with it every earlier one of its life.
+    /// Extends the context to cover a dot, and with it every earlier dot of the same life.
     pub fn add(&mut self, dot: Dot) {
         self.raise(dot.actor, dot.life, dot.tick);
     }
 
-    /// Raises an entry. Never lowers it.
+    /// Raises the context's entry for an actor and life to `tick`, unless it is higher already.
     pub fn raise(&mut self, actor: ActorId, life: Life, tick: Tick) {
         match self.entries.binary_search_by_key(&(actor, life), |(k, _)| *k) {
             Ok(at) => self.entries[at].1 = self.entries[at].1.max(tick),
@@ -114,7 +112,7 @@ impl Context {
         }
     }
 
-    /// Covers every attempt at a client write up to a tick, whatever its dot (rule D7).
+    /// Extends the context to cover every attempt at a client's write up to a tick, whatever its dot (rule D7).
     pub fn cover_attempts(&mut self, request: RequestId, up_to: Tick) {
         if up_to > Tick(0) {
             let (actor, life) = attempts_at(request);
@@ -122,20 +120,19 @@ impl Context {
         }
     }
 
-    /// Whether an attempt at a client write with this tick is covered: a later attempt has replaced
-    /// it.
+    /// Whether the context covers the attempt with this tick at a client's write, because a later attempt replaced it.
     #[must_use]
     pub fn covers_attempt(&self, request: RequestId, tick: Tick) -> bool {
         let up_to = self.attempts_known(request);
         up_to > Tick(0) && tick <= up_to
     }
 
-    /// Whether attempts at any client write are covered.
+    /// Whether the context has an entry for the attempts at any client's write.
     pub(crate) fn covers_attempts(&self) -> bool {
         self.entries.iter().any(|((_, life), _)| life.0 & ATTEMPTS != 0)
     }
 
-    /// The tick up to which attempts at a client write are covered, or zero.
+    /// The tick up to which the context covers the attempts at a client's write, or zero.
     pub(crate) fn attempts_known(&self, request: RequestId) -> Tick {
         let (actor, life) = attempts_at(request);
         self.tick_of(actor, life).unwrap_or_default()
@@ -150,7 +147,7 @@ impl Context {
         self.add(LOCK_FENCE);
     }
 
-    /// The least context that covers both: the maximum of each entry.
+    /// Merges another context into this one, by taking the maximum of each entry.
     pub fn merge(&mut self, other: &Self) {
         for ((actor, life), tick) in &other.entries {
             self.raise(*actor, *life, *tick);
@@ -177,17 +174,17 @@ impl Context {
     }
 }
 
-/// No write has this dot: its actor is no disk, and its life is no time.
+/// The dot that marks the lock fence in a context. No write has it: its actor is no disk, and its life is no time.
 const LOCK_FENCE: Dot = Dot {
     actor: ActorId(u64::MAX - 1),
     life: Tick(0),
     tick: Tick(1),
 };
 
-/// Marks an entry for attempts at a client write. Lives are times and never have this bit.
+/// The bit of a life that marks a context entry for attempts at a client's write. Real lives are times, and lack it.
 const ATTEMPTS: u64 = 1 << 63;
 
-/// The key of the entry for attempts at a client write. It includes the nonce, so each forwarding has its own entry.
+/// The context key for the attempts at a client's write. It includes the nonce, so each forwarding has its own entry.
 pub(crate) const fn attempts_at(request: RequestId) -> (ActorId, Life) {
     (ActorId((request.0 >> 64) as u64), Tick(request.0 as u64 | ATTEMPTS))
 }

@@ -1,7 +1,7 @@
-//! The two classes of a disk's queue, and how work names its class.
+//! The two priority classes of a disk's queue, client and background, and how tokens and messages carry them.
 //!
-//! The class belongs to an operation. The node applies it to every load, chunk operation and message of that
-//! operation, and a member serves a message in the class of its sender.
+//! The class belongs to an operation. The node applies it to every load, chunk operation and message of that operation,
+//! and a member serves a message in the class of its sender.
 //!
 //! **Invariant**: the class decides only when work is done, never what is done.
 
@@ -10,20 +10,20 @@ use crate::types::ids::RequestId;
 /// The request id in the header of a message of background work. Earlier releases ignore it.
 const BACKGROUND_REQUEST: RequestId = RequestId(u128::MAX - 2);
 
-/// While clients wait for a disk, they get this many times the disk time of all background work.
+/// The ratio of clients' disk time to that of all background work, while clients wait for a disk.
 pub const CLIENT_WEIGHT: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum DiskClass {
-    /// A client may be waiting for the result.
+    /// Disk work for which a client may be waiting.
     #[default]
     Client = 0,
-    /// Scrubs, sweeps, removals, comparisons, moves and rebuilds.
+    /// Disk work of scrubs, sweeps, removals, comparisons, moves and rebuilds.
     Background = 1,
 }
 
 impl DiskClass {
-    /// A token of this class that is higher than `last`. The lowest bit of a token is its class.
+    /// A token of this disk class that is higher than `last`. The lowest bit of a token encodes its class.
     #[must_use]
     pub const fn token_after(self, last: u64) -> u64 {
         (last | 1) + 1 + self as u64
@@ -33,7 +33,7 @@ impl DiskClass {
         if token & 1 == 0 { Self::Client } else { Self::Background }
     }
 
-    /// The class of a message with this request id in its header.
+    /// The disk class of a message that has this request id in its header.
     #[must_use]
     pub fn of_request(request: RequestId) -> Self {
         if request == BACKGROUND_REQUEST {
@@ -43,7 +43,7 @@ impl DiskClass {
         }
     }
 
-    /// The request id for the header of a message of this class. A message that has an id keeps it.
+    /// The request id that marks a message's header with this disk class. A message that has its own id keeps it.
     pub(crate) fn mark(self, request: RequestId) -> RequestId {
         if self == Self::Background && request == RequestId::default() {
             BACKGROUND_REQUEST

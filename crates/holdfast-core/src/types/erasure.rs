@@ -12,10 +12,10 @@ use crate::types::ids::{ChunkId, Partition};
 
 pub use holdfast_types::code::{Code, Fragment};
 
-/// Each block of a chunk has a checksum, so that reading a small range is cheap (rule D9).
+/// The length of a chunk's blocks. Each block has a checksum, so that reading a small range is cheap (rule D9).
 pub const BLOCK_BYTES: u32 = 64 << 10;
 
-/// What a disk can hold of a chunk. Pieces sort as their bytes do.
+/// What a disk can hold of a chunk: a copy or a fragment. Pieces sort in the order of their encodings.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Piece {
     Copy,
@@ -23,7 +23,7 @@ pub enum Piece {
 }
 
 impl Piece {
-    /// k, m and the index, or zeros for a copy.
+    /// Encodes the piece as k, m and the fragment's index, or as three zeros for a copy.
     #[must_use]
     pub const fn to_bytes(self) -> [u8; 3] {
         match self {
@@ -32,7 +32,7 @@ impl Piece {
         }
     }
 
-    /// Undoes [`Self::to_bytes`].
+    /// Decodes a piece that [`Self::to_bytes`] has encoded.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 3]) -> Option<Self> {
         match bytes {
@@ -41,7 +41,7 @@ impl Piece {
         }
     }
 
-    /// The index of a fragment, or 0.
+    /// The fragment's index in its stripe, or 0 for a copy.
     #[must_use]
     pub const fn index(self) -> u8 {
         self.to_bytes()[2]
@@ -52,8 +52,8 @@ impl Piece {
         matches!(self, Self::Fragment(fragment) if fragment.is_parity())
     }
 
-    /// The bytes of the chunk that this piece holds. Parity has the length of the first data fragment, and
-    /// gets its range.
+    /// The range of the chunk that this piece holds. A parity fragment gets the range of the first data fragment, which
+    /// has the same length.
     #[must_use]
     pub fn run(self, chunk_length: u32, block_bytes: u32) -> Range<u32> {
         match self {
@@ -80,13 +80,13 @@ impl Piece {
 pub struct Stripe {
     pub code: Code,
     pub chunk_length: u32,
-    /// [`BLOCK_BYTES`], except in tests.
+    /// The length of a checksummed block: [`BLOCK_BYTES`], except in tests.
     pub block_bytes: u32,
 }
 
 impl Stripe {
-    /// The bytes of the chunk that a data fragment holds. The runs have whole blocks and are as equal as
-    /// possible, the longer ones first. Parity is as long as the first run, and gets its range.
+    /// The range (*run*) of the chunk that a data fragment holds. Runs consist of whole blocks and are as equal as
+    /// possible, the longer ones first. A parity fragment gets the range of the first run, which has the same length.
     #[must_use]
     pub fn run(self, index: u8) -> Range<u32> {
         let (k, blocks) = (u32::from(self.code.k()), self.chunk_length.div_ceil(self.block_bytes));
@@ -98,7 +98,7 @@ impl Stripe {
         start(index)..start(index + 1)
     }
 
-    /// The length of a fragment in bytes. In the arithmetic, a shorter run counts as padded with zeros.
+    /// The length of a fragment in bytes. The coding arithmetic pads shorter fragments with zeros.
     #[must_use]
     pub fn fragment_length(self, index: u8) -> u32 {
         let run = self.run(index);
@@ -120,13 +120,13 @@ impl Stripe {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Checksums(pub Arc<[u64]>);
 
-/// Stands for a list of [`Checksums`]. It is part of the disk format.
+/// The digest of a chunk's list of [`Checksums`]. It is part of the disk format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ChecksumsDigest(pub u64);
 
 impl ChecksumsDigest {
-    /// The checksums are evenly spread already, so mixing them in order is enough. Each step is a
-    /// bijection, so two lists that differ in one checksum never have the same digest.
+    /// Digests a list of checksums by mixing them in order, which is enough because they are evenly spread. Each step
+    /// is a bijection, so two lists that differ in one checksum never have the same digest.
     #[must_use]
     pub fn of(checksums: impl IntoIterator<Item = u64>) -> Self {
         const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -142,16 +142,16 @@ impl Checksums {
     }
 }
 
-/// All that is needed to verify a piece.
+/// All checksums that are needed to verify a piece.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PieceChecksums {
     pub of_chunk: Checksums,
-    /// Of the blocks of a parity fragment. Empty for other pieces, whose blocks are the chunk's.
+    /// The checksums of a parity fragment's blocks. Empty for other pieces, whose blocks are the chunk's.
     pub of_parity: Vec<u64>,
 }
 
 impl PieceChecksums {
-    /// The checksums that the blocks of a piece must have. `None`: the lists do not fit such a piece.
+    /// The checksums that the blocks of a piece must have, or `None` if the lists have the wrong lengths for it.
     #[must_use]
     pub fn of_piece(&self, piece: Piece, chunk_length: u32, block_bytes: u32) -> Option<&[u64]> {
         let run = piece.run(chunk_length, block_bytes);
@@ -196,18 +196,18 @@ impl PieceId {
     }
 }
 
-/// A length that covers every chunk.
+/// A read length that covers the whole of any chunk.
 pub(crate) const WHOLE_CHUNK: u32 = u32::MAX;
 
-/// A read of a piece.
+/// A range of bytes to read from a piece.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PieceRange {
     pub id: PieceId,
-    /// An offset in the piece, not in the chunk.
+    /// The offset at which the read begins, in the piece and not in the chunk.
     pub from: u32,
-    /// Cut short at the end of the piece.
+    /// The number of bytes to read. The read is cut short at the end of the piece.
     pub length: u32,
-    /// The header and the checksums are wanted, too.
+    /// Whether the read also returns the chunk's header and the piece's checksums.
     pub with_checksums: bool,
 }
 
@@ -223,34 +223,34 @@ impl PieceRange {
     }
 }
 
-/// What a node has done with pieces since its start, and what it knows to be wrong.
+/// A node's counters of reads, writes and repairs of pieces since its start, and of the faults that it knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PieceStats {
     /// Chunks that this node has written as fragments.
     pub coded_writes: u64,
-    /// Chunks that it has written as copies instead, because too many homes were away (rule E3).
+    /// Chunks that this node has written as copies instead of fragments, because too many homes were away (rule E3).
     pub fallback_writes: u64,
-    /// Ranges for which it had to rebuild blocks.
+    /// Ranges that this node could read only by rebuilding blocks from other fragments.
     pub degraded_reads: u64,
     /// Ranges of pieces that this node has read from its host's read-only disks (rule R6). The runtime counts them.
     pub read_only_reads: u64,
-    /// Reads of copies and fragments that were so late that it asked other members (rule Q2).
+    /// Reads of pieces that were so late that this node also asked other members (rule Q2).
     pub hedged_reads: u64,
-    /// Members' reads that it has joined to an equal one in the queue of its disk.
+    /// Reads by other members that this node has coalesced with an equal read in its disk's queue.
     pub joined_reads: u64,
-    /// Pieces that it has made as their home (rule E5), and their bytes.
+    /// Pieces that this node has built as their home (rule E5). `bytes_made` counts their bytes.
     pub pieces_made: u64,
     pub bytes_made: u64,
     pub strays_dropped: u64,
     /// About how many chunks have a stray on this disk now.
     pub strays: u64,
-    /// Pieces that belong on this disk now, and that it could not make or knows to be damaged.
+    /// Pieces that belong on this disk now, and that this node could not build or knows to be damaged.
     pub missing: u64,
     /// Rebuilt blocks and new parity that failed their check, and were not used (rule E4).
     pub mismatches: u64,
-    /// How often it has met pieces of one chunk with different checksums (rule E4).
+    /// How often this node has found pieces of one chunk with different checksums (rule E4).
     pub conflicts: u64,
-    /// How often it has found a chunk short that an object names (rule E7).
+    /// How often this node has found an object's chunk *short*: without a copy, and with too few fragments (rule E7).
     pub short_chunks: u64,
     /// About how many of the chunks in `short_chunks` this node has not seen readable or deleted since.
     pub still_short: u64,

@@ -10,29 +10,29 @@ use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey};
 use crate::types::member::state::MemberState;
 use crate::types::repair::Healed;
 
-/// A key with this many siblings is reported once more. No client resolves them, and the
+/// The number of siblings at which a key is reported a second time. So many show that no client resolves them, and the
 /// limit is a hundred.
 pub const SIBLINGS_MANY: u32 = 10;
 
-/// Something that an operator may want to know.
+/// An event in the cluster that may interest an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClusterEvent {
     /// A member does not answer. It is still used, and has some seconds to refute the suspicion.
     MemberSuspect(NodeId),
     /// A member is down: it did not refute the suspicion in time.
     MemberDown(NodeId),
-    /// A member was heard of, for the first time since this start, or again.
+    /// A member is up: it was heard from for the first time since this node's start, or has returned.
     MemberUp {
         node: NodeId,
-        /// The member's state until now.
+        /// The member's state before it came up.
         was: MemberState,
     },
     /// A member has shut down cleanly, and announced that.
     MemberStopped(NodeId),
-    /// An operator has said that a member is down on purpose, or no longer.
+    /// An operator has marked a member as down for maintenance, or has removed that mark.
     Maintenance { node: NodeId, on: bool },
-    /// The other members considered this node down, or knew a later run of it. It goes on under a higher
-    /// generation.
+    /// This node rejoins gossip under a higher generation, because the other members considered it down, or knew a
+    /// later run of it.
     Rejoined,
     /// This node's clock is too far from that of most members. It coordinates no writes while
     /// another node can (rule S4).
@@ -40,24 +40,23 @@ pub enum ClusterEvent {
         /// How far the clock is ahead (negative: behind), in milliseconds.
         ahead_ms: i64,
     },
-    /// The clock is near enough again.
+    /// This node's clock agrees with that of most members again.
     ClockRight,
-    /// A member knows of later starts, or later writes, of this node's data. They are an old copy,
-    /// and are put aside (rule S1).
+    /// A member knows of later starts or writes of this node's data. So the data are an old copy, and are put aside
+    /// (rule S1).
     OldCopyFound { by: NodeId },
-    /// This node's disk was lost or put aside. It answers no reads while it is filled from the
-    /// other nodes (rule S2).
+    /// This node's disk was lost or put aside. It answers no reads while it is refilled from other nodes (rule S2).
     Filling,
-    /// The disk holds all acknowledged writes again.
+    /// This node's disk is refilled, and holds all acknowledged writes again.
     Filled,
-    /// This node holds a key for a home that is down (rule H1).
+    /// This node has stored a hint for a home that is down (rule H1).
     HintStored { home: NodeId, of: ObjectKey },
-    /// The home has confirmed the hint (rule H3).
+    /// A home has confirmed the handoff of a hint (rule H3).
     HintDelivered { home: NodeId, of: ObjectKey },
-    /// Copies of a key differed, and these nodes were sent what they lacked.
+    /// The copies of a key differed, and the outdated nodes were sent what they lacked.
     Repaired {
         of: ObjectKey,
-        /// Nodes that lacked something.
+        /// The nodes whose copies were outdated or missing.
         nodes: Vec<NodeId>,
     },
     /// A damaged chunk on this disk has been written again.
@@ -66,13 +65,13 @@ pub enum ClusterEvent {
     PiecesDiffer { bucket: BucketId, chunk: ChunkId },
     /// A rebuilt block or new parity has failed its check, and was not used (rule E4).
     CodingMismatch { bucket: BucketId, chunk: ChunkId },
-    /// An object names a chunk of which there is no copy, and too few fragments (rule E7).
+    /// An object refers to a chunk that has no copy, and too few fragments to be rebuilt (rule E7).
     ChunkShort { of: ObjectKey },
-    /// This node's copy of a key was damaged, and so were copies on other homes. It has been
-    /// written again from the rest. A write that only the damaged copies had is lost.
+    /// This node's copy of a key was damaged, and so were copies on other homes. The key was rewritten from the intact
+    /// copies. A write that only the damaged copies had is lost.
     CopiesLost {
         of: ObjectKey,
-        /// The other homes with damaged copies.
+        /// The other homes whose copies of the key were damaged.
         nodes: Vec<NodeId>,
     },
     /// This node cannot read its acceptor state of a key, which operators know as its *register*.
@@ -83,27 +82,27 @@ pub enum ClusterEvent {
     AutopilotRemoves { member: NodeId },
     /// A repair that an operator asked for has begun on this node.
     RepairBegun,
-    /// The repair has ended.
+    /// A repair that an operator asked for has ended.
     RepairEnded {
-        /// Damaged records and chunks on this node's disk.
+        /// How many damaged records and chunks the repair found on this node's disk.
         damaged: u64,
-        /// Rows and chunks that differed between this node and others.
+        /// How many rows and chunks the repair found to differ between this node and others.
         differences: u64,
-        /// What was repaired.
+        /// The numbers of records and chunks that were repaired.
         healed: Healed,
-        /// What could not be repaired.
+        /// How many records and chunks could not be repaired.
         unhealed: u64,
     },
     /// This node's copy of a key has several siblings now, or has reached [`SIBLINGS_MANY`].
     SiblingsMade { of: ObjectKey, count: u32 },
-    /// The key has at most one sibling again.
+    /// A key that had several siblings has at most one again.
     SiblingsResolved { of: ObjectKey },
-    /// This member keeps garbage from being collected (rule G1).
+    /// A member blocks garbage collection at the gate (rule G1).
     GateHeld { by: NodeId, why: GcBlocker },
     /// Garbage has been removed from all members (rule D10).
     Forgotten {
         bodies: u32,
-        /// Bytes of the garbage, not counted once per copy.
+        /// The bytes of the removed garbage, counted once and not for each copy.
         bytes: u64,
     },
 }

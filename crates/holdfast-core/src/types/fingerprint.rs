@@ -22,13 +22,13 @@ use crate::types::place::{BUCKET_PREFIX_BYTES, after_prefix};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Digest(pub [u8; 16]);
 
-/// Rows of a new segment.
+/// The number of rows in a new segment of fingerprinted rows.
 pub(crate) const SEGMENT_ROWS: usize = 512;
 
-/// Rows at which a segment is cut.
+/// The number of rows above which a segment of fingerprinted rows is split.
 pub(crate) const SEGMENT_ROWS_MAX: u64 = 4 * SEGMENT_ROWS as u64;
 
-/// Key of the hash. Secret, and the same on every member.
+/// The secret key of the hash in fingerprints. It is the same on every member.
 #[derive(Clone, Copy)]
 pub struct FingerprintKey(pub [u8; 32]);
 
@@ -39,7 +39,7 @@ impl core::fmt::Debug for FingerprintKey {
 }
 
 impl FingerprintKey {
-    /// What a row adds to the fingerprint of a set.
+    /// The fingerprint of a single row, which is added to that of its set.
     pub(crate) fn row(&self, key: &[u8], digest: Digest) -> Fingerprint {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
         // The digest has a fixed length, so no two rows give the hash the same input.
@@ -73,7 +73,7 @@ impl Fingerprint {
         self.count == Self::UNKNOWN.count
     }
 
-    /// Adds a disjoint set. Unknown if either is.
+    /// Adds the fingerprint of a disjoint set of rows. The sum is unknown if either fingerprint is.
     pub(crate) const fn add(&mut self, other: Self) {
         if self.is_unknown() || other.is_unknown() {
             *self = Self::UNKNOWN;
@@ -83,14 +83,14 @@ impl Fingerprint {
         }
     }
 
-    /// Removes a subset.
+    /// Subtracts the fingerprint of a subset of the rows.
     pub(crate) const fn take_away(&mut self, other: Self) {
         self.sum ^= other.sum;
         self.count = self.count.wrapping_sub(other.count);
     }
 }
 
-/// Keys from `from`, inclusive, to `to`, exclusive. An empty `to` is the end of the space.
+/// The row keys from `from`, inclusive, to `to`, exclusive. An empty `to` is the end of the keyspace.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct KeyRange {
     pub(crate) from: Vec<u8>,
@@ -145,18 +145,18 @@ impl KeyRange {
     }
 }
 
-/// The segments of one keyspace. No segment goes beyond the rows of one bucket in one partition,
-/// since those decide which nodes have the rows in common.
+/// The fingerprinted segments of one keyspace. No segment extends beyond the rows of one bucket in one partition, since
+/// bucket and partition decide which nodes share the rows.
 #[derive(Default)]
 pub(crate) struct Segments {
-    /// By first key. A segment ends where the next one begins, or with the rows of its bucket.
+    /// The segments' fingerprints, by first key. A segment ends at the next one, or with the rows of its bucket.
     by_start: BTreeMap<Box<[u8]>, Fingerprint>,
-    /// Keys below this have been read in this run. Changes above it are not counted yet. `None`:
-    /// all have been read.
+    /// The key below which the initial scan has read the rows, or `None` once it has read all. Changes above this key
+    /// are not counted yet.
     read_to: Option<Vec<u8>>,
     grown: BTreeSet<Box<[u8]>>,
-    /// Ranges that could not be read, in order. No segment lies there and no change is counted. A
-    /// comparison asks the other home for every row there, and tries to read the range again.
+    /// The ranges that could not be read, in order. They have no segments, and changes in them are not counted. A
+    /// comparison asks the other home for every row of such a range, and retries the read.
     damaged: Vec<KeyRange>,
 }
 
@@ -164,7 +164,7 @@ pub(crate) struct Segments {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Piece {
     pub(crate) range: KeyRange,
-    /// The fingerprint, if the whole segment lies in the range. Otherwise the rows must be read.
+    /// The segment's fingerprint if all of it lies in the range, or `None` if the rows must be read.
     pub(crate) whole: Option<Fingerprint>,
 }
 
@@ -177,7 +177,7 @@ impl Segments {
         }
     }
 
-    /// How far the disk has been read. `None`: to the end.
+    /// The key up to which the initial scan has read the disk, or `None` once the scan is complete.
     pub(crate) const fn read_to(&self) -> Option<&Vec<u8>> {
         self.read_to.as_ref()
     }
@@ -189,13 +189,13 @@ impl Segments {
             .is_none_or(|read_to| !range.to.is_empty() && range.to <= *read_to)
     }
 
-    /// Adds the next segment that was read. It ends at `to`; an empty `to` is the end.
+    /// Adds the next segment of the initial scan. It ends at `to`, or with the keyspace if `to` is empty.
     pub(crate) fn push_read(&mut self, first_row: Option<&[u8]>, to: Vec<u8>, fingerprint: Fingerprint) {
         self.insert(first_row, fingerprint);
         self.read_to = if to.is_empty() { None } else { Some(to) };
     }
 
-    /// Notes that a range could not be read. The scan resumes after it.
+    /// Marks a range that the initial scan could not read as damaged. The scan resumes after it.
     pub(crate) fn push_damaged(&mut self, range: KeyRange) {
         self.read_to = if range.to.is_empty() {
             None
@@ -205,8 +205,7 @@ impl Segments {
         self.damage(range);
     }
 
-    /// Notes that the row at a key could not be read when it was changed, so nothing is known of
-    /// its segment any more.
+    /// Marks the segment of a key as damaged. Its row was unreadable during a change, so the fingerprint is unknown.
     pub(crate) fn mark_damaged(&mut self, key: &[u8]) {
         if self.is_unread(key) || self.is_damaged_at(key) {
             return;
@@ -220,7 +219,7 @@ impl Segments {
         }
     }
 
-    /// Adds a segment at the beginning of a damaged range that can be read now, up to `to`.
+    /// Turns the beginning of a damaged range, up to `to`, into a segment, because it is readable again.
     pub(crate) fn push_healed(
         &mut self,
         damage: &KeyRange,
@@ -248,12 +247,12 @@ impl Segments {
         &self.damaged
     }
 
-    /// Rows in all segments.
+    /// The number of rows in all segments.
     pub(crate) fn row_count(&self) -> u64 {
         self.by_start.values().map(|segment| segment.count).sum()
     }
 
-    /// Rows in the segment that begins with this key.
+    /// The number of rows in the segment that begins with this key.
     pub(crate) fn row_count_at(&self, start: &[u8]) -> u64 {
         self.by_start.get(start).map_or(0, |segment| segment.count)
     }
@@ -310,7 +309,7 @@ impl Segments {
         self.read_to.as_ref().is_some_and(|read_to| key >= read_to.as_slice())
     }
 
-    /// A row was added, changed or removed.
+    /// Updates the fingerprint of a row's segment after the row was added, changed or removed.
     pub(crate) fn note(&mut self, key: &[u8], before: Option<Fingerprint>, after: Option<Fingerprint>) {
         if self.is_unread(key) || self.is_damaged_at(key) {
             return;
@@ -332,7 +331,7 @@ impl Segments {
         }
     }
 
-    /// The segment that [`Self::take_grown`] takes next.
+    /// The oversized segment that [`Self::take_grown`] returns next.
     pub(crate) fn first_grown(&mut self) -> Option<KeyRange> {
         loop {
             if let Some(segment) = self.range_of(self.grown.first()?) {
@@ -342,14 +341,14 @@ impl Segments {
         }
     }
 
-    /// Takes a segment that has grown too large, to be read and cut.
+    /// Dequeues a segment that has grown too large, for the caller to read and split.
     pub(crate) fn take_grown(&mut self) -> Option<KeyRange> {
         let start = self.grown.pop_first()?;
         self.range_of(&start)
     }
 
-    /// Replaces a segment by the pieces that it was cut into. Returns whether its fingerprint was
-    /// right.
+    /// Replaces a segment by the parts that it was split into. Returns whether their fingerprints add up to the old
+    /// one.
     pub(crate) fn replace(&mut self, segment: &KeyRange, cut: &[(Vec<u8>, Fingerprint)]) -> bool {
         let before = self.by_start.remove(segment.from.as_slice()).unwrap_or_default();
         let mut now = Fingerprint::default();
@@ -407,8 +406,8 @@ impl Segments {
         (&**start >= self.first_start(key)).then(|| start.clone())
     }
 
-    /// Where the first segment begins that a row could belong to: with its bucket, or behind
-    /// damage. So rows that are written below the first one have a segment, too.
+    /// The lowest key at which a row's segment can begin: the start of its bucket, or the end of a damaged range. A
+    /// first segment begins there, so that it also covers rows that are later written below its first row.
     fn first_start<'a>(&'a self, key: &'a [u8]) -> &'a [u8] {
         let damage = self.damaged.iter().rev().map(|damaged| damaged.to.as_slice());
         let behind = damage
@@ -447,7 +446,7 @@ impl Segments {
     }
 }
 
-/// What the keys of all rows of one bucket in one partition begin with.
+/// The prefix `[partition][bucket]` of a row's key.
 fn prefix_of(key: &[u8]) -> &[u8] {
     &key[..key.len().min(BUCKET_PREFIX_BYTES)]
 }

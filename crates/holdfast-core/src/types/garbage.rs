@@ -16,22 +16,21 @@ use crate::types::invariant::RefusedDeletions;
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 
-/// The number that the parts of a completed upload have in their note. Most of them live on in the object,
-/// so their bytes count as garbage only in the note that the object leaves.
+/// The part number that the parts of a completed upload get in their garbage note. Most of them live on in the object,
+/// so their bytes count as garbage only in the note that the object later leaves.
 pub(crate) const PART_OF_OBJECT: u16 = 0;
 
-/// The keys of [`crate::types::storage::Space::Dead`] from this one on list the bodies that absent members must still remove
-/// (rule X1). No partition has such a number.
+/// The first key in [`crate::types::storage::Space::Dead`] of the rows that list the bodies which absent members must
+/// still remove (rule X1). No partition has such a number.
 pub(crate) const OWED_PREFIX: [u8; 2] = [0xff, 0];
 
-/// A row of [`crate::types::storage::Space::Dead`]: a body that a sibling or a closed upload left behind
-/// on this home.
+/// A *note* of garbage, stored in [`crate::types::storage::Space::Dead`]: a body that a sibling or a closed upload left
+/// behind on this home.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GarbageBody {
-    /// When it was noted, in Unix milliseconds.
+    /// When the garbage note was written, in Unix milliseconds.
     pub since_ms: u64,
-    /// For a tombstone: how many homes its key has, which is forgotten when the bucket is deleted.
-    /// 0 for a body.
+    /// The N of a tombstone's key, kept here because it is forgotten when the bucket is deleted. 0 for a body.
     pub homes: u8,
     pub manifest: Manifest,
 }
@@ -44,26 +43,26 @@ pub struct ChunkRange {
     pub to: u32,
 }
 
-/// What a tombstone stands for.
+/// What a tombstone marks as ended: a key, an upload, or lives in a context.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TombstoneKind {
-    /// The whole key: its record holds only deletions.
+    /// A deleted key, whose record holds only deletions.
     Record,
     /// An upload that was completed or aborted.
     Upload(UploadId),
-    /// Lives of which nothing is left: their nodes have no copy in them, and no sibling has their
-    /// dots (rule D3).
+    /// Context entries of lives that have ended: no node has a copy in them, and no sibling has their dots (rule D3).
     Lives(Vec<(ActorId, Life)>),
 }
 
-/// A row that only records a deletion or an end. It is removed once no stale copy can undo that (rule G3).
+/// A row that only records a deletion or an end (of an upload or a life). It stays while a stale copy could undo that
+/// (rule G3).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tombstone {
     pub place: Place,
     pub over: TombstoneKind,
-    /// Digest of the record or row.
+    /// The digest of the tombstone's record or row.
     pub digest: Digest,
-    /// How many homes the key has. A node that is none of them may hold nothing.
+    /// How many homes the tombstone's key has. A node that is not a home need not hold the tombstone.
     pub homes: u8,
 }
 
@@ -73,62 +72,63 @@ pub struct ReplacedBody {
     pub place: Place,
     pub dot: Dot,
     pub parts: Vec<PartId>,
-    /// The context of the collector's record.
+    /// The context of the key's record on the node that collects the garbage.
     pub context: Context,
-    /// The fingerprint of the collector's records of the key's versions.
+    /// The fingerprint of the key's versions on the node that collects the garbage.
     pub versions: Fingerprint,
-    /// The body was written after all absent members had left. Otherwise it is older than the last comparison with each.
+    /// Whether the body was written after all absent members left. If not, it predates the last comparison with each.
     pub is_new: bool,
 }
 
-/// A member that a collection does without (rule X1).
+/// An absent member for which a garbage collection does not wait (rule X1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AbsentMember {
     pub node: NodeId,
-    /// The collector has all records that this member had at that time, in Unix milliseconds.
+    /// The time up to which the garbage collector has all records of the absent member, in Unix milliseconds.
     pub compared_ms: u64,
-    /// When the member left, as the collector has seen it.
+    /// When the garbage collector saw the absent member leave, in Unix milliseconds.
     pub left_ms: u64,
 }
 
 /// What a node that collects garbage asks a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GcRequest {
-    /// Which of these parts does a sibling or an open upload on your disk name?
+    /// Asks which of the listed parts a sibling or an open upload on the member's disk refers to.
     Named(Vec<(Place, PartId)>),
-    /// Which of them does a sibling name, so that you will note them when you drop it? [`GcReply::Named`] answers.
-    /// It needs format level 7.
+    /// Asks which of the listed parts a sibling refers to, so that the member will note them as garbage when it drops
+    /// that sibling. [`GcReply::Named`] answers. It needs format level 7.
     Committed(Vec<(Place, PartId)>),
-    /// Do you hold hints of these partitions?
+    /// Asks whether the member holds hints for the listed partitions.
     Hints(Vec<Partition>),
-    /// The same question from a read, which also wants your testimony (rule Q6). A get names its record.
-    /// It needs format level 7.
+    /// Like [`Self::Hints`], but sent by a read, which also wants the member's [`Testimony`] (rule Q6). A get adds the
+    /// place of its record. It needs format level 7.
     Testimony(Vec<Partition>, Option<Box<Place>>),
-    /// Do you object to the removal of these bodies, although these members are absent and hints exist?
-    /// [`GcReply::Otherwise`] lists the objections. It needs format level 8.
+    /// Asks whether the member objects to removing the listed bodies while the listed members are absent and hints
+    /// exist. [`GcReply::Otherwise`] lists the objections. It needs format level 8.
     Replaced(Vec<AbsentMember>, Vec<ReplacedBody>),
-    /// Would a comparison show all siblings that you hold? It needs format level 8.
+    /// Asks whether a comparison would show all siblings that the member holds. It needs format level 8.
     Comparable,
-    /// I am completing an upload that was created at this time, in Unix milliseconds, perhaps once more. It needs format level 8.
+    /// Announces the completion, perhaps repeated, of an upload that was created at this time, in Unix milliseconds. It
+    /// needs format level 8.
     Completing(u64),
-    /// Do you hold exactly these tombstones?
+    /// Asks whether the member holds exactly the listed tombstones.
     Tombstones(Vec<Tombstone>),
     Remove(Vec<ChunkRange>),
-    /// Remove these tombstones, if they have not changed.
+    /// Asks the member to erase the listed tombstones, unless they have changed.
     Erase(Vec<Tombstone>),
-    /// Remove these rows of [`crate::types::storage::Space::Dead`]: their garbage is gone.
+    /// Asks the member to remove rows of [`crate::types::storage::Space::Dead`] whose garbage is gone.
     Forget(Vec<Vec<u8>>),
 }
 
-/// The answer, once synced.
+/// A member's answer to a [`GcRequest`], sent once the state that it reports is synced.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GcReply {
-    /// The parts that are named.
-    /// A part is listed twice if a damaged row leaves it open whether it is named. Earlier releases take that for a name.
+    /// The parts that the member still refers to. A part is listed twice if a damaged row leaves that open. Earlier
+    /// releases count a part that is listed twice as referenced.
     Named(Vec<PartId>),
     Hints(HintsHeld),
     Testimony(HintsHeld, Testimony),
-    /// The tombstones that are different here, or the bodies that must stay, by index.
+    /// The indexes of the tombstones that differ on this member, or of the bodies whose removal it objects to.
     Otherwise(Vec<u32>),
     /// The member's clock in Unix milliseconds, if it holds no hint, no former home's row and no stale proposal.
     Comparable(Option<u64>),
@@ -138,29 +138,28 @@ pub enum GcReply {
 /// A member's hints of some partitions at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HintsHeld {
-    /// The run of the member. Its counts begin anew with each run.
+    /// The id of the member's present run. Its counts of hints restart with each run.
     pub run: u64,
-    /// Its wall clock, in Unix milliseconds.
+    /// The member's wall clock, in Unix milliseconds.
     pub wall_ms: u64,
-    /// For each partition: whether the member holds a hint, and how many hints were added in this
-    /// run.
+    /// For each partition: whether the member holds a hint, and how many hints it has added since its start.
     pub partitions: Vec<(Partition, bool, u64)>,
 }
 
-/// Garbage that waits to be collected.
+/// A node's statistics of the garbage that waits to be collected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GarbageStats {
-    /// Bodies and tombstones noted by this node. Each home of a key notes its own.
+    /// Dead bodies and tombstones that this node has noted as garbage. Each home of a key keeps its own notes.
     pub bodies: u64,
-    /// Bytes of the bodies, not counted once per copy.
+    /// The bytes of the dead bodies, counted once and not for each copy.
     pub bytes: u64,
-    /// Those of the notes that would be gone by now if garbage collection kept up.
+    /// Notes of garbage that would be gone by now if garbage collection kept up.
     pub overdue_bodies: u64,
     /// Bytes of the dead bodies that `overdue_bodies` counts.
     pub overdue_bytes: u64,
-    /// Notes that were removed since the start, whichever home collected their garbage.
+    /// Notes of garbage that were removed since this node's start, whichever home collected the garbage.
     pub freed_bodies: u64,
-    /// Their bytes.
+    /// The bytes of the dead bodies that `freed_bodies` counts.
     pub freed_bytes: u64,
     /// The member that keeps garbage from being collected, and why.
     pub held: Option<(NodeId, GcBlocker)>,
@@ -168,9 +167,9 @@ pub struct GarbageStats {
     pub frees_without_all: bool,
     /// The bytes of garbage that the last pass has skipped because of absent members or undelivered hints.
     pub held_bytes: u64,
-    /// Bodies whose chunks are gone, except on members that were absent.
+    /// Dead bodies whose chunks are removed everywhere except on members that were absent.
     pub owed_bodies: u64,
-    /// In about how many milliseconds the next bodies are removed. `None`: no body waits, or all are held.
+    /// About how many milliseconds remain until the next dead bodies are removed. `None` if none waits or all are held.
     pub freed_in_ms: Option<u64>,
     pub refused: RefusedDeletions,
 }
@@ -178,16 +177,15 @@ pub struct GarbageStats {
 /// Why a member keeps garbage from being collected (rule G1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GcBlocker {
-    /// The member does not answer.
+    /// The member does not answer the garbage collector.
     Away,
-    /// The member restarted while the others waited for messages to expire.
+    /// The member restarted while the garbage collector waited at the gate for messages to expire.
     Restarted,
     /// The member's clock is more than a message life away from the collector's.
     ClockOff,
-    /// The member holds hints that may name the garbage.
+    /// The member holds hints that may refer to the garbage.
     Hints,
-    /// The member's disk was lost, or may be an old copy, so it does not know everything (rules S1,
-    /// S2).
+    /// The member's disk was lost or may be an old copy, so it may lack acknowledged writes (rules S1, S2).
     Filling,
     /// The member's disk failed.
     Failed,
@@ -205,7 +203,7 @@ impl ChunkRange {
 }
 
 impl GarbageBody {
-    /// The bytes that collecting it is expected to free.
+    /// The bytes that collecting this dead body is expected to free.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let dead = self.manifest.parts.iter().filter(|part| part.number != PART_OF_OBJECT);

@@ -1,7 +1,7 @@
-//! The names of nodes, disks, buckets, writes and chunks.
+//! The ids of nodes, disks, buckets, writes and chunks.
 //!
-//! Every name is a newtype, because two bare `u64` side by side will one day be swapped. The
-//! runtime draws random ones; nothing here draws randomness or reads a clock.
+//! Every id is a newtype, because two bare `u64` side by side will one day be swapped. The runtime draws random ids;
+//! nothing here draws randomness or reads a clock.
 
 use alloc::string::String;
 use core::fmt;
@@ -22,17 +22,17 @@ id!(
 );
 
 id!(
-    /// A bucket: hash of its name and of how often that name was deleted before, so racing creations agree (rule B1).
+    /// A bucket's id: a hash of its name and of how often that name was deleted, so racing creations agree (rule B1).
     BucketId(u64), "{:016x}"
 );
 
 id!(
-    /// One attempt to upload one part, or one plain body. Its chunks belong to nothing else (rule D9).
+    /// The id of one attempt to upload a part or a plain body. Its chunks belong to nothing else (rule D9).
     PartId(u128), "{:032x}"
 );
 
 id!(
-    /// A multipart upload in progress.
+    /// The id of a multipart upload.
     UploadId(u128), "{:032x}"
 );
 
@@ -46,7 +46,7 @@ id!(
     Partition(u16), "{}"
 );
 
-/// One version of a key (rule V1).
+/// The id of one version of a key (rule V1).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct VersionId(pub u128);
 
@@ -54,7 +54,7 @@ impl VersionId {
     /// The null version: the record that a key has in any bucket (rule V4).
     pub const NULL: Self = Self(0);
 
-    /// The first 32 bits of all foreign ids, and of no other. The value is arbitrary, but part of the format.
+    /// The first 32 bits of every id that stands for another store's version id. Arbitrary, but part of the format.
     const FOREIGN_PREFIX: u128 = 0x1d7e_c5a9;
 
     #[must_use]
@@ -68,7 +68,7 @@ impl VersionId {
         Self::of_bytes(&[&upload.0.to_be_bytes(), etag.as_bytes()].concat())
     }
 
-    /// A hash of what identifies a write. It is never the null version, nor the id that stands for another store's.
+    /// Hashes the bytes that identify a write into a version id, which is never null and never foreign.
     pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
         let hash = blake3::hash(bytes);
         let number = hash
@@ -79,18 +79,18 @@ impl VersionId {
         if id.is_foreign() { Self(!number) } else { id }
     }
 
-    /// The id that stands for another store's id (rule M5).
+    /// The *foreign* id that stands for another store's version id (rule M5).
     pub(crate) fn foreign(text: &str) -> Self {
         Self((Self::FOREIGN_PREFIX << 96) | (Self::of_bytes(text.as_bytes()).0 >> 32))
     }
 
-    /// Whether this id stands for another store's id. Clients know the version only by that one.
+    /// Whether this id stands for another store's version id, which is the only one that clients see.
     #[must_use]
     pub const fn is_foreign(self) -> bool {
         self.0 >> 96 == Self::FOREIGN_PREFIX
     }
 
-    /// Reads `null` or 32 hex digits.
+    /// Parses a version id: `null` or 32 hex digits.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if text == "null" {
@@ -113,7 +113,7 @@ impl fmt::Display for VersionId {
     }
 }
 
-/// The system bucket: the registry of buckets and access keys (rule B3). Known without asking anyone.
+/// The id of the system bucket, which holds the registry (rule B3). It is fixed, so no lookup is needed.
 pub const SYSTEM_BUCKET: BucketId = BucketId(0);
 
 /// One chunk of a body. Chunks are immutable and never shared, and each has a position of its own
@@ -125,13 +125,13 @@ pub struct ChunkId {
     pub index: u32,
 }
 
-/// Length of an object key in UTF-8 bytes, as in S3.
+/// The maximum length of an object key in UTF-8 bytes, as in S3.
 pub const KEY_BYTES_MAX: usize = 1024;
 
 /// A key within a bucket.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ObjectKey {
-    /// The id of the bucket, since a name can be deleted and created again.
+    /// The bucket's id. Its name would be ambiguous, since a name can be deleted and reused.
     pub bucket: BucketId,
     pub key: String,
 }

@@ -1,5 +1,5 @@
-//! What an import stores: versions that keep their source's date and id, and rank below all that clients write
-//! (rules M1, M2, M5). So a copy may arrive late or twice.
+//! The versions that an import stores. They keep their source's date and id, and rank below all that clients write
+//! (rules M1, M2, M5). So an import's write may safely arrive late or twice.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -13,41 +13,42 @@ use holdfast_types::dot::IMPORTED_LIFE;
 /// Each millisecond of Last-Modified at the source maps to this many ticks, so versions with equal dates can be ordered.
 const TICKS_PER_MS: u64 = 4_096;
 
-/// The latest date that has ticks of its own, in the year 2109. It leaves half of the ticks for raised ones.
+/// The latest source date that maps to ticks of its own, in the year 2109. The upper half of the ticks below the import
+/// boundary is left for versions whose ticks must be raised.
 const DATE_MS_MAX: u64 = IMPORT_BOUNDARY.0 / TICKS_PER_MS / 2;
 
-/// Added to a context to say that a client has changed the key, where no dot of that change remains (rules M3, M6).
+/// The dot that marks a context as changed by a client, where no dot of that change remains (rules M3, M6).
 pub const CLIENT_MARK: Dot = Dot {
     actor: ActorId(0),
     life: Tick(0),
     tick: IMPORT_BOUNDARY,
 };
 
-/// Holds the id that a version had at its source, unless that is the text of its [`VersionId`] (rule M5).
+/// The header with the id that a version had at its source, unless that is the text of its [`VersionId`] (rule M5).
 pub const ID_HEADER: &str = "holdfast-id";
 
-/// Whether a bucket is filled from a source. Its number is part of the format.
+/// Whether a bucket is filled from a source. The discriminants are part of the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ImportState {
     #[default]
     Never = 0,
-    /// An import fills it from a remote, and clients use it meanwhile.
+    /// An import fills the bucket from a remote store, and clients use the bucket meanwhile.
     Running = 1,
     /// The bucket has no source any more, but may hold imported versions.
     Finished = 2,
-    /// A restore fills it, and it refuses clients.
+    /// A restore fills the bucket, which refuses clients meanwhile.
     Restoring = 3,
-    /// Another cluster fills it, and clients only read it.
+    /// Another cluster replicates into the bucket, and clients may only read it.
     Replica = 4,
-    /// It was a replica. It has no source any more, and refuses its former origin.
+    /// The bucket is a promoted replica. It has no source any more, and refuses its former origin.
     Promoted = 5,
 }
 
-/// One write of a copy.
+/// One version that an import, a restore or a replication writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImportedVersion {
     pub version: VersionId,
-    /// Below [`IMPORT_BOUNDARY`], except in a demoted bucket (rule M14).
+    /// The version's tick. It lies below [`IMPORT_BOUNDARY`], except in a bucket demoted to a replica (rule M14).
     pub tick: Tick,
     /// Last-Modified at the source, in Unix milliseconds.
     pub date_ms: u64,
@@ -58,26 +59,27 @@ pub struct ImportedVersion {
 pub enum ImportedValue {
     Object {
         etag: String,
-        /// With the [`ID_HEADER`], and without the date.
+        /// The object's headers, including [`ID_HEADER`] but not the date.
         headers: Vec<(String, String)>,
         body: StoredBody,
     },
     Marker {
         headers: Vec<(String, String)>,
     },
-    /// The source no longer has the null version. Other versions are removed by a removal.
+    /// Deletes the null version, which the source no longer has. Other versions need a `PutValue::Removal`.
     Deletion,
 }
 
 impl ImportedVersion {
-    /// Each attempt has chunks of its own, so it needs a dot of its own. Its request id serves as the actor.
+    /// The dot of an imported version. Each attempt has its own chunks and so needs its own dot: the request id serves
+    /// as the actor.
     #[must_use]
     pub const fn dot(&self, request: RequestId) -> Dot {
         imported_dot(ActorId(request.0 as u64), self.tick)
     }
 
-    /// The request id that the sibling keeps. It is the same for all copies of one version, so the tags that a client
-    /// has given to one copy pass to the copy that replaces it (rule V6).
+    /// The request id that an imported sibling keeps. It is the same whenever one version is imported, so the tags that
+    /// a client has set on one imported copy pass to the copy that replaces it (rule V6).
     #[must_use]
     pub fn sibling_request(&self) -> RequestId {
         let etag = match &self.value {
@@ -110,20 +112,20 @@ pub const fn date_of_tick(tick: Tick) -> u64 {
     tick.0 / TICKS_PER_MS
 }
 
-/// The last tick of each millisecond is that of the hidden siblings of a restored or replicated null version. The shown
-/// sibling has the next tick (rule M2).
+/// Whether a tick is the last of its millisecond, which is reserved for the hidden siblings of a restored or replicated
+/// null version. The shown sibling has the next tick (rule M2).
 pub(crate) const fn is_hidden_tick(tick: Tick) -> bool {
     tick.0 % TICKS_PER_MS == TICKS_PER_MS - 1
 }
 
-/// The first tick for hidden siblings that is not below this one.
+/// The first tick at or above `tick` that is reserved for the hidden siblings of an imported key.
 pub(crate) const fn hidden_tick_from(tick: Tick) -> Tick {
     Tick(tick.0 / TICKS_PER_MS * TICKS_PER_MS + (TICKS_PER_MS - 1))
 }
 
 impl VersionId {
-    /// The id here of a version that has this id at its source (rule M5). The hex digits of a foreign id are hashed
-    /// again. Otherwise they would be a second spelling, which evades a policy's condition on the first.
+    /// Maps a version's id at the source to its id here (rule M5). Text that spells a foreign id is hashed again.
+    /// Otherwise it would be a second spelling of that id, and could evade a policy's condition on the first.
     #[must_use]
     pub fn of_source(text: &str) -> Self {
         let own = Self::parse(text).filter(|id| !id.is_foreign() && id.to_string() == text);

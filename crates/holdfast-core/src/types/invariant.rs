@@ -21,7 +21,7 @@ pub enum DeletionCheck {
 }
 
 impl DeletionCheck {
-    /// What a refused deletion would have broken.
+    /// The rule that a refused deletion of this kind would have broken.
     #[must_use]
     pub const fn rule(self) -> &'static str {
         match self {
@@ -35,7 +35,7 @@ impl DeletionCheck {
     }
 }
 
-/// The deletions that a node has refused since its start. Any is a fault of this program or of the machine's memory.
+/// The deletions that a node's last check has refused since its start. Each one means a bug, or faulty memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RefusedDeletions {
     pub count: u64,

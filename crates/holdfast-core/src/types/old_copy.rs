@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 use crate::types::planted::Planted;
 use crate::types::storage::Space;
 
-/// A row of [`Space::Meta`] that exists until a rolled-back disk is refilled. The store creates it empty.
+/// The key of a [`Space::Meta`] row that exists until a rolled-back disk is refilled. The store creates it empty.
 pub const ROLLED_BACK_KEY: &[u8] = b"rolled-back";
 
-/// What stays in use of an old copy.
+/// The data that stays in use when a disk proves to be an old copy.
 #[derive(Clone, Copy, Debug)]
 pub struct KeptData {
     pub has_pieces: bool,
@@ -19,7 +19,7 @@ pub struct KeptData {
 }
 
 impl KeptData {
-    /// `planted` is `None` except in the simulator.
+    /// The data that a rolled-back disk keeps in use. `planted` is `None` except in the simulator.
     #[must_use]
     pub fn of_old_copy(planted: Option<Planted>) -> Self {
         Self {
@@ -27,14 +27,14 @@ impl KeptData {
             spaces: if Planted::OldRowsMerged.is(planted) {
                 &Space::ALL[1..]
             } else {
-                // Without these worklists, the pieces that belong on other members would never get there.
+                // Keeps the worklists of chunk hints and strays, or those pieces would never reach their homes.
                 &[Space::ChunkHints, Space::Strays]
             },
         }
     }
 }
 
-/// Where a page of old records begins.
+/// Where the next page begins in the records that a rolled-back disk has put aside.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct OldRecordsCursor {
     /// Which old copy is read: 0 for the latest, 1 for the one before it.

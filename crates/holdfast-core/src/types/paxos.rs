@@ -11,7 +11,7 @@ use crate::types::ids::{Dot, RequestId, Tick, VersionId};
 
 pub use holdfast_types::dot::ROUND_ACTOR;
 
-/// The dot of a sibling that a round makes. Rounds forget nothing, so they have one life.
+/// The dot of a sibling that a round writes. Rounds never forget a write, so they all share one life.
 #[must_use]
 pub const fn round_dot(tick: Tick) -> Dot {
     Dot {
@@ -21,34 +21,34 @@ pub const fn round_dot(tick: Tick) -> Dot {
     }
 }
 
-/// The tick of the last sibling that a round has made, as far as a context knows. Zero: none.
+/// The tick of the last sibling that a round has written, as far as a context knows, or zero if there is none.
 #[must_use]
 pub fn round_tick(context: &Context) -> Tick {
     context.tick_of(ROUND_ACTOR, Tick(0)).unwrap_or_default()
 }
 
-/// The number of a round. The default lies below every ballot that is issued.
+/// The Paxos ballot of a round. The default lies below every ballot that is issued.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Ballot {
-    /// Rises with each round that a process begins.
+    /// A counter that rises with each round that a process begins.
     pub number: u64,
-    /// Drawn at the start of that process, so no ballot is issued twice.
+    /// A random id that the proposing process draws at its start, so that no ballot is issued twice.
     pub run: u64,
 }
 
-/// One home's part in the rounds of a key. **Invariant**: `committed <= accepted <= promised`.
+/// A home's Paxos state for the rounds of one key. **Invariant**: `committed <= accepted <= promised`.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct AcceptorState {
-    /// How many homes the key has. A home may have to vote before it has heard of the bucket.
+    /// The key's N, stored here because a home may have to vote before it has heard of the bucket.
     pub n: u8,
-    /// The home takes part in no round below this one.
+    /// The highest ballot that the home has promised. It takes part in no round with a lower one.
     pub promised: Ballot,
     pub accepted: Ballot,
-    /// The proposal of this round is merged into the home's record.
+    /// The ballot of the last proposal that the home has merged into its record.
     pub committed: Ballot,
-    /// The [`round_tick`] of that proposal. A record that lies below it has lost the commit.
+    /// The [`round_tick`] of the committed proposal. A record with a lower one has lost that commit.
     pub committed_tick: Tick,
-    /// The receipts of that proposal.
+    /// The receipts of the committed proposal.
     pub receipts: Vec<Receipt>,
 }
 
@@ -64,11 +64,11 @@ impl AcceptorState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Receipt {
     pub request: RequestId,
-    /// A hash of content and condition. A different write under the same id has a different hash.
+    /// A hash of the write's content and condition, which detects a different write under the same request id.
     pub fingerprint: u64,
-    /// The tick of the sibling that was written, or why none was.
+    /// The tick of the sibling that the request wrote, or why its condition failed.
     pub outcome: Result<Tick, Unmet>,
-    /// The version whose record the request has changed (rule V7). `None`: it has changed none, or has
-    /// written a sibling of the null version, which the context of that record shows.
+    /// The version whose record the request has changed (rule V7). `None` if the request changed nothing, or wrote a
+    /// sibling of the null version, which the context of that record shows.
     pub version: Option<VersionId>,
 }

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::ids::{BucketId, Dot, ObjectKey, Partition, Position, UploadId, VersionId};
 
-/// The highest number of bits of Q, the number of partitions (rule L1): at most 65,536.
+/// The largest base-2 logarithm of Q, the number of partitions, which is thus at most 65,536 (rule L1).
 pub const PARTITION_BITS_MAX: u8 = 16;
 
 /// The place of one key: all that is needed to find its rows on a node.
@@ -20,21 +20,21 @@ pub struct Place {
     pub bucket: BucketId,
     pub shard: u16,
     pub key: String,
-    /// Which of the key's records. Uploads and rounds belong to the null version's place.
+    /// The version whose record is meant. Uploads and rounds belong to the null version's place.
     pub version: VersionId,
 }
 
-/// Precedes the object key in the row key of a version. No UTF-8 key begins with this byte.
+/// The byte that precedes the object key in the row key of a version. No UTF-8 key begins with it.
 pub(crate) const VERSION_TAG: u8 = 0xfe;
 
-/// Length of `[partition][bucket][shard]` before the key, in bytes.
+/// The length in bytes of the prefix `[partition][bucket][shard]` of a row key.
 pub(crate) const SHARD_PREFIX_BYTES: usize = BUCKET_PREFIX_BYTES + 2;
 
-/// Length of `[partition][bucket]`.
+/// The length in bytes of the prefix `[partition][bucket]` of a row key.
 pub(crate) const BUCKET_PREFIX_BYTES: usize = 2 + 8;
 
 impl Place {
-    /// The N by which the homes of this place are looked up, if its bucket's row says `n`.
+    /// The [`Copies`] by which the homes of this place are looked up, given the N in its bucket's row.
     pub(crate) const fn copies(&self, n: u8) -> Copies {
         Copies::of(self.bucket, n)
     }
@@ -69,7 +69,7 @@ impl Place {
         self.of_version(VersionId::NULL)
     }
 
-    /// `[partition][bucket][shard][tag][key]`, whatever the version.
+    /// Builds the row key `[partition][bucket][shard][tag][key]`, which is the same for all versions of the key.
     pub(crate) fn tagged_key(&self, tag: u8) -> Vec<u8> {
         let mut row = shard_prefix(self.partition, self.bucket, self.shard);
         row.reserve(self.key.len() + 43);
@@ -92,7 +92,7 @@ impl Place {
         }
     }
 
-    /// Key of the row in `Rows`, and prefix of the key's rows in all other keyspaces.
+    /// The key of the record's row in `Rows`, which is also the prefix of its rows in all other keyspaces.
     #[must_use]
     pub fn row_key(&self) -> Vec<u8> {
         if !self.version.is_null() {
@@ -129,8 +129,7 @@ impl Place {
         row
     }
 
-    /// Reads a place from the beginning of a row's key, and returns what follows it (nothing in
-    /// `Rows`).
+    /// Parses a place from the beginning of a row key. Also returns the rest of that key, which is empty in `Rows`.
     #[must_use]
     pub fn parse(row: &[u8]) -> Option<(Self, &[u8])> {
         if row.get(SHARD_PREFIX_BYTES) != Some(&VERSION_TAG) {
@@ -196,7 +195,7 @@ pub fn partition_of(position: Position, partition_bits: u8) -> Partition {
     Partition((position.0 >> (64 - u32::from(partition_bits))) as u16)
 }
 
-/// `[partition][bucket][shard]`: what the keys of all rows of one shard begin with.
+/// The prefix `[partition][bucket][shard]` of all row keys of one index shard.
 #[must_use]
 pub fn shard_prefix(partition: Partition, bucket: BucketId, shard: u16) -> Vec<u8> {
     let mut row = Vec::with_capacity(64);
@@ -214,7 +213,7 @@ pub fn seek_key(partition: Partition, bucket: BucketId, shard: u16, key: &str) -
     row
 }
 
-/// What follows the prefix of the shard in the row key of a key.
+/// An object key as it appears in its row key after the shard's prefix: escaped and terminated.
 #[must_use]
 pub(crate) fn escaped(key: &str) -> Vec<u8> {
     let mut row = Vec::with_capacity(key.len() + 2);
@@ -223,7 +222,7 @@ pub(crate) fn escaped(key: &str) -> Vec<u8> {
     row
 }
 
-/// The lowest byte string above all that begin with `prefix`. Empty: there is none.
+/// The lowest byte string above all that begin with `prefix`, or an empty one if there is none.
 #[must_use]
 pub fn after_prefix(mut prefix: Vec<u8>) -> Vec<u8> {
     while let Some(last) = prefix.pop() {
@@ -235,8 +234,8 @@ pub fn after_prefix(mut prefix: Vec<u8>) -> Vec<u8> {
     prefix
 }
 
-/// Appends a key so that byte order is kept and the row keys of one key never begin those of
-/// another: 00 becomes 00 FF, and 00 00 ends the key.
+/// Appends an object key to a row key, with each 00 escaped as 00 FF. The caller ends the key with 00 00. This keeps
+/// the byte order, and no key's row key is a prefix of another key's.
 fn push_escaped(row: &mut Vec<u8>, key: &str) {
     for byte in key.bytes() {
         row.push(byte);
@@ -273,7 +272,7 @@ pub(crate) fn first_u64(hash: &blake3::Hash) -> u64 {
     ])
 }
 
-/// The lowest key above another.
+/// The lowest byte string that sorts after `key`.
 #[must_use]
 pub fn after_key(key: &[u8]) -> Vec<u8> {
     let mut next = key.to_vec();

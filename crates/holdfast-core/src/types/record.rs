@@ -15,7 +15,7 @@ use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick, VersionId};
 use crate::types::import::{CLIENT_MARK, is_hidden_tick};
 use crate::types::version::VersionRank;
 
-/// One value of a key.
+/// One value of a key, or a deletion, with the dot of its write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sibling {
     pub dot: Dot,
@@ -25,14 +25,13 @@ pub struct Sibling {
 }
 
 impl Sibling {
-    /// Whether a context knows the sibling, by its dot or as an attempt at its client write (rule
-    /// D7).
+    /// Whether a context covers the sibling, by its dot or as an attempt at the same client write (rule D7).
     #[must_use]
     pub fn is_covered_by(&self, context: &Context) -> bool {
         context.covers(self.dot) || context.covers_attempt(self.request, self.dot.tick)
     }
 
-    /// Last-Modified, in Unix milliseconds.
+    /// The sibling's Last-Modified, in Unix milliseconds.
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
         let headers = self.content.headers.iter();
@@ -43,14 +42,14 @@ impl Sibling {
         )
     }
 
-    /// Takes the amendments of another attempt at the same client write, which a later dot may replace (rules
-    /// D4, D7). Returns whether they were new.
+    /// Adopts the amendments of another attempt at the same client write, because a later dot may replace that attempt
+    /// (rules D4, D7). Returns whether the amendments were new.
     fn merge_amendments(&mut self, other: &Self) -> bool {
         let is_same = self.request == other.request && self.content.etag == other.content.etag;
         is_same && self.content.merge_amendments(&other.content)
     }
 
-    /// The removal of a version. A plain one has the default dot, so that any two are equal.
+    /// The sibling that records the removal of a version. Without a round it has the default dot, so any two are equal.
     pub(crate) const fn removal(dot: Dot) -> Self {
         Self {
             dot,
@@ -83,8 +82,8 @@ enum VersionClass {
 pub struct Record {
     version: VersionId,
     context: Context,
-    /// Sorted by dot, newest last. The dot of one sibling covers another only if both are
-    /// concurrent siblings.
+    /// The live siblings, sorted by dot, newest last. The dot of one sibling covers another only if both are concurrent
+    /// siblings.
     siblings: Vec<Sibling>,
 }
 
@@ -95,7 +94,7 @@ impl Record {
         Self::from_sorted(VersionId::NULL, Context::new(), Vec::new())
     }
 
-    /// The record of a version that consists of this sibling.
+    /// The record of a version, which has exactly this one sibling.
     #[must_use]
     pub fn of_version(version: VersionId, sibling: Sibling) -> Self {
         let mut context = Context::new();
@@ -103,9 +102,8 @@ impl Record {
         Self::from_sorted(version, context, alloc::vec![sibling])
     }
 
-    /// Builds a record from its parts, as read from disk or wire. Siblings are sorted. If the
-    /// context does not cover a sibling, its dot is added, since such a record would break the law
-    /// of merging.
+    /// Builds a record from a context and siblings in any order. Adds each sibling's dot to the context, because merges
+    /// rely on a context that covers all its siblings.
     #[must_use]
     pub fn from_parts(mut context: Context, mut siblings: Vec<Sibling>) -> Self {
         siblings.sort_by_key(|sibling| sibling.dot);
@@ -116,7 +114,7 @@ impl Record {
         Self::from_sorted(VersionId::NULL, context, siblings)
     }
 
-    /// Builds a record from parts that are sorted and covered already.
+    /// Builds a record from siblings that are already sorted, and covered by the context.
     pub(crate) const fn from_sorted(version: VersionId, context: Context, siblings: Vec<Sibling>) -> Self {
         Self {
             version,
@@ -141,8 +139,7 @@ impl Record {
         &self.siblings
     }
 
-    /// The sibling that `newest` returns: the highest (tick, actor), a deletion as much as a value
-    /// (rule Q3).
+    /// The sibling with the highest (tick, actor), be it a value or a deletion. `conflict=newest` shows it (rule Q3).
     #[must_use]
     pub fn newest(&self) -> Option<&Sibling> {
         self.siblings.last()
@@ -161,7 +158,7 @@ impl Record {
             .filter(|sibling| sibling.content.kind != SiblingKind::Deleted)
     }
 
-    /// Where [`Self::shown`] stands among the versions of the key.
+    /// The rank of [`Self::shown`] among the versions of the key.
     #[must_use]
     pub fn rank(&self) -> Option<VersionRank> {
         let (dot, version) = (self.shown()?.dot, self.version);
@@ -178,14 +175,13 @@ impl Record {
         !self.version.is_null() && self.shown().is_none_or(|own| own.content.revision.is_found)
     }
 
-    /// The content of a client's write, for a round that amends it.
+    /// The content of the sibling that a client's request wrote, for a round that amends it.
     pub(crate) fn content_mut(&mut self, request: RequestId) -> Option<&mut Content> {
         let sibling = self.siblings.iter_mut().rev().find(|own| own.request == request)?;
         Some(&mut sibling.content)
     }
 
-    /// Whether only deletions are left, and no marker (rule D3). A key that was never written has no
-    /// tombstone.
+    /// Whether the record has only deletions, and no delete marker (rule D3). False for a key that was never written.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
         !self.siblings.is_empty()
@@ -201,7 +197,7 @@ impl Record {
         self.context.tick_max()
     }
 
-    /// The live sibling of a client's write (rule D7).
+    /// The live sibling that the request with this id wrote (rule D7).
     #[must_use]
     pub fn find_request(&self, request: RequestId) -> Option<&Sibling> {
         self.siblings.iter().rev().find(|sibling| sibling.request == request)
@@ -212,7 +208,7 @@ impl Record {
         self.siblings.iter().find(|sibling| sibling.dot == dot)
     }
 
-    /// Live client writes. Siblings with one request id count as one (rule D7).
+    /// The number of live client writes. Siblings with the same request id count as one (rule D7).
     #[must_use]
     pub fn sibling_count(&self) -> usize {
         let mut requests: Vec<RequestId> = self.siblings.iter().map(|sibling| sibling.request).collect();
@@ -221,16 +217,14 @@ impl Record {
         requests.len()
     }
 
-    /// Whether a sibling lives here whose dot `context` does not cover. A writer without a context
-    /// must be told (rule D4).
+    /// Whether the record has a sibling whose dot `context` does not cover. A blind write must learn of it (rule D4).
     #[must_use]
     pub fn holds_beyond(&self, context: &Context) -> bool {
         self.siblings.iter().any(|sibling| !context.covers(sibling.dot))
     }
 
-    /// Known lives that left no sibling, and client writes of which only attempts are known.
-    /// Entries above the newest sibling are left out, because the next dot must lie above what was
-    /// covered once (rule D1).
+    /// The context entries that no sibling needs: lives without a sibling, and writes of which only attempts are known.
+    /// Omits entries above the newest sibling, because the next dot must lie above all that was ever covered (rule D1).
     pub(crate) fn lives_without_siblings(&self) -> Vec<(ActorId, Life)> {
         let newest = self.newest().map_or(Tick(0), |sibling| sibling.dot.tick);
         let is_of = |sibling: &Sibling, entry| {
@@ -242,7 +236,7 @@ impl Record {
         bare.map(|(actor, life, _)| (actor, life)).collect()
     }
 
-    /// Removes lives that are over.
+    /// Removes lives that have ended from the record's context.
     pub(crate) fn forget_lives(&mut self, lives: &[(ActorId, Life)]) {
         self.context.forget(lives);
     }
@@ -265,9 +259,9 @@ impl Record {
         self.drop_outranked_imports();
     }
 
-    /// An imported sibling gives way to any higher one, a deletion too. A copy has read no context, so it would
-    /// otherwise stay beside the value that replaces it (rule M2). Hidden siblings give way only to what lies above the
-    /// tick of their shown one.
+    /// Drops imported siblings that lie below the newest sibling, even if that is a deletion. An import has read no
+    /// context, so its sibling would otherwise stay concurrent with the value that replaces it (rule M2). Hidden
+    /// siblings are dropped only by a tick above that of their shown sibling.
     fn drop_outranked_imports(&mut self) {
         let newest = self.newest().map(|sibling| sibling.dot).unwrap_or_default();
         let stays = |dot: Dot| dot == newest || is_hidden_tick(dot.tick) && newest.tick <= dot.tick.next();
@@ -275,13 +269,13 @@ impl Record {
             .retain(|sibling| !sibling.dot.is_imported() || stays(sibling.dot));
     }
 
-    /// Notes that a client has changed the key, in a bucket with a source.
+    /// Marks the record as changed by a client, in a bucket that is filled from a source.
     pub(crate) fn add_client_mark(&mut self) {
         self.context.add(CLIENT_MARK);
     }
 
-    /// Makes the siblings of this copy supersede those of every copy without the fence (rule V8). Only a round may do
-    /// that, and only after it has merged every acknowledged write.
+    /// Adds the lock fence, so that this copy's siblings supersede those of every copy without it (rule V8). Only a
+    /// round may do that, and only after it has merged every acknowledged write.
     pub(crate) fn add_lock_fence(&mut self) {
         self.context.add_lock_fence();
     }
@@ -293,7 +287,7 @@ impl Record {
         if !other.version.is_null() {
             return self.merge_version(other);
         }
-        // A copy without the lock fence may hold an unacknowledged write whose context covers the locked sibling.
+        // The fenced copy wins, because the other may hold an unacknowledged write that covers the locked sibling.
         if self.context.has_lock_fence() != other.context.has_lock_fence() {
             if other.context.has_lock_fence() {
                 self.siblings.clone_from(&other.siblings);
@@ -342,7 +336,7 @@ impl Record {
                 one.modified_ms(),
             )
         };
-        // One copy of an imported version may have a lock that an earlier one lacked.
+        // Amendments pass between imported copies of any class, since one may have a lock that an earlier one lacked.
         let is_alike =
             |own: &Sibling| own.class() == theirs.class() || own.dot.is_imported() && theirs.dot.is_imported();
         let changed = match self.siblings.last_mut() {

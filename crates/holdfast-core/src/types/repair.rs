@@ -9,42 +9,42 @@ use alloc::vec::Vec;
 
 use crate::types::ids::{NodeId, ObjectKey};
 
-/// Keys that are named when they could not be repaired. More are only counted.
+/// The most unrepairable keys that a repair's report lists by name. Further keys are only counted.
 pub const NAMED_MAX: usize = 100;
 
-/// A record with a small body weighs as much as this many bytes of chunks in the progress.
+/// The weight of a record with its small body in a repair's progress, in bytes of chunks.
 const RECORD_BYTES: u64 = 4_096;
 
-/// The share of reading this node's own disk in the whole progress, in thousandths. The rest are
-/// the comparisons.
+/// The share of a repair's progress that reading this node's disk makes up, in thousandths. The comparisons make up the
+/// rest.
 const READING_PERMILLE: u64 = 900;
 
-/// The repair that is running, or the last one.
+/// The report of the running repair, or of the last one.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct RepairReport {
-    /// Counted from the start of the process. 0: no repair was asked for.
+    /// The repair's number, counted since the process started, or 0 if no repair was asked for.
     pub number: u64,
     pub is_running: bool,
     pub begun_ms: u64,
     pub ended_ms: u64,
     pub stage: RepairStage,
-    /// Records that were read with their small bodies, uploads and their parts included.
+    /// A repair's progress in reading records with their small bodies, including uploads and their parts.
     pub records: Portion,
-    /// Chunks of large bodies that were read.
+    /// A repair's progress in reading the chunks of large bodies.
     pub chunks: Portion,
     pub bytes: Portion,
-    /// The comparisons with the other members.
+    /// A repair's progress in comparing with each other member.
     pub members: Vec<RepairOfMember>,
     /// Records, ranges of records and chunks that were damaged on this node's disk.
     pub damaged: u64,
-    /// Rows and chunks that differed between this node and others.
+    /// Rows and chunks that the repair found to differ between this node and others.
     pub differences: u64,
     pub healed: Healed,
-    /// What could not be repaired: no other home that answered has it, or a home did not take it.
+    /// How many items could not be repaired, because no answering home has them or a home did not accept them.
     pub unhealed: u64,
-    /// How many of those are intact records that a full disk could not store.
+    /// How many of the `unhealed` items are intact records that a full disk could not store.
     pub without_room: u64,
-    /// The keys of the first [`NAMED_MAX`]. Not all that is damaged still says which key it was.
+    /// The first [`NAMED_MAX`] keys that could not be repaired. Some damaged items no longer reveal their key.
     pub unhealed_keys: Vec<ObjectKey>,
     /// The first [`NAMED_MAX`] keys whose copy or fragment a home lacks and could not store, as on a full disk.
     pub degraded_keys: BTreeSet<ObjectKey>,
@@ -52,34 +52,34 @@ pub struct RepairReport {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum RepairStage {
-    /// The disk is read through after a start. It cannot be compared before.
+    /// The repair waits for the scan of the disk that follows a start, because comparisons need its fingerprints.
     #[default]
     Starting,
     Counting,
     Records,
     Chunks,
     Members,
-    /// Waits for repairs under way, and reads damaged places again.
+    /// The repair waits for the rewrites that are under way, and rereads the damaged places.
     Healing,
     Over,
 }
 
-/// Progress of one kind.
+/// A repair's progress through one kind of item, such as records or chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Portion {
     pub done: u64,
-    /// The total, as counted at the beginning.
+    /// The total number of items, as counted when the repair began.
     pub all: u64,
 }
 
-/// What was repaired while the repair ran, whatever found it.
+/// The records and chunks that were healed during a repair, whether or not the repair itself found them.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Healed {
     /// Keys whose copies were made equal, or written again on this node.
     pub records: u64,
     /// Damaged chunks that were written again on this disk.
     pub chunks: u64,
-    /// Chunks and rows of uploads that another member lacked, and was sent.
+    /// Chunks and rows of uploads that were sent to another member, which lacked them.
     pub sent: u64,
 }
 
@@ -87,19 +87,19 @@ pub struct Healed {
 pub struct RepairOfMember {
     pub node: NodeId,
     pub state: RepairOfMemberState,
-    /// Parts of the key space that were compared.
+    /// How many parts of the key space have been compared with this member.
     pub parts: Portion,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairOfMemberState {
-    /// The comparison with this member has not begun.
+    /// The repair's comparison with this member has not begun.
     Waiting,
-    /// The member cannot be reached. It is left out after a few seconds.
+    /// The member cannot be reached. The repair skips it after a few seconds.
     Down,
     Comparing,
     Compared,
-    /// The member could not answer for every range, or timed out.
+    /// The member timed out, or could not answer the repair's comparison for every range.
     Incomplete,
 }
 
@@ -108,12 +108,12 @@ impl Portion {
         Self { done: 0, all }
     }
 
-    /// Counts on, up to the total.
+    /// Adds `count` to the progress, up to the total.
     pub(crate) fn advance(&mut self, count: u64) {
         self.reach(self.done.saturating_add(count));
     }
 
-    /// Raises the count to `done`.
+    /// Raises the progress to `done`, up to the total.
     pub(crate) fn reach(&mut self, done: u64) {
         self.done = self.done.max(done.min(self.all));
     }
@@ -124,13 +124,13 @@ impl Portion {
 }
 
 impl RepairReport {
-    /// What could not be repaired for another reason than a full disk, and so may be lost.
+    /// How many items could not be repaired for another reason than a full disk, and so may be lost.
     #[must_use]
     pub const fn possibly_lost(&self) -> u64 {
         self.unhealed.saturating_sub(self.without_room)
     }
 
-    /// The whole progress in thousandths. 1,000 only when the repair is over.
+    /// The repair's overall progress in thousandths. It reaches 1,000 only when the repair is over.
     #[must_use]
     pub fn permille(&self) -> u16 {
         if self.stage == RepairStage::Over {
@@ -154,7 +154,7 @@ impl RepairReport {
         (reading + compared) as u16
     }
 
-    /// Members that were not compared with completely.
+    /// The members with which the repair could not complete its comparison.
     pub fn left_out(&self) -> impl Iterator<Item = NodeId> + '_ {
         let is_left_out = |member: &&RepairOfMember| {
             matches!(
@@ -166,7 +166,7 @@ impl RepairReport {
     }
 }
 
-/// A part of `of`, as large as `done` is of `all`.
+/// Computes `of * done / all` without overflow, or 0 if `all` is 0.
 const fn share(of: u64, done: u64, all: u64) -> u64 {
     match (of as u128 * done as u128).checked_div(all as u128) {
         Some(share) => share as u64,

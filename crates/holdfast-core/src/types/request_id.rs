@@ -12,7 +12,7 @@ use core::hash::{Hash, Hasher};
 pub struct RequestId(pub u128);
 
 impl RequestId {
-    /// The number that all equal ids share. Whatever is derived from a sibling's id must use this.
+    /// The request id without its nonce. Whatever is derived from a sibling's request id must use this number.
     #[must_use]
     pub const fn identity(self) -> u128 {
         self.0 ^ mask(self.0 as u32)
@@ -25,7 +25,7 @@ impl RequestId {
     }
 }
 
-/// A nonce also scrambles the 64 bits above it. Ids that come from a counter would otherwise all be equal.
+/// The bits that a nonce flips: its own 32, and the 64 above. Otherwise ids from a counter would all be equal.
 const fn mask(nonce: u32) -> u128 {
     let scrambled = (nonce as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (scrambled as u128) << 32 | nonce as u128

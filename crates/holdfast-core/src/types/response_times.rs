@@ -13,38 +13,38 @@ use alloc::vec::Vec;
 
 use crate::types::ids::NodeId;
 
-/// A member's response time is forgotten when it has not been measured for this long, in microseconds, and for twice
-/// that response time.
+/// A member's response time is forgotten after this many microseconds without a measurement, or after twice that
+/// response time if that is longer.
 const FORGOTTEN_AFTER_US: u64 = 5_000_000;
 
-/// A request is an outlier after this multiple of the usual time, or at the latest so much later than usual.
+/// A request is an outlier once it takes this multiple of the usual time, or [`OUTLIER_EXCESS_US`] more than usual.
 pub(crate) const OUTLIER_FACTOR: u64 = 4;
 const OUTLIER_EXCESS_US: u64 = 4_000_000;
 
-/// The same for a member that still answers other requests, but is too slow to be of use. Under full load, the queue of
-/// the busiest disk is often four times as long as the median one.
+/// A member has stalled, even if it answers other requests, once one takes this multiple of the usual time or
+/// [`STALLED_EXCESS_US`] more. Under full load, the busiest disk's queue is often four times as long as the median one.
 const STALLED_FACTOR: u64 = 16;
 const STALLED_EXCESS_US: u64 = 10_000_000;
 
 /// New reads avoid a stalled member for this long, in microseconds, so that its queue can drain.
 const AVOIDED_FOR_US: u64 = 1_000_000;
 
-/// So many answers pay for one further read, which makes a budget of 5 %.
+/// The number of answers that earn one hedged read, which limits hedging to 5 % of the reads.
 const ANSWERS_PER_HEDGE: u32 = 20;
-/// The reads that the budget allows at once. This is the highest k of a code.
+/// The most hedged reads in one burst. This is the highest k of an erasure code.
 const HEDGE_BURST: u32 = 12;
 
-/// Disks are congested if their usual time is this long, in microseconds, and has been for so many answers. The few
-/// late answers after a partition or a pause do not suffice.
+/// Disks are congested once their usual time has been this long, in microseconds, for [`CONGESTED_ANSWERS`] answers.
+/// The few late answers after a partition or a pause do not suffice.
 const CONGESTED_US: u64 = 150_000;
 const CONGESTED_ANSWERS: u32 = 32;
-/// A hard disk completes only a few writes of chunks a second, and each that is repeated costs as much again.
+/// Replaces [`CONGESTED_ANSWERS`] for chunk writes: a hard disk completes only a few a second, and repeats are costly.
 const CONGESTED_CHUNK_WRITES: u32 = 4;
 
-/// How often a request that has passed its timeout is judged again, in milliseconds.
+/// The interval at which an overdue request is compared with the usual response time again, in milliseconds.
 pub(crate) const JUDGE_AGAIN_MS: u64 = 200;
 
-/// Requests whose response times are comparable.
+/// A kind of disk request. Response times are compared only within one kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskWork {
     ChunkRead,
@@ -62,25 +62,25 @@ enum Delay {
     Stalled,
 }
 
-/// Moments are in monotonic microseconds.
+/// One member's response times for one kind of request. Points in time are monotonic microseconds.
 #[derive(Debug, Default)]
 struct MemberTimes {
-    /// A moving average, because the median of one member would show only its cache hits.
+    /// The moving average of the member's response times. Its median would show only its cache hits.
     average_us: u64,
     forgotten_us: u64,
     answered_us: u64,
-    /// It has answered nothing since a request that became an outlier.
+    /// Whether the member has answered nothing since a request that became an outlier.
     is_silent: bool,
     avoided_until_us: u64,
 }
 
-/// The response times for one kind of work.
+/// The members' response times for one kind of disk request.
 #[derive(Debug, Default)]
 pub(crate) struct WorkTimes {
     members: BTreeMap<NodeId, MemberTimes>,
-    /// Answers that are still needed to pay for past hedges.
+    /// How many more answers must arrive to pay for past hedged reads.
     hedge_debt: u32,
-    /// Rises with each answer of a congested member, and falls with any other.
+    /// A counter that rises with each answer of a congested member, and falls with every other answer.
     congested_answers: u32,
     forgotten_us: u64,
 }
@@ -99,12 +99,12 @@ impl ResponseTimes {
 }
 
 impl WorkTimes {
-    /// Notes that a member's disk has completed a request, for which nobody may wait any more.
+    /// Records that a member's disk has completed a request, even one for which nobody waits any more.
     pub(crate) fn note_progress(&mut self, node: NodeId, now_us: u64) {
         self.members.entry(node).or_default().note_progress(now_us);
     }
 
-    /// Measures a request that has succeeded. A refusal says nothing about the queue of a disk.
+    /// Records the response time of a successful request. A refusal says nothing about the queue of a disk.
     pub(crate) fn measure(&mut self, node: NodeId, asked_us: u64, now_us: u64) {
         let (member, took_us) = (self.members.entry(node).or_default(), now_us.saturating_sub(asked_us));
         member.note_progress(now_us);
@@ -125,7 +125,7 @@ impl WorkTimes {
         self.hedge_debt = self.hedge_debt.saturating_sub(1);
     }
 
-    /// The usual time of the other members. Of two middle values it takes the lower.
+    /// The *usual time*: the median response time of the members other than `except`, or the lower of two medians.
     fn usual_us(&self, except: NodeId, now_us: u64) -> Option<u64> {
         let known = (self.members.iter()).filter(|(node, member)| **node != except && now_us < member.forgotten_us);
         let mut averages = Vec::from_iter(known.map(|(_, member)| member.average_us));
@@ -133,13 +133,13 @@ impl WorkTimes {
         Some(*averages.select_nth_unstable(middle).1)
     }
 
-    /// Judges a request that has passed its timeout, and remembers a member that has stalled.
+    /// Classifies an overdue request as usual, an outlier or stalled, and marks a stalled member to be avoided.
     fn judge(&mut self, node: NodeId, asked_us: u64, now_us: u64) -> Delay {
         let (usual_us, waited_us) = (self.usual_us(node, now_us), now_us.saturating_sub(asked_us));
         let exceeds = |factor: u64, excess_us: u64| usual_us.map(|us| waited_us >= (us * factor).min(us + excess_us));
         let is_outlier = exceeds(OUTLIER_FACTOR, OUTLIER_EXCESS_US).unwrap_or(true);
         let member = self.members.entry(node).or_default();
-        // A disk that hangs may have finished some earlier requests at the beginning of the wait.
+        // Ignores answers in the first quarter of the wait, when a hung disk may still have finished earlier requests.
         member.is_silent |= is_outlier && member.answered_us <= asked_us + waited_us / 4;
         if member.is_silent || exceeds(STALLED_FACTOR, STALLED_EXCESS_US).unwrap_or(waited_us >= STALLED_EXCESS_US) {
             member.avoided_until_us = now_us + AVOIDED_FOR_US;
@@ -151,8 +151,8 @@ impl WorkTimes {
         }
     }
 
-    /// Whether a read that has passed its timeout may be replaced by so many others. An outlier takes them from the
-    /// budget, and a member that has stalled needs none.
+    /// Whether an overdue read may be hedged with `reads` other reads. For an outlier they are charged to the hedging
+    /// budget, and for a stalled member they are free.
     pub(crate) fn try_hedge(&mut self, node: NodeId, asked_us: u64, now_us: u64, reads: u8) -> bool {
         let debt = self.hedge_debt + u32::from(reads) * ANSWERS_PER_HEDGE;
         match self.judge(node, asked_us, now_us) {

@@ -1,37 +1,36 @@
 //! What scrubs have read and found, for operators.
 
-/// The scrub that is running, or the last one.
+/// The report of the running scrub, or of the last one.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct ScrubReport {
     pub is_running: bool,
-    /// When the last one ended, in Unix milliseconds. 0: none has ended since the start.
+    /// When the last scrub ended, in Unix milliseconds, or 0 if none has ended since the node's start.
     pub ended_ms: u64,
-    /// Records read with their small bodies.
+    /// Records that the scrub has read, with their small bodies.
     pub records: u64,
     pub chunks: u64,
     pub bytes: u64,
-    /// Damaged records and chunks. They are repaired from other homes that have them.
+    /// Damaged records and chunks that the scrub has found. They are repaired from other homes that have them.
     pub damaged: u64,
 }
 
-/// The state of this node's disk, since the process started.
+/// The health of this node's disk, with counters since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DiskHealth {
-    /// The disk has been read through, so it can be compared with others (rule A2).
+    /// Whether the initial scan of the disk is complete, so that it can be compared with others (rule A2).
     pub is_read: bool,
     /// Rows and chunks that differed between this node and others.
     pub differences: u64,
-    /// Fingerprints that were wrong. More than 0 is a fault of this program.
+    /// Fingerprints in memory that did not match the data on disk. Each one is a bug in this program.
     pub fingerprints_wrong: u64,
     pub scrub: ScrubReport,
     /// Keys whose copies were made equal, or written again on this node.
     pub records_repaired: u64,
-    /// Damaged chunks that were written again.
+    /// Damaged chunks that this node has rewritten.
     pub chunks_repaired: u64,
-    /// Keys that were written again from undamaged homes while other homes were damaged, too. More
-    /// than 0: a write may be lost.
+    /// Keys that were rewritten from intact homes while other homes were damaged too. Each may have lost a write.
     pub copies_lost: u64,
-    /// The most urgent case among the registers that are known to be damaged now.
+    /// The most urgent state among the registers that are known to be damaged now.
     pub registers: Option<RegisterDamage>,
     /// Lasting I/O errors or a corrupt index keep this node from sending chunks that another member may lack.
     pub has_unreadable_chunks: bool,
@@ -41,13 +40,13 @@ pub struct DiskHealth {
 /// The damage that this disk has now (rule R5). `PieceStats` counts the damaged pieces.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DamageSummary {
-    /// The disk counts as a loss, for any of the reasons in [`DiskHealth`].
+    /// Whether the disk counts as lost in the budget, for any of the kinds of damage in [`DiskHealth`].
     pub is_damaged: bool,
-    /// A lower bound of the rows that cannot be read.
+    /// A lower bound on the number of rows that cannot be read.
     pub rows: u64,
-    /// A table has a damaged block, which no repair removes (rule R3).
+    /// Whether a table of the store has a damaged block, which no repair removes (rule R3).
     pub is_lasting: bool,
-    /// Damage was known before a restart, or too much to remember, and a scrub is searching for it.
+    /// Whether a scrub is searching for damage that was known before a restart, or was too extensive to remember.
     pub is_unverified: bool,
 }
 
@@ -70,7 +69,7 @@ impl ScrubReport {
         };
     }
 
-    /// The first reading after a start is no scrub.
+    /// Ends the running scrub, if any. The initial scan after a start does not count as a scrub.
     pub(crate) const fn end(&mut self, now_ms: u64) {
         if self.is_running {
             self.is_running = false;

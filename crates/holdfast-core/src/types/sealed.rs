@@ -5,7 +5,7 @@
 
 use crate::types::content::StoredBody;
 
-/// A sibling or an upload with this header has a sealed body. The value holds a salt and a check hash.
+/// The header that marks the body of a sibling or an upload as encrypted. Its value holds a salt and a check hash.
 pub const SEALED_HEADER: &str = "holdfast-sealed";
 pub const TAG_BYTES: u64 = 16;
 /// The length of an encrypted block, its tag included. A chunk holds a whole number of blocks.

@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt;
 
-/// A longer page is split. With 100,000 entries, a page and the list of pages cost about the same to copy.
+/// The most entries in a page of the map. At 100,000 entries, copying a page costs about as much as copying the list.
 const PAGE_ENTRIES_MAX: usize = 128;
 
 #[derive(Clone)]
 pub(crate) struct SharedMap<K, V> {
-    /// No page is empty, and keys ascend within and across pages.
+    /// The map's entries, in pages that clones share. No page is empty, and keys ascend within and across pages.
     pages: Vec<Arc<Vec<(K, V)>>>,
 }
 
@@ -102,7 +102,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
-/// Where pages end depends on the order of the insertions, so only entries are compared.
+/// Compares only the entries of two maps, because page boundaries depend on the order of insertions.
 impl<K: PartialEq, V: PartialEq> PartialEq for SharedMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
         self.entries().eq(other.entries())

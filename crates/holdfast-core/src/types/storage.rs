@@ -16,38 +16,36 @@ use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use crate::types::ids::{BucketId, ChunkId, ObjectKey, Partition};
 
-/// An ordered keyspace. Its number is part of the disk format (docs/internals/format.md).
+/// An ordered keyspace of the store. Its number is part of the disk format (docs/internals/format.md).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Space {
-    /// Facts about this node's data: actor, number of the start, tick bound, format.
+    /// Facts about this node's data: actor, boot number, tick bound, format.
     Meta = 0,
     /// A row per key: the context, and the metadata of each sibling.
     Rows = 1,
     /// A row per small body or manifest, keyed by the dot of its sibling.
     Bodies = 2,
-    /// A row per multipart upload, beside its key.
+    /// A row per multipart upload, keyed by its object's key and the upload id.
     Uploads = 3,
-    /// A row per uploaded part, beside its upload.
+    /// A row per uploaded part, keyed by its upload and the part number.
     Parts = 4,
-    /// Objects and bytes per partition and bucket.
+    /// The numbers of objects and bytes, per partition and bucket.
     Counts = 5,
-    /// A row per key that this node holds for homes that were down: the homes, and the record (rule
-    /// H1).
+    /// A row per key that this node holds as a hint: the homes that are owed the key, and its record (rule H1).
     Hints = 6,
     /// Small bodies of hinted records, keyed like [`Space::Bodies`].
     HintBodies = 7,
-    /// A row per chunk that this node holds for homes that were down: the homes.
+    /// A row per chunk that this node holds as a hint, which lists the homes that are owed the chunk.
     ChunkHints = 8,
-    /// A row per body that a sibling or upload left behind here, until its chunks are gone (rule
-    /// D10).
+    /// A row per dead body that a sibling or upload left behind here, until its chunks are gone (rule D10).
     Dead = 9,
     /// A row per key that has had a round: its [`crate::types::paxos::AcceptorState`] (rule C1).
     /// The disk and the reports to operators call that a *register*.
     Registers = 10,
-    /// A row per key whose last accepted proposal is not committed here: the proposal.
+    /// A row per key whose last accepted proposal is not committed on this node. The row holds that proposal.
     Proposals = 11,
-    /// A row per request that a round has decided lately, beside its key (rule C8).
+    /// A row per request that a round has decided lately, keyed by its object's key (rule C8).
     Receipts = 12,
     /// The index of versions, which each node derives from its [`Space::Rows`] (rule V3).
     Versions = 13,
@@ -85,13 +83,13 @@ pub fn default_reserve_bytes(total_bytes: u64) -> u64 {
     RESERVE_BYTES_MIN.max(total_bytes / 100).min(total_bytes / 10)
 }
 
-/// The least reserve of a disk that is not small.
+/// The minimum of free space that a store keeps by default, except on small disks.
 pub const RESERVE_BYTES_MIN: u64 = 512 << 20;
 
 /// Changes that become visible together, and durable together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// `(space, key, value)`. `None` removes the row. A later change of the same key wins.
+    /// The batch's changes as `(space, key, value)`. `None` removes the row. A later change of the same key wins.
     pub changes: Vec<(Space, Vec<u8>, Option<Bytes>)>,
 }
 
@@ -105,7 +103,7 @@ impl Batch {
     }
 }
 
-/// The number of a batch in this run. The first is 1.
+/// The sequence number of a batch since the node's start. The first is 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct WriteSeq(pub u64);
 
@@ -120,14 +118,13 @@ impl ChunkToken {
     }
 }
 
-/// Why a row or chunk could not be read. *Absent* is not among these: absence is an answer (rule
-/// Q3).
+/// Why a row or chunk could not be read. Absence is not an error, but an answer (rule Q3).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadError {
     /// The checksum does not match. The row or chunk is damaged, not absent.
     Corrupt,
     Io,
-    /// Too much waits for the disk already. Only a load and the read of a chunk give this error.
+    /// The disk's queue is full. Only a load of rows and the read of a chunk give this error.
     Overloaded,
 }
 
@@ -146,23 +143,22 @@ pub enum ChunkWriteError {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Visit {
     Next,
-    /// The first row at or after this key, which must lie behind the present one.
+    /// Continues the scan at the first row at or after this key, which must sort after the present row's key.
     SeekTo(Vec<u8>),
     Stop,
 }
 
-/// The header of a chunk on disk. Garbage can be told from data by it, without any other record
-/// (rule D9).
+/// The header of a chunk on disk. It suffices to tell garbage from live data, without any other record (rule D9).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChunkHeader {
     pub id: ChunkId,
-    /// The partition of the chunk's own position.
+    /// The partition that the chunk's own position on the ring falls into.
     pub partition: Partition,
     /// The object that the chunk was written for.
     pub owner: ObjectKey,
     /// Length of the whole chunk in bytes, also in the header of a fragment.
     pub length: u32,
-    /// Unix milliseconds until which a sibling that names this part may be committed (rule D10).
+    /// The deadline for committing a sibling that refers to the chunk's part, in Unix milliseconds (rule D10).
     pub commit_deadline_ms: u64,
 }
 
@@ -187,11 +183,11 @@ impl ChunkHeader {
     }
 }
 
-/// A chunk of which a disk holds something.
+/// A chunk's header, with the pieces of the chunk that a disk holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredChunk {
     pub header: ChunkHeader,
-    /// At least one, in ascending order. There are several only while the chunk moves or is converted.
+    /// The stored pieces, ascending: at least one, and several only while the chunk moves or is converted.
     pub pieces: Vec<StoredPiece>,
 }
 
@@ -201,7 +197,7 @@ pub struct StoredPiece {
     pub digest: ChecksumsDigest,
 }
 
-/// What a fingerprint covers of a piece's entry in the chunk index.
+/// The fields of a piece's entry in the chunk index that fingerprints cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IndexEntry {
     pub id: PieceId,
@@ -230,22 +226,22 @@ impl StoredChunk {
     }
 }
 
-/// What a read of a piece has found.
+/// The result of reading a range of a piece.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PieceSlice {
     pub bytes: Bytes,
     pub chunk_length: u32,
     pub digest: ChecksumsDigest,
-    /// Present if [`PieceRange::with_checksums`] is set.
+    /// The chunk's header and the piece's checksums, if [`PieceRange::with_checksums`] was set.
     pub record: Option<(ChunkHeader, PieceChecksums)>,
 }
 
 /// How far a scrub of pieces has come. The core stores it, and only the disk interprets it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScrubPosition {
-    /// All segments before this one have been read.
+    /// The next segment file to scrub. All earlier ones have been read.
     pub segment: u32,
-    /// Those of them whose pieces are yet to be named as suspects, ascending.
+    /// The segment files that may be damaged, and whose pieces are yet to be reported as suspects, ascending.
     pub doubtful: Vec<u32>,
 }
 
@@ -253,7 +249,7 @@ pub struct ScrubPosition {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScrubRequest {
     pub from: ScrubPosition,
-    /// The disk drops what it remembers of earlier steps.
+    /// Whether this step begins a scrub, so that the disk discards its state from earlier steps.
     pub is_first: bool,
     pub partition_count: usize,
 }
@@ -261,16 +257,16 @@ pub struct ScrubRequest {
 /// The result of one step of a scrub.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScrubFindings {
-    /// Pieces that may be damaged or missing. A read of each decides.
+    /// Pieces that the scrub suspects to be damaged or missing. Reading each one settles that.
     pub suspects: Vec<(ChunkHeader, Piece)>,
-    /// The pieces that were checked, and their bytes.
+    /// How many pieces this step of the scrub has checked. `piece_bytes` counts their bytes.
     pub pieces: u64,
     pub piece_bytes: u64,
-    /// All bytes that the disk has read.
+    /// All bytes that the disk has read in this step of the scrub.
     pub read_bytes: u64,
-    /// Ranges of the index that cannot be read, so that their pieces are unknown.
+    /// The number of unreadable ranges in the chunk index, whose pieces are thus unknown.
     pub unreadable_ranges: u64,
-    /// `None`: the scrub is over.
+    /// The position at which the scrub continues, or `None` if it is over.
     pub next: Option<ScrubPosition>,
 }
 
@@ -295,24 +291,22 @@ pub trait Storage {
     /// tell its key.
     fn damaged_row(&self, space: Space, from: &[u8], to: &[u8]) -> Option<Vec<u8>>;
 
-    /// Makes a batch visible now and durable soon. `Input::Synced` with this number or a higher one
-    /// says when. If the disk fails, the node stops; a failure is never reported as success.
+    /// Makes a batch visible now and durable soon. `Input::Synced` with the returned number or a higher one reports
+    /// that it is durable. If the disk fails, the node stops; a failure is never reported as success.
     fn write(&mut self, batch: Batch) -> WriteSeq;
 
-    /// The number of the last batch of this run, to wait for everything before it. 0: none was
-    /// written.
+    /// The number of the last batch since the node's start, or 0. Its sync implies that of all earlier writes.
     fn last_write(&self) -> WriteSeq;
 
-    /// Whether the reserve of free space has been reached. New data is refused then; deletions are
-    /// not.
+    /// Whether the free space has fallen to the reserve. A full disk refuses new data, but accepts deletions.
     fn is_full(&self) -> bool;
 
-    /// Whether half of that reserve is gone, too. Then repairs are refused: deletions need the rest.
+    /// Whether half of the free-space reserve is used up. Then repairs are refused too, as deletions need the rest.
     fn is_exhausted(&self) -> bool {
         false
     }
 
-    /// Whether even a deletion finds no room. A disk that cannot take its own journal stops the node.
+    /// Whether the disk is too full even for a deletion. A disk without room for its own journal stops the node.
     fn refuses_deletions(&self) -> bool {
         false
     }
@@ -348,13 +342,13 @@ pub trait Storage {
     /// Like [`Self::remove_chunks`], but the other pieces of these chunks stay.
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>);
 
-    /// The index entries that a write has added, or a removal has removed. The store keeps them
-    /// until this call, which follows its report. `None`: it cannot tell, as after a failure, damage or a replacement.
+    /// The index entries that a chunk write has added, or a removal has removed. The store keeps them from its report
+    /// of that operation until this call. `None` if it cannot tell, as after a failure, damage or a replacement.
     fn take_changed_entries(&mut self, _token: ChunkToken) -> Option<Vec<IndexEntry>> {
         None
     }
 
-    /// Checks the next pieces in the order in which they lie on the disk. `Input::ChunksScrubbed` with this token
+    /// Scrubs the next pieces in the order in which they lie on the disk. `Input::ChunksScrubbed` with this token
     /// follows, and must arrive before the next call.
     fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest);
 

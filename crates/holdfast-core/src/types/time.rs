@@ -6,9 +6,9 @@
 /// core reads neither clock, so the simulator can make clocks differ, jump and drift.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
-    /// Unix time in milliseconds. May jump either way.
+    /// The wall clock, in Unix milliseconds. It may jump forwards or backwards.
     pub wall_ms: u64,
-    /// Microseconds since the process started. Never runs backwards.
+    /// The monotonic clock, in microseconds since the process started. It never runs backwards.
     pub mono_us: u64,
 }
 

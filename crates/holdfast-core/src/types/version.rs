@@ -12,8 +12,8 @@ pub struct VersionRank {
 }
 
 impl VersionRank {
-    /// The id of the marker that expires this version. It is deterministic, so lifecycle jobs on several nodes write
-    /// the same marker.
+    /// The id of the delete marker that expires this version. It is deterministic, so lifecycle jobs on several nodes
+    /// write the same marker.
     #[must_use]
     pub fn marker_id(self) -> VersionId {
         let Dot { actor, life, tick } = self.dot;
@@ -32,17 +32,17 @@ impl VersionRank {
     }
 }
 
-/// Which versions of a key a node shows, in addition to its null version and its newest one.
+/// Which versions of a key a node must return, in addition to its null version and its newest one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VersionQuestion {
-    /// The node returns its records of these versions, including removals.
+    /// The versions whose records the node must return, even if they are removed.
     pub asked: Vec<VersionId>,
-    /// Those of `asked` that the node must not report as its newest, because another node has a superseding record.
+    /// The `asked` versions that the node must not report as its newest, since another node has a superseding record.
     pub skipped: Vec<VersionId>,
 }
 
 impl VersionQuestion {
-    /// Whether every answer shows what its node holds of this version.
+    /// Whether every answer to this question includes its node's record of the given version.
     pub(crate) fn asks(&self, version: VersionId) -> bool {
         version.is_null() || self.asked.contains(&version)
     }

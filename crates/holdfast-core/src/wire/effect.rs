@@ -1,4 +1,4 @@
-//! What a node wants its runtime to do.
+//! Effects: the actions that the core asks its runtime to perform.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -20,12 +20,12 @@ use crate::wire::piece_message::ReadOnlyQuestion;
 use crate::wire::request::Answer;
 use crate::wire::salvage::SalvageOutcome;
 
-/// Names a client's request. Chosen by the runtime, unique per process.
+/// Identifies a client's request. The runtime chooses it, and it is unique within the process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ClientToken(pub u64);
 
-/// What a node wants done. The runtime keeps the order within one `handle` where it can; nothing
-/// depends on it.
+/// An action that the core asks its runtime to perform. The runtime keeps the order of the effects of one `handle` call
+/// where it can, but nothing depends on that order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
     /// Send a message to a member. It may be lost.
@@ -34,55 +34,56 @@ pub enum Effect {
     Withdraw {
         to: NodeId,
         op: OpId,
-        /// A client was told that the chunk is stored, so the member must get its piece by a comparison.
+        /// Whether a client was told that the chunk is stored. If so, the member must get its piece by a comparison.
         was_acknowledged: bool,
     },
     /// Send a datagram to a member. It may be lost, doubled or late.
     Datagram(NodeId, Bytes),
     Answer(ClientToken, Answer),
-    /// Read these rows into memory, without the node. `Input::Loaded` with this token must follow.
+    /// Read the load's rows into memory, outside the core's lock. `Input::Loaded` with this token must follow.
     Load(LoadToken, Arc<Load>),
-    /// Encode or rebuild, without the node. `Input::Coded` with this id must follow.
+    /// Encode or rebuild a chunk, outside the core's lock. `Input::Coded` with this id must follow.
     Code(OpId, Box<CodingJob>),
-    /// Give a client the result of a lookup.
+    /// Give a client the result of a Chord lookup.
     Found(ClientToken, LookupResult),
-    /// Buckets or access keys changed.
+    /// The registry of buckets, access keys and settings has changed. This is its new snapshot.
     RegistryChanged(Arc<Registry>),
-    /// This node has adopted a layout. If it is no member of it, stop the node for good (rule G4).
+    /// This node has adopted a layout. If the layout omits this node, stop the node for good (rule G4).
     LayoutChanged(Arc<Layout>),
-    /// Tell an operator what became of a change of the layout.
+    /// Give an operator the outcome of a requested change of the layout.
     LayoutAnswer(ClientToken, Result<LayoutStamp, LayoutRefusal>),
-    /// Tell an operator what became of an offer from an old disk (rule R6).
+    /// Give an operator the outcome of offering data that was salvaged from an old disk (rule R6).
     Salvaged(ClientToken, SalvageOutcome),
-    /// Report an event.
+    /// Report a cluster event to the log and the metrics.
     Event(ClusterEvent),
     /// Write a line to the log.
     Notice(Notice),
     /// The disk holds an old copy (rule S1). Stop this node, put aside all but its
     /// [`crate::types::old_copy::KeptData`], and start as after the loss of the disk.
     PutDataAside,
-    /// Like [`Self::PutDataAside`], because a table has a damaged block (rule R3). Repeated until it is done.
+    /// Like [`Self::PutDataAside`], because a table has a damaged block (rule R3). The core repeats it until done.
     PutDamagedRowsAside,
-    /// Read a page of the records that went aside, without the node. `Input::OldRecords` must follow (rule T7).
+    /// Read a page of the records that were put aside, outside the core. `Input::OldRecords` must follow (rule T7).
     ReadOldRecords(OldRecordsCursor),
-    /// Answer this operation of a member, without the node. `Input::ReadOnlyReply` should follow (rule R6).
+    /// Answer a member's request with the help of the host's read-only disks, outside the core. `Input::ReadOnlyReply`
+    /// should follow (rule R6).
     AskReadOnlyDisks(NodeId, OpId, Box<ReadOnlyQuestion>),
-    /// Shut this node down cleanly and start it again on the same data. Only that frees it from lives that
-    /// began while its clock was far ahead (rule S4). Repeated until it is done.
+    /// Shut this node down cleanly and restart it on the same data. Only a restart frees it from lives that began while
+    /// its clock was far ahead (rule S4). The core repeats this effect until it is done.
     StartAgain,
 }
 
-/// What the log must say. Unlike a [`ClusterEvent`], it is no part of the clients' interface.
+/// A message for the node's log. Unlike a [`ClusterEvent`], it is no part of the clients' interface.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
     DutyDelayed(DiskDuty, DutyObstacle),
-    /// The empty disks cannot replace the lost half (rule T6).
+    /// A take-over was refused: the empty disks cannot replace the lost half (rule T6).
     TakeOverRefused(LayoutRefusal),
-    /// The layout has the change that this node has proposed.
+    /// The layout now includes the change that this node has proposed for a disk.
     DutyDone(DiskDuty),
     /// A rolled-back disk cannot store its old records, and keeps trying (rule T7).
     OldRecordsDelayed(Refusal),
-    /// A deletion has failed its last check, and the data stay. `key` is that of the row or chunk on disk.
+    /// A deletion failed its last safety check, so the data stay. `key` is that of the row or chunk on disk.
     DeletionRefused {
         check: DeletionCheck,
         key: Vec<u8>,

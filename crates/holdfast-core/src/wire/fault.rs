@@ -31,7 +31,7 @@ impl From<ChunkWriteError> for Refusal {
     }
 }
 
-/// The answer to a write that has changed nothing.
+/// The error answer to a failed write that has changed nothing.
 pub(crate) const fn unchanged(fault: WriteFault) -> Answer {
     Answer::WriteFailed(WriteError {
         state: StateChange::Unchanged,
@@ -39,7 +39,7 @@ pub(crate) const fn unchanged(fault: WriteFault) -> Answer {
     })
 }
 
-/// The answer to a write that may take effect.
+/// The error answer to a failed write that may still take effect.
 pub(crate) const fn unknown(fault: WriteFault) -> Answer {
     Answer::WriteFailed(WriteError {
         state: StateChange::Unknown,

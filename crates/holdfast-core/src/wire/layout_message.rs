@@ -12,73 +12,73 @@ use crate::wire::message::{ComparisonSubject, MultipartRow, RangeRows, RecordCop
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LayoutRequest {
-    /// This layout is chosen. There is no reply.
+    /// Announces that this layout is chosen, for the receiver to adopt. There is no reply.
     Adopt(Arc<Layout>),
     Report,
     Prepare(Ballot),
     Accept(Ballot, Arc<Layout>),
-    /// The next rows that the sender must copy, from the key in `to` on.
+    /// Asks for the digests of the next rows that the sender must copy, beginning at the key in `to`.
     Digests(Space, RangeRows),
-    /// The first of these rows, as many as fit a message.
+    /// Asks for the listed rows. The reply has as many of the first ones as fit a message.
     Fetch(Space, RangeRows),
-    /// Which of these rows or chunks does the receiver not hold in this form?
+    /// Asks which of the listed rows or chunks the receiver does not hold intact and in the same form.
     Lacks(ComparisonSubject, RangeRows),
     Merge(MovedRows),
-    /// When may the sender send a chunk of so many bytes?
+    /// Asks for the sender's turn to send a chunk of this many bytes to the receiver.
     Turn(u64),
-    /// May the receiver serve reads without these disks, which are half of its machine (rule T5)?
+    /// Asks whether the receiver agrees to serve reads without the listed disks, half of its machine (rule T5).
     Half(Vec<NodeId>),
 }
 
-/// An answer. What it reports of the disk is synced, except for digests and rows.
+/// The answer to a [`LayoutRequest`]. What it reports of the disk is synced, except for digests and rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LayoutReply {
     Report(LayoutReport),
-    /// The member's vote after a prepare or an accept. A higher promise is a refusal.
+    /// The member's vote after a prepare or an accept. A promise above the proposer's ballot is a refusal.
     Vote(LayoutVote),
-    /// An empty `to` is the end of the space.
+    /// A page of row keys with their digests. An empty `to` means the end of the keyspace.
     Digests(RangeRows),
     Rows(MovedRows),
-    /// One for each row or chunk of the request.
+    /// For each row or chunk of the request, whether the member lacks it.
     Lacking(Vec<bool>),
     Merged,
-    /// Microseconds until the turn.
+    /// The microseconds until the asking member's turn to send its chunk.
     Wait(u64),
-    /// The member agrees to serve reads, and says whether a majority has confirmed its disk in this run.
+    /// The member agrees to serve reads as part of a half, and says whether a majority confirmed its disk in this run.
     Half(bool),
 }
 
-/// One member's part in the choice of the next layout.
+/// A member's Paxos state for choosing the next layout.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct LayoutVote {
     pub promised: Ballot,
     pub accepted: Option<(Ballot, Arc<Layout>)>,
 }
 
-/// How far a member with a trusted disk has come in the layout of the message.
+/// A member's progress in the layout that the message names. Only a member with a trusted disk reports it.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct LayoutReport {
     pub promised: Ballot,
-    /// A next layout may have been chosen.
+    /// Whether the member has accepted or is storing a next layout, which may thus have been chosen.
     pub is_choosing: bool,
-    /// The N of the buckets that the member knows.
+    /// The values of N among the buckets that the member knows.
     pub copies: Vec<u8>,
-    /// For these, it holds all that earlier layouts acknowledged.
+    /// Whether the member holds all writes that earlier layouts acknowledged, for each N in `copies`.
     pub is_filled: bool,
-    /// It holds nothing that belongs to other members.
+    /// Whether the member has handed over all data that belongs to other members.
     pub has_handed_over: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct MovedRows {
-    /// For how many of the keys that were asked for these rows stand.
+    /// How many of the requested keys, counted from the first, these rows cover.
     pub key_count: u64,
     pub records: Vec<(Place, RecordCopy)>,
     pub multipart: Vec<MultipartRow>,
 }
 
 impl MovedRows {
-    /// About how long the rows are.
+    /// The approximate size of the moved rows, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let siblings = self.records.iter().flat_map(|(_, copy)| copy.record.siblings());
         let headers = siblings

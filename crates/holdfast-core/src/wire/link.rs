@@ -8,23 +8,23 @@ use alloc::vec::Vec;
 use crate::wire::message::{Message, OpId};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 
-/// The time between two reports on a link, in microseconds. No younger message causes one.
+/// The time between two reports on a slow link, in microseconds. Only a message older than this causes a report.
 pub const REPORT_EVERY_US: u64 = 250_000;
 
-/// No operation waits longer for a link, in microseconds. At 5 Mbit/s that allows a queue of 375 MB.
+/// The longest that an operation waits for a slow link, in microseconds. At 5 Mbit/s that allows a queue of 375 MB.
 pub const TRANSIT_US_MAX: u64 = 600_000_000;
 
-/// A member is *far* from this round trip on, in microseconds. Within one building it is well below a millisecond.
+/// The round-trip time from which a member counts as *far*, in microseconds. In one building it is well below 1 ms.
 pub const FAR_US: u64 = 5_000;
 
-/// A message with bytes of objects. It may be long on its way, and is expensive to send twice.
+/// A message that carries object data. It may be in transit for long, and is expensive to send twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Transfer {
-    /// An operation of the sender writes a record.
+    /// A write of a record, with the id of the sender's operation.
     Record(OpId),
-    /// An operation of the sender writes a copy or a fragment. It holds those bytes until it withdraws the message.
+    /// A write of a piece. The sender's operation, named here, holds the bytes until it withdraws the message.
     Piece(OpId),
-    /// An operation of the receiver has asked for a range of a chunk.
+    /// A reply with a range of a chunk, with the id of the receiver's operation that asked for it.
     Reply(OpId),
 }
 
@@ -48,10 +48,10 @@ impl Transfer {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LinkReport {
     pub transfers: Vec<Transfer>,
-    /// The age of the oldest one, in microseconds.
+    /// The age of the oldest transfer in transit, in microseconds.
     pub waited_us: u64,
     /// How long the member's machine has acknowledged no byte, in microseconds. At most `waited_us`.
     pub idle_us: u64,
-    /// Further transfers, which wait for the limit on background work and not for the link (rule Z4).
+    /// Further transfers, which wait for the rate limit on background work and not for the link (rule Z4).
     pub held: Vec<Transfer>,
 }

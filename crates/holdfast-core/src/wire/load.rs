@@ -20,7 +20,7 @@ use crate::types::place::Place;
 use crate::types::storage::{Space, StoredChunk, Visit};
 use crate::wire::request::WantedBodies;
 
-/// Names a load. The core chooses it, and a later load has a higher one.
+/// Identifies a load of rows. The core chooses it, and a later load has a higher token.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LoadToken(pub u64);
 
@@ -31,7 +31,7 @@ impl LoadToken {
     }
 }
 
-/// The rows that one step will read.
+/// The rows to prefetch for one step of the core, which will read them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Load {
     pub(crate) reads: Vec<PlannedRead>,
@@ -41,22 +41,22 @@ pub struct Load {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PlannedRead {
     Row(Space, Vec<u8>),
-    /// The rows of an object's key, in several keyspaces.
+    /// Loads the rows of an object's key, from several keyspaces.
     Key(Place, KeyRows),
-    /// The first rows of a range.
+    /// Loads the first `rows_max` rows of a range.
     Range {
         space: Space,
         from: Vec<u8>,
         to: Vec<u8>,
         rows_max: usize,
     },
-    /// The header of a chunk.
+    /// Loads the header of a chunk.
     Chunk(Partition, ChunkId),
-    /// A scan whose end depends on what it finds.
+    /// A scan of rows whose end depends on the rows that it finds.
     Scan(ScanPlan),
 }
 
-/// Code that visits the rows which a step will visit. It stands beside the code of that step.
+/// A function that prefetches the rows which a step will scan. It is defined next to the code of that step.
 #[derive(Clone)]
 pub(crate) struct ScanPlan(pub(crate) Arc<dyn Scan>);
 
@@ -66,7 +66,7 @@ pub(crate) trait Scan: Any + Send + Sync {
     fn is_same(&self, other: &dyn Any) -> bool;
 }
 
-/// Every closure has a type of its own, so two scans of one type run the same code.
+/// A scan is a closure with its arguments. Every closure has its own type, so two scans of one type run the same code.
 impl<Args, Visitor> Scan for (Args, Visitor)
 where
     Args: Eq + Send + Sync + 'static,
@@ -100,42 +100,42 @@ impl fmt::Debug for ScanPlan {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct KeyRows {
     pub(crate) bodies: WantedBodies,
-    /// All bodies are read if the record holds a sibling of this request, because a retry sends
-    /// that record again (rule D7).
+    /// The id of the incoming put. If the record holds a sibling with this id, all bodies are loaded, because a retry
+    /// sends that record again (rule D7).
     pub(crate) retried: Option<RequestId>,
-    /// No body is read if the record has this digest, because the member that asks has the same copy.
+    /// The digest of the asking member's copy. If the record has the same digest, no body is loaded.
     pub(crate) unless_digest: Option<Digest>,
     pub(crate) change: KeyChange,
-    /// The acceptor state and the proposal.
+    /// Whether the key's acceptor state and proposal are loaded.
     pub(crate) rounds: bool,
 }
 
-/// How a step may change a key. A change reads counts and notes of garbage.
+/// How a step may change a key. A change also needs the rows with object counts and notes of garbage to be loaded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyChange {
     None,
-    /// It stores one value. If the key is new, that makes neither siblings nor garbage.
+    /// The step stores one value. If the key is new, that creates neither siblings nor garbage.
     OneValue,
     Any,
-    /// It removes the key, and looks for body rows that its record does not name.
+    /// The step removes the key, and searches for body rows that the key's record does not refer to.
     Drop,
 }
 
 impl KeyRows {
-    /// What any step may read of a key, apart from its uploads.
+    /// All rows of a key that any step may read, apart from its uploads.
     pub(crate) const ALL: Self = Self {
         rounds: true,
         change: KeyChange::Any,
         ..Self::read(WantedBodies::All)
     };
 
-    /// What a step reads that looks at a key's rounds.
+    /// The rows of a key that a step needs to inspect the state of its rounds.
     pub(crate) const ROUNDS: Self = Self {
         rounds: true,
         ..Self::read(WantedBodies::None)
     };
 
-    /// What a step reads that changes nothing.
+    /// The rows of a key that a read-only step needs.
     pub(crate) const fn read(bodies: WantedBodies) -> Self {
         Self {
             bodies,
@@ -146,7 +146,7 @@ impl KeyRows {
         }
     }
 
-    /// What a step reads that merges another copy into this node's.
+    /// The rows of a key that a step needs to merge another copy into this node's.
     pub(crate) const fn change(change: KeyChange) -> Self {
         Self {
             change,
@@ -167,7 +167,7 @@ impl Load {
         PlannedRead::Row(space, key.to_vec()).into()
     }
 
-    /// The first rows of a range. One more is loaded, which tells a scan where to resume.
+    /// Loads the first `rows_max` rows of a range, and one more, whose key tells a scan where to resume.
     pub(crate) fn range(space: Space, from: &[u8], to: &[u8], rows_max: usize) -> Self {
         let (from, to) = (from.to_vec(), to.to_vec());
         PlannedRead::Range {
@@ -183,7 +183,7 @@ impl Load {
         PlannedRead::Chunk(partition, id).into()
     }
 
-    /// The rows that a function visits. The arguments identify the scan, so the function must capture nothing.
+    /// Loads the rows that a function visits. The arguments identify the scan, so the function must capture nothing.
     pub(crate) fn scan<Args, Visitor>(args: Args, visit: Visitor) -> Self
     where
         Args: Eq + Send + Sync + 'static,
@@ -193,7 +193,7 @@ impl Load {
         PlannedRead::Scan(ScanPlan(Arc::new((args, visit)))).into()
     }
 
-    /// The rows of both loads.
+    /// Combines two loads into one that reads the rows of both.
     pub(crate) fn and(mut self, other: impl Into<Self>) -> Self {
         self.reads.extend(other.into().reads);
         self
@@ -218,8 +218,8 @@ impl<T: Into<Self>> FromIterator<T> for Load {
     }
 }
 
-/// Reads rows from a disk, and keeps them for the step that waits. It reports no errors: the step
-/// meets them when it reads the same rows.
+/// Prefetches rows from a disk, and keeps them for the step that waits. It reports no errors: the step meets them when
+/// it reads the same rows.
 pub trait RowLoader {
     /// Loads a row, and returns it if it exists and can be read.
     fn row(&mut self, space: Space, key: Vec<u8>) -> Option<Bytes>;

@@ -26,7 +26,7 @@ use crate::wire::round_message::{RoundReply, RoundRequest};
 use crate::wire::route_reply::RouteReply;
 use crate::wire::salvage::Recollection;
 
-/// A write that makes a stale copy equal.
+/// Builds the write that repairs a stale copy of a key.
 pub(crate) fn repair_write(op: OpId, place: Place, record: Record, bodies: Vec<(Dot, Bytes)>) -> ReplicaWrite {
     let own_context = record.context().clone();
     ReplicaWrite {
@@ -41,27 +41,26 @@ pub(crate) fn repair_write(op: OpId, place: Place, record: Record, bodies: Vec<(
     }
 }
 
-/// An operation of the node that asks. Unique across restarts, so a late reply finds no other
+/// The id of an operation on the requesting node. It is unique across restarts, so a late reply cannot reach another
 /// operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct OpId(pub u64);
 
-/// What every message carries, whether its receiver uses it today or not. Room that is missing here
-/// cannot be added later.
+/// The header of every message between nodes. It also has fields that a receiver may not use today, because none can be
+/// added later.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MessageHeader {
-    /// A message from another cluster is refused.
+    /// The sender's cluster. A message from another cluster is refused.
     pub cluster: ClusterId,
     pub era: u32,
     pub epoch: u64,
-    /// Version of the bucket settings that the request was judged by (rule B4); 0 if it concerns no
-    /// bucket.
+    /// The version of the bucket settings under which the request was admitted (rule B4), or 0 without a bucket.
     pub settings_version: u64,
-    /// The client's write, if there is one (rule D7).
+    /// The id of the client's write, if the message belongs to one (rule D7).
     pub request: RequestId,
-    /// When the content was read from a disk or sent by a client, in Unix milliseconds (rule G2).
+    /// When the message's content was read from a disk or sent by a client, in Unix milliseconds (rule G2).
     pub content_ms: u64,
-    /// How long the sender will still wait, in milliseconds; 0 in replies.
+    /// How long the sender will still wait for the reply, in milliseconds. 0 in replies.
     pub deadline_ms: u32,
 }
 
@@ -74,14 +73,14 @@ pub struct Envelope {
 /// A record with the body rows of its siblings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecordCopy {
-    /// The whole record, never less (rule D3).
+    /// The whole record. A context without all its siblings would delete the missing ones (rule D3).
     pub record: Record,
-    /// Body rows by dot: all of them where a replica may need them.
+    /// The siblings' body rows, by dot. All are included wherever a replica may need them.
     pub bodies: Vec<(Dot, Bytes)>,
 }
 
 impl RecordCopy {
-    /// Merges another copy, and keeps one body for each sibling that lives.
+    /// Merges another copy of the record, and keeps one body for each sibling that survives.
     pub(crate) fn merge(&mut self, other: Self) {
         self.record.merge(&other.record);
         self.bodies.extend(other.bodies);
@@ -91,46 +90,44 @@ impl RecordCopy {
     }
 }
 
-/// What nodes say. `op` is always the operation of the node that asked.
+/// A message between nodes. `op` is always the operation of the node that sent the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// A coordinator asks a home to merge a record.
     Write(ReplicaWrite),
-    /// The answer, once the record is synced.
+    /// The answer to [`Self::Write`], sent once the record is synced.
     WriteReply {
         op: OpId,
         result: Result<WriteReceipt, Refusal>,
     },
-    /// A coordinator asks a home for its copy.
+    /// A coordinator asks a home for its copy of a key.
     Read {
         op: OpId,
         place: Place,
         /// Digest of the coordinator's copy. A home with an equal copy need not send it.
         known: Option<Digest>,
         bodies: WantedBodies,
-        /// The copy will be merged with others. So a home that is filling a lost disk may answer
-        /// with what it has.
+        /// Whether the copy will be merged with others, so that a home that is refilling may answer with what it has.
         to_merge: bool,
-        /// The coordinator looks for the key's current version, and gets [`ReadResult::Versions`].
+        /// Set if the coordinator searches for the key's current version. The home answers [`ReadResult::Versions`].
         versions: Option<VersionQuestion>,
     },
-    /// A home's copy.
+    /// The answer to [`Self::Read`], with the home's copy of the key.
     ReadReply {
         op: OpId,
         result: Result<ReadResult, Refusal>,
     },
-    /// A node that is not a home of the key forwards a write to one that is, under the same request
-    /// id (rule D7). A gateway forwards everything.
+    /// A node that is not a home of the key forwards a write to a home, under the same request id (rule D7). A gateway
+    /// forwards every request.
     Forward {
         op: OpId,
-        /// Other homes may have done the write already, with ticks up to this one. Zero: no other
-        /// home had a go-ahead.
+        /// The highest tick with which other homes may already have done the write. Zero if none had a go-ahead.
         granted_up_to: Tick,
         request: ClientRequest,
     },
-    /// What the coordinator would have told its own client.
+    /// The answer to [`Self::Forward`]: what the coordinator would have told its own client.
     ForwardReply { op: OpId, answer: Answer },
-    /// Store a chunk.
+    /// Asks a node to store a copy of a chunk.
     WriteChunk {
         op: OpId,
         header: ChunkHeader,
@@ -138,9 +135,9 @@ pub enum Message {
         /// Homes that the receiver stands in for. Empty if it is a home itself (rule L6).
         stands_for: Vec<NodeId>,
     },
-    /// The answer, once the chunk is synced.
+    /// The answer to [`Self::WriteChunk`], sent once the chunk is synced.
     WriteChunkReply { op: OpId, result: Result<(), Refusal> },
-    /// Read a range of a chunk.
+    /// Asks a node for a range of a chunk.
     ReadChunk {
         op: OpId,
         partition: Partition,
@@ -148,128 +145,128 @@ pub enum Message {
         from: u32,
         length: u32,
     },
-    /// The bytes.
+    /// The answer to [`Self::ReadChunk`].
     ReadChunkReply {
         op: OpId,
-        /// [`Refusal::Absent`] if there is no such chunk here.
+        /// The bytes of the range, or [`Refusal::Absent`] if the node has no such chunk.
         result: Result<Bytes, Refusal>,
     },
-    /// Read ranges of several index shards.
+    /// Asks a node for the rows in ranges of several index shards, for a listing.
     List {
         op: OpId,
-        /// What is wanted of every shard.
+        /// The prefix, delimiter and limits that apply to every shard.
         walk: ShardWalk,
-        /// Where to begin in each shard, and what the coordinator has of it already.
+        /// Where to begin in each shard, and the digest of the rows that the coordinator already has there.
         shards: Vec<ShardCursor>,
     },
-    /// The rows, shard by shard in the order of the request.
+    /// The answer to [`Self::List`]: the rows, shard by shard in the order of the request.
     ListReply {
         op: OpId,
         result: Result<Vec<ShardRows>, Refusal>,
     },
-    /// Merge rows of uploads and their parts.
+    /// Asks a home to merge rows of multipart uploads and their parts.
     WriteMultipart {
         op: OpId,
         rows: Vec<MultipartRow>,
-        /// Refuse parts of an upload that is closed here. Off for repairs.
+        /// Whether the receiver refuses parts of an upload that it knows to be closed. False for repairs.
         check_open: bool,
     },
-    /// The answer, once the rows are synced.
+    /// The answer to [`Self::WriteMultipart`], sent once the rows are synced.
     WriteMultipartReply { op: OpId, result: Result<(), Refusal> },
-    /// Read rows of uploads and their parts.
+    /// Asks a home for rows of multipart uploads and their parts.
     ReadMultipart {
         op: OpId,
         ranges: Vec<MultipartRange>,
-        /// Rows per range.
+        /// The most rows to return for each range.
         count_max: u32,
     },
-    /// The rows, range by range in the order of the request, and whether each was cut short.
+    /// The answer to [`Self::ReadMultipart`]: each range's rows in request order, and whether it was cut short.
     ReadMultipartReply {
         op: OpId,
         result: Result<Vec<(Vec<MultipartRow>, bool)>, Refusal>,
     },
-    /// Objects and bytes of a bucket in some partitions.
+    /// Asks a node for the numbers of objects and bytes that a bucket has in the listed partitions.
     Count {
         op: OpId,
         bucket: BucketId,
         partitions: Vec<Partition>,
     },
-    /// The sum.
+    /// The answer to [`Self::Count`]: the sum over the requested partitions.
     CountReply {
         op: OpId,
         result: Result<ObjectCount, Refusal>,
     },
-    /// Do you hold the same in this range? (rule A1)
+    /// Asks a node to compare its fingerprint of a range with the sender's (rule A1).
     Compare {
         op: OpId,
         what: ComparisonSubject,
-        /// First key, inclusive.
+        /// The first key of the compared range, inclusive.
         from: Vec<u8>,
-        /// Last key, exclusive. Empty: the end of the space.
+        /// The end of the compared range, exclusive. Empty for the end of the keyspace.
         to: Vec<u8>,
         /// Fingerprint of the sender's rows that both nodes should hold.
         fingerprint: Fingerprint,
     },
-    /// Yes, or what the receiver holds there.
+    /// The answer to [`Self::Compare`]: that the range is equal, or what the receiver holds in it.
     CompareReply {
         op: OpId,
         result: Result<Comparison, Refusal>,
     },
-    /// May I do the write that you forwarded to me? (rule D7)
+    /// A home asks the forwarding node for a go-ahead before it begins a forwarded write (rule D7).
     GoAheadRequest {
         /// The operation of the node that asks for the go-ahead.
         op: OpId,
-        /// The operation that forwarded the write.
+        /// The operation that forwarded the write, on the node that is asked for the go-ahead.
         forward: OpId,
-        /// The highest tick that the node will issue for it without asking again.
+        /// The highest tick that the home will issue for the write without asking for another go-ahead.
         up_to: Tick,
     },
-    /// Yes, for a while. A node that no longer waits for the write sends nothing.
+    /// Grants a go-ahead for a limited time. A forwarding node that no longer waits for the write sends nothing.
     GoAheadGrant {
         /// The operation that asked for the go-ahead.
         op: OpId,
-        /// The highest tick that may be issued.
+        /// The highest tick that the home may issue for the forwarded write.
         up_to: Tick,
     },
-    /// This node has started (rule S1). Do you know of later starts?
+    /// A node announces its start, and asks whether the receiver knows of later starts (rule S1).
     Announce { op: OpId, said: Announcement },
-    /// The answer, once the start is noted on disk.
+    /// The answer to [`Self::Announce`], sent once the start is recorded on disk.
     Announced {
         op: OpId,
         known: PriorKnowledge,
-        /// The run of the node that answers.
+        /// The random id of the answering node's present run.
         run: u64,
     },
-    /// Which way to a position? Asked by a gateway, which does not know the layout.
+    /// A gateway, which does not know the layout, asks for the route to a position on the ring.
     Find {
         op: OpId,
         to: Position,
-        /// Nodes that did not answer the gateway, and should not be named again.
+        /// Nodes that did not answer the gateway, and that the reply should leave out.
         dead: Vec<NodeId>,
     },
-    /// The way.
+    /// The answer to [`Self::Find`], with the route to the position.
     FindReply { op: OpId, route: RouteReply },
-    /// A node that collects garbage asks a member (rule D10).
+    /// A request of the garbage collector to a member (rule D10).
     GcRequest { op: OpId, ask: GcRequest },
-    /// The answer.
+    /// The answer to [`Self::GcRequest`].
     GcReply { op: OpId, result: Result<GcReply, Refusal> },
-    /// A step of a round (rule C1).
+    /// A Paxos request of a round's coordinator to a home (rule C1).
     Round { op: OpId, ask: Box<RoundRequest> },
-    /// The answer, once the step is synced.
+    /// The answer to [`Self::Round`], sent once the home has synced its state.
     RoundReply {
         op: OpId,
         result: Result<RoundReply, Refusal>,
     },
     /// A step in a change of the layout (rules L2 to L5).
     Layout { op: OpId, ask: Box<LayoutRequest> },
-    /// The answer.
+    /// The answer to [`Self::Layout`].
     LayoutReply {
         op: OpId,
         result: Result<LayoutReply, Refusal>,
     },
     /// A request about a piece of a coded chunk (rules E3 to E8).
     Piece { op: OpId, ask: Box<PieceRequest> },
-    /// The answer.
+    /// The answer to [`Self::Piece`].
     PieceReply { op: OpId, reply: Box<PieceReply> },
 }
 
@@ -317,30 +314,30 @@ impl Message {
     }
 }
 
-/// A write of one record.
+/// A request to a home or stand-in to merge one record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaWrite {
     pub op: OpId,
     pub place: Place,
-    /// What the put itself knew, its dot included. The context in `copy` may have grown by a merge
+    /// The context that the put itself had seen, its dot included. The context in `copy` may have grown by a merge
     /// since (rule D4).
     pub own_context: Context,
     pub copy: RecordCopy,
     /// Rows of an upload that change in the same batch: completing an upload closes its row.
     pub multipart: Vec<MultipartRow>,
-    /// Only a commit is bound by deadlines.
+    /// Whether the write is a client's commit, a repair or a handoff. Deadlines apply only to a commit.
     pub purpose: WritePurpose,
     /// Homes that the receiver stands in for. Empty if it is a home itself (rule L6).
     pub stands_for: Vec<NodeId>,
-    /// The write must rank above all versions of its key, so the home reports any higher tick that it has (rule V3).
+    /// Whether the write must rank above all versions of its key, so the home reports any higher tick (rule V3).
     pub becomes_current: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WritePurpose {
-    /// A client's write.
+    /// The write commits a client's request.
     Commit,
-    /// A repair of a stale or missing copy.
+    /// The write repairs a stale or missing copy.
     Repair,
     /// A hint, delivered to the home that is owed it (rule H3).
     Handoff,
@@ -349,12 +346,11 @@ pub enum WritePurpose {
 /// A home's answer to a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WriteReceipt {
-    /// The context of the copy after the write.
+    /// The context of the home's copy after the write.
     pub context: Context,
-    /// The whole context from before, if the copy held siblings that the write did not know (rule
-    /// D4).
+    /// The copy's whole context before the write, if the copy held siblings that the write had not seen (rule D4).
     pub beyond: Option<Context>,
-    /// How many homes the node stood in for, in the message that it answers (rule H1).
+    /// How many homes the node stood in for in the write that this receipt answers (rule H1).
     pub stands_for: u8,
     /// The highest tick among the key's versions, if the write lies below it (rule V3).
     pub higher: Option<Tick>,
@@ -363,9 +359,9 @@ pub struct WriteReceipt {
 /// A home's answer to a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadResult {
-    /// The home has never had this key.
+    /// The home has never had a record of the requested key.
     Absent,
-    /// The home's record has the digest that was named.
+    /// The home's record has the digest that the coordinator sent, so the home omits the record.
     Same,
     Copy(RecordCopy),
     Versions(VersionsHeld),
@@ -392,16 +388,16 @@ impl VersionsHeld {
     }
 }
 
-/// Why a node did not do what it was asked. It has changed nothing.
+/// Why a node refused a request. The node has changed nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The copy is damaged. That is not an answer, and never means *absent* (rule Q3).
+    /// The node's copy is damaged. That does not count as an answer, and never means *absent* (rule Q3).
     Damaged,
-    /// There is no such chunk here.
+    /// The node does not have the requested chunk.
     Absent,
     Io,
     DiskFull,
-    /// A tick is more than 60 s ahead of the node's clock (rule S4).
+    /// A tick in the request is more than 60 s ahead of the node's clock (rule S4).
     ClockRefused,
     UploadClosed,
     CommitDeadlinePassed,
@@ -409,88 +405,87 @@ pub enum Refusal {
     NotHome,
     /// The message contradicts itself: a body is missing or does not match its digest.
     Malformed,
-    /// Too much is in flight.
+    /// The node has too many requests in flight.
     Overloaded,
-    /// The disk has not been read through since the start (rule A2).
+    /// The node has not finished the scan of its disk that follows a start (rule A2).
     NotReadYet,
-    /// The disk may have forgotten acknowledged writes (rules S1, S2). What the node was sent to
-    /// store, it may have stored.
+    /// The node abstains, because its disk may have forgotten acknowledged writes (rules S1, S2). It may still have
+    /// stored what it was sent.
     Abstains,
     /// The bucket takes no new objects while a deletion checks that it is empty (rule B5).
     BucketDeleting,
     BucketDeleted,
     /// The bucket's versioning has changed since the settings of this write were read (rule V4).
     SettingsChanged,
-    /// Only a round may remove this version (rule V8).
+    /// The version has had an object lock, so only a round may remove it (rule V8).
     Locked,
 }
 
-/// What is wanted of each index shard (rule Q4).
+/// The parameters of a listing's scan (*walk*) of each index shard (rule Q4).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardWalk {
     pub bucket: BucketId,
-    /// Only keys with this prefix.
+    /// The prefix that every listed key must have.
     pub prefix: String,
-    /// Keys with this string after the prefix are grouped, and one live key stands for its group.
-    /// Empty: no groups.
+    /// The delimiter that groups keys into common prefixes, or empty for none. One live key stands for its group.
     pub delimiter: String,
-    /// Live keys and groups wanted per shard.
+    /// The most live keys and common prefixes to return per shard.
     pub live_max: u32,
     /// The most rows to scan per shard, deleted ones included.
     pub rows_max: u32,
     pub kind: WalkKind,
-    /// A walk that returns no rows may have skipped tombstones (rule X3). Only for [`WalkKind::Records`].
+    /// Whether the scan may skip runs of tombstones, and return no rows (rule X3). Only for [`WalkKind::Records`].
     pub skips_runs: bool,
 }
 
-/// Which records a walk returns.
+/// Which records the scan of an index shard returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WalkKind {
     /// The one record of each key, in a bucket without versions.
     Records,
-    /// The newest version or marker of each key.
+    /// The newest version or delete marker of each key.
     Current,
-    /// All versions and markers of each key, from new to old. Each of them counts as live.
+    /// All versions and delete markers of each key, from new to old. Each counts towards the limit of live rows.
     Versions,
 }
 
-/// Where to begin in a shard.
+/// Where a listing's scan begins in one index shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardCursor {
     pub shard: u16,
     pub partition: Partition,
-    /// First key, inclusive.
+    /// The first key to scan, inclusive.
     pub from: String,
-    /// What the coordinator has of this range already: where it ends, and its digest. If the
-    /// receiver's digest is equal, it sends no rows.
+    /// The end and the digest of the rows that the coordinator already has of this range. If the receiver's digest is
+    /// equal, it sends no rows.
     pub known: Option<(WalkEnd, Digest)>,
-    /// The versions of the first key begin below this rank.
+    /// The rank below which the scan resumes among the versions of the first key.
     pub below: Option<VersionRank>,
-    /// Keys on which the walks of the copies differ. If there are any, the node answers these and does not walk.
+    /// Questions about keys on which the copies differ. If there are any, the node answers them instead of scanning.
     pub questions: Vec<(String, VersionQuestion)>,
 }
 
-/// Where a walk ended.
+/// Where the scan of an index shard ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WalkEnd {
-    /// At this version of a key, inclusive. There may be older ones.
+    /// The scan ended at this version of a key, inclusive. The key may have older versions.
     Within(String, VersionRank),
-    /// At this key, inclusive. There may be more.
+    /// The scan ended at this key, inclusive. More keys may follow.
     Cut(String),
-    /// At the end of the prefix.
+    /// The scan reached the end of the prefix.
     Exhausted,
 }
 
-/// The sort key of a walk: by key, then from new to old. A position without a rank follows all versions of its key.
+/// The sort key of a shard's scan: by key, then from new to old. A position without a rank follows its key's versions.
 pub(crate) type WalkPosition<'a> = (&'a str, Reverse<Option<VersionRank>>);
 
 impl WalkEnd {
-    /// The end of a walk whose last row is at this position.
+    /// The end of a shard's scan whose last row is at this position.
     pub(crate) fn at((key, Reverse(rank)): WalkPosition<'_>) -> Self {
         rank.map_or_else(|| Self::Cut(key.into()), |rank| Self::Within(key.into(), rank))
     }
 
-    /// `None`: the walk is exhausted.
+    /// The position of the scan's last row, or `None` if the scan reached the end of the prefix.
     pub(crate) fn position(&self) -> Option<WalkPosition<'_>> {
         match self {
             Self::Within(key, rank) => Some((key, Reverse(Some(*rank)))),
@@ -517,14 +512,13 @@ impl PartialOrd for WalkEnd {
     }
 }
 
-/// What a shard holds.
+/// A node's answer to a listing, for one index shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShardRows {
-    /// The digest in the request is right.
+    /// The shard's rows match the digest in the request, so none are sent.
     Same,
     Rows {
-        /// Every row that was scanned, deleted ones included, in key order. Of a group, nothing after its
-        /// first live row.
+        /// Every scanned row, deleted ones included, in key order. A common prefix ends with its first live row.
         rows: Vec<(String, EncodedRecord)>,
         end: WalkEnd,
     },
@@ -541,7 +535,7 @@ pub struct MultipartRow {
     pub value: Bytes,
 }
 
-/// A range of such rows.
+/// A range of rows of multipart uploads or of their parts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MultipartRange {
     pub space: Space,
@@ -550,7 +544,7 @@ pub struct MultipartRange {
 }
 
 impl MultipartRange {
-    /// The range, or an empty one if it is reversed. A disk must not be asked for a reversed range.
+    /// The range, or an empty one if its ends are reversed, because a disk must not be asked for a reversed range.
     #[must_use]
     pub(crate) fn forward(&self) -> Self {
         Self {
@@ -561,11 +555,11 @@ impl MultipartRange {
     }
 }
 
-/// What is compared.
+/// What a comparison covers: the rows of one keyspace, or chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ComparisonSubject {
     Rows(Space),
-    /// Keys are `[partition][part id][index]`, big endian.
+    /// The comparison covers chunks, whose keys are `[partition][part id][index]`, big endian.
     Chunks,
 }
 
@@ -573,18 +567,18 @@ pub enum ComparisonSubject {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Comparison {
     Equal,
-    /// The rows: there are few, or the sender lacks many.
+    /// The range differs, and the node lists its rows because they are few, or the sender lacks many.
     Rows(RangeRows),
-    /// The pieces of the range in order, each with its exclusive end and its fingerprint. Together
-    /// they cover the range. A piece that is damaged or was not read has an unknown fingerprint, and is asked about again.
+    /// The range differs, and is split into subranges, each with its exclusive end and its fingerprint, in order. A
+    /// subrange that is damaged or was not read has an unknown fingerprint, and is asked about again.
     Pieces(Vec<(Vec<u8>, Fingerprint)>),
 }
 
-/// Rows that a node holds in a range.
+/// The keys and digests of the rows that a node holds in a range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RangeRows {
-    /// Keys and digests of all rows from the start of the range.
+    /// The keys and digests of all rows from the start of the range up to `to`.
     pub rows: Vec<(Vec<u8>, Digest)>,
-    /// Where the list ends, exclusive. The end of the range, unless the list was cut.
+    /// Where the list of rows ends, exclusive: at the end of the range, unless the list was cut short.
     pub to: Vec<u8>,
 }

@@ -19,7 +19,7 @@ use crate::wire::message::{Message, OpId};
 /// patience.
 pub(crate) const RESEND_MS: u64 = 700;
 
-/// A part of the core that has operations.
+/// A layer of the core that runs operations of its own.
 pub(crate) trait Layer {
     /// What an operation of this layer may read and change while it handles one event: this layer's state, and
     /// accessors for what lies below.
@@ -29,58 +29,58 @@ pub(crate) trait Layer {
 /// What an operation does next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Progress {
-    /// Waits for an event, or for this monotonic time in microseconds.
+    /// The operation waits for an event, or until this monotonic time in microseconds.
     Until(u64),
-    /// Ends.
+    /// The operation has ended.
     Done,
 }
 
-/// What can happen to an operation.
+/// An event that is delivered to an operation.
 #[expect(
     clippy::large_enum_variant,
     reason = "an event is passed on and seldom stored, so a box would only cost an allocation"
 )]
 pub(crate) enum OperationEvent {
-    /// It begins.
+    /// The operation begins.
     Start,
-    /// A member replied.
+    /// A member has replied to the operation.
     Reply(NodeId, Message),
     /// A member replied with records, but they were dropped as expired (rule G2).
     ReplyExpired(NodeId),
-    /// The time that it named is reached.
+    /// The time until which the operation wanted to wait has come.
     Timer,
-    /// A node to which it handed a write asks for a go-ahead before it begins (rule D7).
+    /// A node to which the operation forwarded a write asks for a go-ahead before it begins (rule D7).
     GoAheadRequest {
-        /// Which node.
+        /// The node that asks for the go-ahead.
         by: NodeId,
-        /// That node's operation.
+        /// The operation on the node that asks for the go-ahead.
         op: OpId,
-        /// The highest tick that the node wants to issue.
+        /// The highest tick that the asking node wants to issue for the write.
         up_to: Tick,
     },
     /// Messages can no longer be sent to a member.
     PeerDown(NodeId),
     /// This node has adopted another layout.
     LayoutChanged,
-    /// The rows that it asked for are in memory, or the disk is too busy to read them.
+    /// The rows that the operation asked for are in memory, or the disk is too busy to read them.
     OwnLoaded(Result<(), ReadError>),
-    /// The batch that it waits for is on this node's disk.
+    /// The batch that the operation waits for is synced on this node's disk.
     OwnSynced,
-    /// Its chunk was written to this node's disk, or could not be.
+    /// The operation's write of a chunk to this node's disk has succeeded or failed.
     OwnChunkWritten(Result<(), ChunkWriteError>),
-    /// Its chunks were removed from this node's disk, or could not all be.
+    /// The operation's removal of chunks from this node's disk has succeeded, or has failed for some.
     OwnChunksRemoved(Result<(), ChunkWriteError>),
-    /// Its chunk was read from this node's disk, or could not be.
+    /// The operation's read of a chunk from this node's disk has succeeded or failed.
     OwnChunkRead(Result<Option<Bytes>, ReadError>),
-    /// The disk has taken a step of its scrub.
+    /// This node's disk has completed a step of the scrub.
     OwnChunksScrubbed(Box<ScrubFindings>),
-    /// Its coding job is done.
+    /// The operation's erasure coding job is done.
     Coded(CodingResult),
 }
 
-/// An operation in flight. Events that cannot concern it change nothing.
+/// The state machine of an operation in flight. Events that do not concern the operation change nothing.
 pub(crate) trait Operation<L: Layer>: Send {
-    /// Its present id. It takes a new one when it asks again, so that late replies find no operation.
+    /// The operation's present id. It takes a new one when it retries, so that late replies find no operation.
     fn id(&self) -> OpId;
 
     /// The rows that handling this event will read (rule Q5). Until they are in memory the operation is
@@ -98,105 +98,106 @@ pub(crate) trait Operation<L: Layer>: Send {
         false
     }
 
-    /// See [`OperationEvent::Start`].
+    /// Handles [`OperationEvent::Start`].
     fn start(&mut self, step: &mut L::Step<'_>) -> Progress;
 
-    /// See [`OperationEvent::Reply`].
+    /// Handles [`OperationEvent::Reply`].
     fn reply(&mut self, step: &mut L::Step<'_>, from: NodeId, message: Message) -> Progress;
 
-    /// See [`OperationEvent::Timer`].
+    /// Handles [`OperationEvent::Timer`].
     fn timer(&mut self, step: &mut L::Step<'_>) -> Progress;
 
-    /// See [`OperationEvent::GoAheadRequest`].
+    /// Handles [`OperationEvent::GoAheadRequest`].
     fn go_ahead_requested(&mut self, step: &mut L::Step<'_>, by: NodeId, op: OpId, up_to: Tick) -> Progress {
         let _ = (by, op, up_to);
         self.timer(step)
     }
 
-    /// See [`OperationEvent::PeerDown`].
+    /// Handles [`OperationEvent::PeerDown`].
     fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress;
 
-    /// This node has adopted another layout. An operation that counts answers of homes must ask
-    /// again under a new id (rule L4). `None`: it goes on waiting as before.
+    /// Handles this node's adoption of another layout. An operation that counts answers of homes must retry under a new
+    /// id (rule L4). `None` means that the operation keeps waiting as before.
     fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
         let _ = step;
         None
     }
 
-    /// See [`OperationEvent::ReplyExpired`]. `None`: the operation goes on as after the loss of that reply.
+    /// Handles [`OperationEvent::ReplyExpired`]. With `None`, the operation continues as if the reply had been lost.
     fn reply_expired(&mut self, step: &mut L::Step<'_>, from: NodeId) -> Option<Progress> {
         let _ = (step, from);
         None
     }
 
-    /// See [`OperationEvent::OwnLoaded`].
+    /// Handles [`OperationEvent::OwnLoaded`].
     fn own_loaded(&mut self, step: &mut L::Step<'_>, result: Result<(), ReadError>) -> Progress {
         let _ = result;
         self.timer(step)
     }
 
-    /// See [`OperationEvent::OwnSynced`].
+    /// Handles [`OperationEvent::OwnSynced`].
     fn own_synced(&mut self, step: &mut L::Step<'_>) -> Progress {
         self.timer(step)
     }
 
-    /// See [`OperationEvent::OwnChunkWritten`].
+    /// Handles [`OperationEvent::OwnChunkWritten`].
     fn own_chunk_written(&mut self, step: &mut L::Step<'_>, result: Result<(), ChunkWriteError>) -> Progress {
         let _ = result;
         self.timer(step)
     }
 
-    /// See [`OperationEvent::OwnChunksRemoved`].
+    /// Handles [`OperationEvent::OwnChunksRemoved`].
     fn own_chunks_removed(&mut self, step: &mut L::Step<'_>, result: Result<(), ChunkWriteError>) -> Progress {
         let _ = result;
         self.timer(step)
     }
 
-    /// See [`OperationEvent::OwnChunkRead`].
+    /// Handles [`OperationEvent::OwnChunkRead`].
     fn own_chunk_read(&mut self, step: &mut L::Step<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
         let _ = result;
         self.timer(step)
     }
 
-    /// See [`OperationEvent::OwnChunksScrubbed`].
+    /// Handles [`OperationEvent::OwnChunksScrubbed`].
     fn own_chunks_scrubbed(&mut self, step: &mut L::Step<'_>, found: ScrubFindings) -> Progress {
         let _ = found;
         self.timer(step)
     }
 
-    /// See [`OperationEvent::Coded`].
+    /// Handles [`OperationEvent::Coded`].
     fn coded(&mut self, step: &mut L::Step<'_>, result: CodingResult) -> Progress {
         let _ = result;
         self.timer(step)
     }
 
-    /// Bytes that it keeps in order to send them again to slow members, once its client has an answer;
-    /// `None` before that. When such operations keep too much, the oldest are ended.
+    /// The bytes that the operation keeps for resending to slow members after its client has an answer, or `None`
+    /// before that answer. When such *stragglers* keep too many bytes, the oldest are ended.
     fn straggling_bytes(&self) -> Option<usize> {
         None
     }
 
-    /// Whether it sends a chunk and not a record. Such stragglers are ended first.
+    /// Whether the operation sends a chunk and not a record. Among stragglers, those with chunks are ended first.
     fn sends_chunk(&self) -> bool {
         false
     }
 
-    /// The client that waits for its chunk. Nothing names the chunk yet, so the operation may end with that client.
+    /// The client that waits for the operation's chunk write. Nothing refers to the chunk yet, so the operation may end
+    /// with that client.
     fn waiting_writer(&self) -> Option<ClientToken> {
         None
     }
 
-    /// Whether it is a write that begins once the go-ahead for it is granted.
+    /// Whether the operation is a forwarded write that begins once its go-ahead is granted.
     fn begins_when_granted(&self) -> bool {
         false
     }
 
-    /// Whether it is background work: its pauses grow while clients keep the node busy.
+    /// Whether the operation is background work, whose pauses grow while clients keep the node busy.
     fn is_background(&self) -> bool {
         false
     }
 
-    /// The class of all that it asks of this disk and, by its messages, of other disks.
+    /// The priority class of all disk work that the operation causes, on this node and, by its messages, on others.
     fn disk_class(&self) -> DiskClass {
         if self.is_background() {
             DiskClass::Background
@@ -205,7 +206,7 @@ pub(crate) trait Operation<L: Layer>: Send {
         }
     }
 
-    /// Handles an event. `None`: it goes on waiting as before.
+    /// Dispatches an event to its handler. `None` means that the operation keeps waiting as before.
     fn handle(&mut self, step: &mut L::Step<'_>, event: OperationEvent) -> Option<Progress> {
         Some(match event {
             OperationEvent::LayoutChanged => return self.layout_changed(step),

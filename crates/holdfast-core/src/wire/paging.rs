@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use crate::wire::request::{List, ListOutcome, ListScope, Listed, PageEntry};
 
-/// The group of a key: up to and including the first delimiter after the prefix.
+/// A key's *group*, which is S3's common prefix: the key up to and including the first delimiter after the prefix.
 pub(crate) fn group_of<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Option<&'a str> {
     if delimiter.is_empty() {
         return None;
@@ -16,7 +16,7 @@ pub(crate) fn group_of<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Optio
 }
 
 impl List {
-    /// Makes this the request for the page that follows. Returns false if there is none.
+    /// Advances this listing request to the page after `page`. Returns false if that was the last page.
     pub fn continue_after(&mut self, page: &ListOutcome) -> bool {
         let Some(next) = &page.next else { return false };
         if let Listed::Versions { below } = &mut self.what {
@@ -30,8 +30,8 @@ impl List {
         true
     }
 
-    /// A marker just before the group of a key, from which every release lists that group again. It ends with
-    /// `char::MAX`. `None`: the key is in no group, or no character precedes the end of the delimiter.
+    /// A marker just before a key's common prefix, from which every release lists that prefix again. The marker ends
+    /// with `char::MAX`. `None` if the key has no common prefix, or no character sorts before the delimiter's last one.
     #[must_use]
     pub fn marker_before_group(&self, key: &str) -> Option<String> {
         let mut group = group_of(key, &self.prefix, &self.delimiter)?.chars();
@@ -39,7 +39,7 @@ impl List {
         Some(format!("{}{preceding}{}", group.as_str(), char::MAX))
     }
 
-    /// Rewrites the request for a node below format level 7, which knows no scope.
+    /// Rewrites the listing request for a node below format level 7, which does not know [`ListScope`].
     pub fn drop_scope(&mut self) {
         if self.scope.resumes_group
             && let Some(marker) = self.marker_before_group(&self.after)

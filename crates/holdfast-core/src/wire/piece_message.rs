@@ -10,31 +10,31 @@ use crate::wire::message::Refusal;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PieceRequest {
-    /// Store this piece. The answer is a `WriteChunkReply`, once it is synced.
+    /// Asks a member to store a piece. It answers with a `WriteChunkReply` once the piece is synced.
     Write(ChunkHeader, PieceBody),
-    /// The only request that is served under any stamp, because a piece never changes.
+    /// Asks for a range of a piece. Only this request is served under any layout stamp, as a piece never changes.
     Read(PieceRange),
-    /// Which pieces of this chunk do you hold? (rule E7)
+    /// Asks which pieces of a chunk the member holds (rule E7).
     Survey {
         partition: Partition,
         chunk: ChunkId,
-        /// Tells the answers to two surveys apart.
+        /// The survey's number, which distinguishes the answers to two surveys of a chunk.
         pass: u32,
     },
-    /// Which of these pieces are your own, and safe on your disk? (rule E6)
+    /// Asks which of the listed pieces belong on the member, and are safe on its disk (rule E6).
     Confirm(Vec<WantedPiece>),
-    /// Make this piece unless you can confirm it (rule E5). The sender holds the other pieces that it names.
+    /// Asks a home to build its piece, unless it can confirm it (rule E5). The sender lists the pieces that it holds.
     Make(WantedPiece, Vec<StoredPiece>),
-    /// Make this damaged piece again, also if it is a stray. A node sends this only to itself.
+    /// Asks a node to rebuild a damaged piece, even a stray. A node sends this request only to itself.
     Remake(WantedPiece),
-    /// Blocks that were rebuilt from this parity did not match their checksums (rule E4). There is no reply.
+    /// Reports a parity fragment from which blocks were rebuilt that failed their checksums (rule E4). It has no reply.
     Suspect(PieceId),
-    /// The sender has compared all chunks with the receiver, which has made what it lacked (rule E8). There is
-    /// no reply.
+    /// Reports that the sender has compared all chunks with the receiver, and that the receiver has built the pieces
+    /// that it lacked (rule E8). There is no reply.
     Compared,
 }
 
-/// A piece, and what its home needs in order to tell whether it is its own.
+/// A piece's id, with the facts that a member needs to decide whether the piece belongs on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WantedPiece {
     pub id: PieceId,
@@ -56,28 +56,28 @@ impl WantedPiece {
 pub enum PieceReply {
     Read {
         piece: Piece,
-        /// As in the request.
+        /// The offset in the piece, repeated from the request like `length`.
         from: u32,
         length: u32,
-        /// [`Refusal::Absent`] if there is no such piece here.
+        /// The bytes that were read, or [`Refusal::Absent`] if the member has no such piece.
         result: Result<PieceSlice, Refusal>,
     },
     Survey {
         pass: u32,
         result: Result<HeldPieces, Refusal>,
     },
-    /// For each piece of the request, the digest of its checksums if it is confirmed.
+    /// For each piece of the request, the digest of its checksums if the member confirms the piece.
     Confirmed(Vec<Option<ChecksumsDigest>>),
     Made(ChunkId, MakeOutcome),
-    /// The answer to a read is still on its way (rule Z1). Members below level 8 cannot read this.
+    /// The answer to a read is still in transit on a slow link (rule Z1). Members below level 8 cannot decode this.
     InTransit,
 }
 
-/// A member's answer to a survey.
+/// A member's answer to a survey: the pieces of a chunk that it holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldPieces {
     pub chunk: Option<StoredChunk>,
-    /// A piece of the chunk is being written or removed, so the answer proves nothing.
+    /// Whether a piece of the chunk is being written or removed, so that the survey's answer proves nothing.
     pub is_busy: bool,
 }
 
@@ -106,7 +106,7 @@ pub enum ReadOnlyQuestion {
         partition: Partition,
         chunk: ChunkId,
         pass: u32,
-        /// The answer for this node's own disk.
+        /// The survey's answer for this node's own disk, to which the pieces on read-only disks are added.
         own: Result<HeldPieces, Refusal>,
     },
 }
@@ -116,10 +116,11 @@ pub enum MakeOutcome {
     Confirmed(ChecksumsDigest),
     /// The home holds the piece, but abstains (rules S1, S2).
     Unconfirmed,
-    /// The home is still at it, and answers again when it is done.
+    /// The home is still building the piece, and answers again when it is done.
     Pending,
-    /// There is no copy, and too few fragments (rule E7).
+    /// The piece cannot be built, because its chunk has no copy and too few fragments (rule E7).
     Short,
-    /// [`Refusal::Absent`]: too few pieces can be reached. [`Refusal::Overloaded`]: ask again soon.
+    /// The home has not built the piece. [`Refusal::Absent`] means that too few pieces can be reached, and
+    /// [`Refusal::Overloaded`] that the sender should retry soon.
     Refused(Refusal),
 }

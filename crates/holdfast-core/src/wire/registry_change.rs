@@ -23,21 +23,21 @@ use crate::wire::request::{
     WantedBodies, WriteError, WriteFault,
 };
 
-/// How often a change begins again because another one came first.
+/// How often a change of a registry row is retried after a concurrent change came first.
 pub const CHANGE_ATTEMPTS_MAX: u32 = 32;
 
 /// A row of the system bucket as it was read.
 #[derive(Clone, Default, Debug)]
 pub struct RegistryRow {
-    /// The entry, with the extensions of newer releases. `None`: there is no such row.
+    /// The registry entry with the extensions of newer releases, or `None` if the row does not exist.
     pub row: Option<EntryRow>,
-    /// The tick of its write.
+    /// The tick of the write that stored the registry row.
     pub tick: Tick,
     etag: Option<String>,
 }
 
 impl RegistryRow {
-    /// The request that reads a row.
+    /// Builds the request that reads a registry row.
     #[must_use]
     pub const fn get(system: BucketSettings, key: String) -> Get {
         Get {
@@ -73,8 +73,8 @@ impl RegistryRow {
         self.row.as_ref().map(|row| &row.entry)
     }
 
-    /// The request that replaces this row unless it has changed. It waits for every member that is
-    /// up if it takes something away from clients (rule B4), which a new bucket or key does not.
+    /// Builds the put that replaces this registry row unless it has changed. The put waits for every member that is up
+    /// if it can take something away from clients (rule B4), which a new bucket or key cannot.
     #[must_use]
     pub fn replace(&self, system: BucketSettings, entry: &RegistryEntry) -> Put {
         let (extensions, is_continued) = match &self.row {
@@ -112,11 +112,11 @@ impl RegistryRow {
 /// Why a bucket was not deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DeleteBucketFault {
-    /// It holds an object, a version, a marker or an open upload (rule V11). Nothing changed.
+    /// The bucket holds an object, a version, a delete marker or an open upload (rule V11). Nothing changed.
     NotEmpty,
-    /// Its contents could not be listed. Nothing changed.
+    /// The bucket's contents could not be listed. Nothing changed.
     Read(ReadFault),
-    /// The deletion was not confirmed.
+    /// A write of the bucket's row failed, so the deletion is not confirmed.
     Write(WriteError),
 }
 
@@ -130,7 +130,7 @@ pub struct BucketDeletion {
     bucket: Bucket,
     read: RegistryRow,
     stage: Stage,
-    /// This deletion has seen the members close the bucket.
+    /// Whether this deletion has seen the members close the bucket to new objects.
     is_closed: bool,
     attempts: u32,
     planted: Option<Planted>,
@@ -138,9 +138,9 @@ pub struct BucketDeletion {
 
 enum Stage {
     ReadRow,
-    /// Uploads come first, because an upload may become an object in between.
+    /// Checks for open uploads. This precedes the listing of objects, because an upload may become an object meanwhile.
     ListUploads,
-    /// The keys up to this one are deleted.
+    /// Checks for objects after this key. All keys up to it are known to be deleted.
     ListObjects(String),
     Close,
     Delete,
@@ -148,7 +148,7 @@ enum Stage {
     Reopen(DeleteBucketFault),
 }
 
-/// The end of a deletion, with the node that coordinated its last request.
+/// The result of a bucket's deletion. On success, it names the node that coordinated the last request.
 type Deleted = Result<NodeId, DeleteBucketFault>;
 
 impl BucketDeletion {
@@ -165,7 +165,7 @@ impl BucketDeletion {
         }
     }
 
-    /// For the simulator.
+    /// Plants a fault in the bucket's deletion, for the simulator.
     #[must_use]
     pub const fn with_planted(mut self, planted: Option<Planted>) -> Self {
         self.planted = planted;
@@ -178,10 +178,10 @@ impl BucketDeletion {
         &self.bucket
     }
 
-    /// The next request. Each needs a request id of its own.
+    /// The next request of the bucket's deletion. Each needs a request id of its own.
     #[must_use]
     pub fn request(&self) -> Request {
-        // Stand-ins cannot show that a bucket is empty, and the homes asked must meet every W.
+        // Lists without stand-ins, which cannot show that a bucket is empty, and with an R that overlaps every W.
         let BucketSettings { id, n, r, w, .. } = self.bucket.settings;
         let homes = n.min(self.system.n);
         let settings = BucketSettings {
@@ -230,7 +230,7 @@ impl BucketDeletion {
         }
     }
 
-    /// Closing a closed bucket writes the same bytes, so two deletions do not disturb each other.
+    /// The bucket in another state. Closing a closed bucket writes the same bytes, so two deletions do not conflict.
     fn in_state(&self, state: BucketState) -> Bucket {
         let mut bucket = self.bucket.clone();
         bucket.settings.version += u64::from(state != bucket.state);
@@ -239,7 +239,7 @@ impl BucketDeletion {
         bucket
     }
 
-    /// Takes the answer to the last request. `None`: another request follows.
+    /// Handles the answer to the last request. Returns the deletion's result, or `None` if another request follows.
     pub fn answered(&mut self, answer: Answer) -> Option<Deleted> {
         self.stage = match (&self.stage, answer) {
             (Stage::ReadRow, Answer::Got(got)) => return self.row_read(&got),
@@ -306,15 +306,14 @@ impl BucketDeletion {
         (self.bucket, self.read) = (bucket, read);
         self.attempts += 1;
         self.stage = match self.bucket.state {
-            // The source may have objects that are not here yet.
+            // A bucket with a source counts as not empty, because the source may have objects that are not copied yet.
             _ if self.bucket.settings.id == id && self.bucket.settings.has_source() => {
                 return Some(Err(DeleteBucketFault::NotEmpty));
             }
-            // The bucket is checked before it is closed, so that clients of a bucket in use are not
-            // interrupted.
+            // Checks that the bucket is empty before closing it, so clients of a bucket in use are not interrupted.
             BucketState::Live if self.bucket.settings.id == id => Stage::ListUploads,
             BucketState::Deleting if self.bucket.settings.id == id => Stage::Close,
-            // Another client has deleted it meanwhile.
+            // Another client has deleted the bucket meanwhile, which counts as success.
             _ => return Some(Ok(got.coordinator)),
         };
         None

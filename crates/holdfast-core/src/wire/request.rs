@@ -18,7 +18,7 @@ use crate::types::version::VersionRank;
 use crate::wire::format::encoded::EncodedRecord;
 pub use crate::wire::request_error::{ReadFault, StateChange, WriteError, WriteFault};
 
-/// A request with what all requests share.
+/// A client's request, with its id and its deadline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientRequest {
     /// The id of the request. A write keeps it in its sibling (rule D7).
@@ -30,19 +30,19 @@ pub struct ClientRequest {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
-    /// Write a sibling. A deletion is one, too.
+    /// Writes a sibling, which may be a deletion.
     Put(Put),
     Get(Get),
     List(List),
-    /// Store a chunk on its homes.
+    /// Stores a chunk on its homes.
     WriteChunk(WriteChunk),
     ReadChunk(ReadChunk),
     Upload(Upload),
     Count(BucketSettings),
-    /// Asks every member that may hold a write, whatever the bucket's R (rule M11). It returns the bodies of all siblings,
-    /// or none. Answered by [`Answer::WholeGot`].
+    /// A whole read of a key: asks every member that may hold a write, whatever the bucket's R (rule M11). It returns
+    /// the bodies of all siblings, or none. Answered by [`Answer::WholeGot`].
     WholeGet(Get),
-    /// The same for a page. Answered by [`Answer::WholePage`].
+    /// A whole read of one page of a listing. Answered by [`Answer::WholePage`].
     WholeList(List),
 }
 
@@ -58,7 +58,7 @@ pub(crate) const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
 /// [`ReadResult::Recalled`](crate::wire::message::ReadResult::Recalled). Releases before 0.5.0 ignore the id.
 pub const RECALL_READ: RequestId = RequestId(u128::MAX - 4);
 
-/// The request id of a read of a chunk that has failed before, and of its messages. Members then also offer the pieces on
+/// The request id that marks the retry of a failed chunk read, and its messages. Members then also offer the pieces on
 /// the read-only disks of their hosts (rule R6). Releases before 0.5.0 ignore it.
 pub const LAST_RESORT_READ: RequestId = RequestId(u128::MAX - 3);
 
@@ -73,8 +73,8 @@ impl Request {
         }
     }
 
-    /// Whether a node must ask for a go-ahead before it does this request for another node (rule D7).
-    /// A late write would undo what came after it. A chunk is the same whenever it is written.
+    /// Whether a node needs a go-ahead before it executes this request for another node (rule D7). A late write would
+    /// undo later ones. Chunk writes need none, because a chunk is the same whenever it is written.
     #[must_use]
     pub const fn needs_go_ahead(&self) -> bool {
         !self.is_read() && !matches!(self, Self::WriteChunk(_))
@@ -85,12 +85,12 @@ impl Request {
 pub struct Put {
     pub settings: BucketSettings,
     pub key: ObjectKey,
-    /// What the client had seen. `None`: a blind write, which replaces what it finds (rule D4).
+    /// The context that the client had read, or `None` for a blind write, which replaces what it finds (rule D4).
     pub context: Option<Context>,
     pub value: PutValue,
-    /// Synced copies wanted, if not the bucket's W.
+    /// The number of synced copies that this put needs, or `None` for the bucket's W.
     pub w: Option<u8>,
-    /// Wait for every home until the deadline, not only for W.
+    /// Whether the put waits for every home until the deadline, and not only for W.
     pub wait_all: bool,
     pub condition: Option<Box<WriteCondition>>,
 }
@@ -100,7 +100,7 @@ impl Put {
     #[must_use]
     pub const fn needs_round(&self) -> bool {
         let by_value = match self.value {
-            // A copy ranks below what clients write (rule M1). It can conflict only with their lock on an earlier copy.
+            // An import ranks below clients' writes (rule M1). Only their lock on an earlier copy can conflict.
             PutValue::Imported(ref imported) => {
                 return imported.version.is_null()
                     && self.settings.is_importing()
@@ -113,8 +113,8 @@ impl Put {
         by_value || self.condition.is_some() || self.settings.strict
     }
 
-    /// Whether this is a job's write that replaces the siblings of the null version which its context covers (rule D6).
-    /// Release 0.3.0 ignores the context of a marker, and keeps the null version below it.
+    /// Whether this is a lifecycle write that replaces the null version's siblings which its context covers (rule D6).
+    /// Release 0.3.0 ignores the context of a delete marker, and keeps the null version below it.
     pub(crate) const fn expires_null(&self) -> bool {
         match self.value {
             PutValue::Expiry => true,
@@ -137,7 +137,7 @@ impl Put {
         }
     }
 
-    /// Whether the write comes neither from the bucket's source nor from the move of side records.
+    /// Whether the write comes from a client, and neither from the bucket's source nor from the move of side records.
     pub(crate) const fn is_by_client(&self) -> bool {
         match &self.value {
             PutValue::Amendment(amendment) => matches!(amendment.by, Amender::Client),
@@ -159,22 +159,23 @@ impl Put {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutValue {
-    /// In a bucket with versions, this writes a marker.
+    /// Deletes the key. In a bucket with versions, this writes a delete marker.
     Deletion,
     /// Deletes a version for good.
     Removal {
         version: VersionId,
         bypasses_governance: bool,
-        /// The bucket's source no longer has the version. Such a removal leaves no tick above the import boundary (rule M1).
+        /// Whether an import removes the version because the bucket's source no longer has it. Such a removal leaves no
+        /// tick above the import boundary (rule M1).
         by_import: bool,
     },
-    /// What a copy from the bucket's source writes (rule M1).
+    /// Writes a version that is copied from the bucket's source (rule M1).
     Imported(Box<ImportedVersion>),
-    /// A job's marker, which hides the version that the job has read and no later one (rule V9). With a context, it
-    /// replaces the null version instead.
+    /// A lifecycle job's delete marker, which hides the version that the job has read and no later one (rule V9). If
+    /// the put has a context, the marker replaces the null version instead.
     ExpiryMarker {
         above: VersionRank,
-        /// Its Last-Modified, in Unix milliseconds.
+        /// The delete marker's Last-Modified, in Unix milliseconds.
         date_ms: u64,
     },
     /// Changes tags, ACL or lock of a stored sibling (rule V6).
@@ -185,9 +186,9 @@ pub enum PutValue {
     Object {
         /// The ETag without quotes.
         etag: String,
-        /// As in [`crate::types::content::Content::headers`].
+        /// The object's headers, in the form of [`crate::types::content::Content::headers`].
         headers: Vec<(String, String)>,
-        /// The body, already on disks if it is large.
+        /// The object's body. The chunks of a large one are already stored.
         body: StoredBody,
     },
 }
@@ -207,21 +208,21 @@ impl PutValue {
 pub struct Get {
     pub settings: BucketSettings,
     pub key: ObjectKey,
-    /// Copies to ask, if not the bucket's R.
+    /// The number of copies that this get asks, or `None` for the bucket's R.
     pub r: Option<u8>,
     pub bodies: WantedBodies,
-    /// `None`: the current version.
+    /// The version to read, or `None` for the current version.
     pub version: Option<VersionId>,
 }
 
 /// Which body rows a read returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WantedBodies {
-    /// None, for a HEAD.
+    /// The read returns no body, as for a HEAD.
     None,
-    /// That of the newest sibling.
+    /// The read returns the body of the newest sibling.
     Newest,
-    /// Those of all siblings.
+    /// The read returns the bodies of all siblings.
     All,
 }
 
@@ -229,11 +230,11 @@ pub enum WantedBodies {
 pub struct List {
     pub settings: BucketSettings,
     pub prefix: String,
-    /// Groups keys that contain this after the prefix. Empty: no groups.
+    /// The delimiter that groups keys into common prefixes, or empty for no grouping.
     pub delimiter: String,
-    /// Only keys and common prefixes after this one. Empty: from the beginning.
+    /// The key or common prefix after which the page begins, or empty for the first page.
     pub after: String,
-    /// Keys and common prefixes together.
+    /// The most keys and common prefixes, together, in the page.
     pub count_max: u32,
     pub what: Listed,
     pub scope: ListScope,
@@ -242,23 +243,23 @@ pub struct List {
 /// Limits the work of one listing. The default is a full page of the whole bucket; all else needs format level 7.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ListScope {
-    /// Only the keys of this index shard.
+    /// Restricts the listing to the keys of this index shard.
     pub shard: Option<u16>,
-    /// A slow page may end early, even without entries. Only [`ListOutcome::next`] then tells whether more follows.
+    /// Whether a slow page may end early, even empty. Then only [`ListOutcome::next`] tells whether more follows.
     pub allows_short_page: bool,
-    /// [`List::after`] lies in a group that is not listed yet, so the rest of that group is not skipped.
+    /// Whether [`List::after`] lies within a common prefix that is not listed yet, so the page must not skip it.
     pub resumes_group: bool,
 }
 
 /// What a listing has an entry for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Listed {
-    /// Each key whose current version is an object.
+    /// The listing has an entry for each key whose current version is an object.
     #[default]
     Objects,
-    /// Each version and marker, within a key from new to old.
+    /// The listing has an entry for each version and delete marker, within a key from new to old.
     Versions {
-        /// The page begins within the key [`List::after`], below this rank.
+        /// If set, the page begins among the versions of the key [`List::after`], below this rank.
         below: Option<VersionRank>,
     },
 }
@@ -268,7 +269,7 @@ pub struct WriteChunk {
     pub settings: BucketSettings,
     pub owner: ObjectKey,
     pub id: ChunkId,
-    /// Unix milliseconds until which a sibling with this chunk must be committed.
+    /// The deadline for committing a sibling that refers to this chunk, in Unix milliseconds.
     pub commit_deadline_ms: u64,
     pub body: Bytes,
 }
@@ -278,16 +279,16 @@ pub struct ReadChunk {
     pub settings: BucketSettings,
     pub id: ChunkId,
     pub from: u32,
-    /// Cut short at the end of the chunk.
+    /// The number of bytes to read. The read is cut short at the end of the chunk.
     pub length: u32,
-    /// Tells which fragments hold the range. `None`: the node learns it from any piece.
+    /// The chunk's length, which shows which fragments hold the range. With `None`, the node learns it from a piece.
     pub chunk_length: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upload {
     pub settings: BucketSettings,
-    /// The key that the upload will become. [`UploadStep::List`] uses only its bucket.
+    /// The key of the object that the upload will create. [`UploadStep::List`] uses only its bucket.
     pub key: ObjectKey,
     pub step: UploadStep,
 }
@@ -296,7 +297,7 @@ pub struct Upload {
 pub enum UploadStep {
     /// Begins an upload. Answered by [`Answer::UploadCreated`].
     Create {
-        /// Drawn by the front end.
+        /// The new upload's id, which the front end draws.
         id: UploadId,
         /// Headers of the object, with the checksum's algorithm and type
         /// (`x-amz-checksum-algorithm`, `-type`).
@@ -314,7 +315,7 @@ pub enum UploadStep {
         etag: String,
         /// Headers of the object, with checksums of the whole.
         headers: Vec<(String, String)>,
-        /// The chosen parts, in order.
+        /// The parts that the client has chosen for the object, in order.
         manifest: Manifest,
         condition: Option<Box<WriteCondition>>,
     },
@@ -323,7 +324,7 @@ pub enum UploadStep {
     /// Lists open uploads. Answered by [`Answer::Uploads`].
     List {
         prefix: String,
-        /// Only uploads after this (key, id).
+        /// The key and upload id after which the listing of uploads begins.
         after: (String, Option<UploadId>),
         count_max: u32,
     },
@@ -331,24 +332,24 @@ pub enum UploadStep {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UploadPart {
-    /// From 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     pub number: u16,
-    /// The attempt whose chunks hold the part.
+    /// The id of the upload attempt whose chunks hold the part.
     pub part: PartId,
     pub size: u64,
     pub chunk_bytes: u32,
-    /// MD5 in hex, without quotes.
+    /// The part's ETag: its MD5 in hex, without quotes.
     pub etag: String,
-    /// `x-amz-checksum-*` pairs.
+    /// The part's `x-amz-checksum-*` names and values.
     pub checksums: Vec<(String, String)>,
-    /// When the coordinator took the part, in Unix milliseconds. 0 in a request.
+    /// When the coordinator accepted the part, in Unix milliseconds. 0 in a request.
     pub modified_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UploadInfo {
     pub id: UploadId,
-    /// The key that the upload will become.
+    /// The key of the object that the upload will create.
     pub key: String,
     pub state: UploadState,
     pub headers: Vec<(String, String)>,
@@ -358,7 +359,7 @@ pub struct UploadInfo {
     pub commit_deadline_ms: u64,
 }
 
-/// State of an upload. It only rises (rule D9).
+/// The state of a multipart upload. It only rises, from open through aborted to completed (rule D9).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum UploadState {
     Open,
@@ -368,7 +369,7 @@ pub enum UploadState {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// To a put, a deletion, or a completed upload.
+    /// The answer to a put, a deletion, or the completion of an upload.
     Put(PutOutcome),
     Got(GetOutcome),
     Page(ListOutcome),
@@ -377,19 +378,19 @@ pub enum Answer {
     ChunkRead(Bytes),
     /// The upload is open on W homes.
     UploadCreated,
-    /// The part is noted on W homes.
+    /// The part is recorded in its upload on W homes.
     PartStored,
-    /// The upload and its parts, by number.
+    /// A multipart upload and its parts, sorted by part number.
     Upload(UploadInfo, Vec<UploadPart>),
     /// The upload is closed on W homes.
     UploadAborted,
     /// Open uploads in order of (key, id), and whether there are more.
     Uploads(Vec<UploadInfo>, bool),
     Counted(ObjectCount),
-    /// The outcome names no clocks, stand-ins or holders of hints.
+    /// The answer to a whole read of a key. Its outcome lists no clocks, stand-ins or holders of hints.
     WholeGot(Box<GetOutcome>, ReadGap),
     WholePage(ListOutcome, ReadGap),
-    /// The write changed nothing, or its outcome is unknown.
+    /// The write failed. Either it changed nothing, or its outcome is unknown.
     WriteFailed(WriteError),
     ReadFailed(ReadFault),
 }
@@ -401,13 +402,13 @@ pub struct PutOutcome {
     pub dot: Dot,
     /// The version that was written, removed or amended.
     pub version: VersionId,
-    /// A later put with this context replaces exactly what this one left.
+    /// The context after the write. A later put with it replaces exactly the siblings that this write left.
     pub context: Context,
     pub etag: String,
-    /// Live siblings after the write.
+    /// The number of live siblings after the write.
     pub siblings: u32,
     pub coordinator: NodeId,
-    /// The homes of the key, best first.
+    /// The homes of the key, in order of preference.
     pub preference_list: Vec<NodeId>,
     /// Homes that have synced the write.
     pub written: Vec<NodeId>,
@@ -415,13 +416,13 @@ pub struct PutOutcome {
     pub pending: Vec<NodeId>,
     /// Homes that could not be reached.
     pub down: Vec<NodeId>,
-    /// Homes with a stand-in that has synced the write, and the stand-in (rule Q1).
+    /// Each home whose stand-in has synced the write, with that stand-in (rule Q1).
     pub hinted: Vec<(NodeId, NodeId)>,
     /// The context of each copy after the write.
     pub clocks: Vec<(NodeId, Context)>,
 }
 
-/// What a read found.
+/// The result of a get: the merged record, its bodies, and which nodes answered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GetOutcome {
     /// The merged record of the version that was asked for. It has no siblings if there is none. In a bucket with a
@@ -429,43 +430,42 @@ pub struct GetOutcome {
     pub record: Record,
     pub bodies: Vec<(Dot, Bytes)>,
     pub coordinator: NodeId,
-    /// The homes of the key, best first.
+    /// The homes of the key, in order of preference.
     pub preference_list: Vec<NodeId>,
-    /// The context of each copy that was asked. Empty: no copy.
+    /// The context on each node that the get asked. It is empty for a node without a copy.
     pub clocks: Vec<(NodeId, Context)>,
     /// Homes that could not be reached.
     pub down: Vec<NodeId>,
-    /// Nodes that answered for homes that could not be reached. What only those homes know may be
-    /// missing (rule Q3).
+    /// Stand-ins that answered for unreachable homes. Writes that only those homes have may be missing (rule Q3).
     pub stand_ins: Vec<NodeId>,
-    /// Nodes that hold hints for this partition, as gossip says, and did not answer. What only they
-    /// know is missing (rule Q3).
+    /// Nodes that did not answer, although gossip says that they hold hints for this partition. Writes that only they
+    /// have are missing (rule Q3).
     pub holders_unheard: Vec<NodeId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListOutcome {
-    /// Keys and common prefixes in order.
+    /// The page's keys and common prefixes, in order.
     pub entries: Vec<PageEntry>,
     /// Where the next page begins ([`List::continue_after`]), if there is one: the last entry, or in a page without
     /// entries the deleted key up to which all shards were walked.
     pub next: Option<String>,
-    /// Stand-ins answered for a shard. What only its homes know may be missing (rule Q4).
+    /// Whether stand-ins answered for a shard, so that keys which only its homes have may be missing (rule Q4).
     pub by_stand_ins: bool,
 }
 
 /// Why a whole read may lack a write that was acknowledged before it began (rule M11).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReadGap {
-    /// The members whose silence may hide such a write. Fewer than W silent members hide none, and are not named.
+    /// The silent members that may hide an acknowledged write. Fewer than W hide none, and are not listed.
     pub silent: Vec<NodeId>,
-    /// W of them are homes, or hold hints according to gossip. Otherwise the gap hides only writes whose hints gossip has
-    /// not reported.
+    /// Whether W of the silent members are homes, or hold hints according to gossip. If not, the gap hides only writes
+    /// whose hints gossip has not reported.
     pub has_known_holders: bool,
 }
 
 impl ReadGap {
-    /// Whether the read is whole.
+    /// Whether the whole read has no gap, and so has found every acknowledged write.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.silent.is_empty()
@@ -476,24 +476,24 @@ impl ReadGap {
 pub enum PageEntry {
     Object {
         key: String,
-        /// The merged record. [`EncodedRecord::visible`] is the object.
+        /// The key's merged record. [`EncodedRecord::visible`] returns the listed object.
         record: EncodedRecord,
     },
-    /// All keys with this prefix.
+    /// A common prefix, which stands for all keys that begin with it.
     CommonPrefix(String),
 }
 
-/// Objects and bytes of a bucket. Approximate while copies differ.
+/// The numbers of objects and bytes in a bucket. They are approximate while copies differ.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ObjectCount {
-    /// Keys that hold a value.
+    /// The number of keys that hold a value.
     pub objects: u64,
-    /// The answer to a count includes the siblings behind the newest one.
+    /// The bytes of the objects. The answer to a count includes the siblings behind the newest one.
     pub bytes: u64,
 }
 
 impl ObjectCount {
-    /// Counts a visible object, if there is one.
+    /// Adds an object of this size to the count. `None`, for a key without a visible object, adds nothing.
     pub(crate) const fn add(&mut self, size: Option<u64>) {
         if let Some(bytes) = size {
             self.objects += 1;
@@ -501,7 +501,7 @@ impl ObjectCount {
         }
     }
 
-    /// Removes a visible object, if there was one.
+    /// Subtracts an object of this size from the count. `None`, for a key without a visible object, changes nothing.
     pub(crate) const fn remove(&mut self, size: Option<u64>) {
         if let Some(bytes) = size {
             self.objects = self.objects.saturating_sub(1);
@@ -521,8 +521,8 @@ impl core::ops::AddAssign for ObjectCount {
 pub struct Location {
     pub position: Position,
     pub partition: Partition,
-    /// All members, best first.
+    /// All members, in their order of preference for the key.
     pub preference_list: Vec<NodeId>,
-    /// How many of them are homes.
+    /// How many members at the start of the preference list are homes.
     pub homes: u8,
 }

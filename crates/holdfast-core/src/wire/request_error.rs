@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::types::condition::Unmet;
 use crate::types::ids::NodeId;
 
-/// A write that failed.
+/// Why a write failed, and whether it may still take effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WriteError {
     pub state: StateChange,
@@ -22,7 +22,7 @@ pub enum StateChange {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteFault {
-    /// Fewer homes can be reached than copies are needed.
+    /// Fewer homes can be reached than the write needs copies.
     Unavailable {
         needed: u8,
         reached: u8,
@@ -36,9 +36,9 @@ pub enum WriteFault {
     },
     /// The put's context is so old that more than 100 siblings would be left (rule D4).
     TooManySiblings,
-    /// The request id was used before for another key or another content (rule D7).
+    /// The request id was used before for another key or other content (rule D7).
     RequestIdReused,
-    /// A tick is more than 60 s ahead of a home's clock (rule S4).
+    /// A tick of the write is more than 60 s ahead of a home's clock (rule S4).
     ClockRefused,
     DiskFull,
     /// This node's copy of the key is damaged, and no other copy could be read.
@@ -51,7 +51,7 @@ pub enum WriteFault {
     /// A round has found that the condition does not hold. That is final: no attempt at this request
     /// has taken effect, and none will (rule C8).
     Unmet(Unmet),
-    /// Other writers of the key came first until the deadline.
+    /// The write's rounds lost to other writers of the key until its deadline.
     Contended,
     /// The write needs a feature that the release of a member or gateway lacks (rule L8).
     NeedsUpgrade,
@@ -60,7 +60,7 @@ pub enum WriteFault {
     BucketDeleted,
     /// The bucket's versioning has changed since the settings of this write were read (rule V4).
     SettingsChanged,
-    /// The members that can be reached lie on fewer hosts than the copies must (rule K6).
+    /// The reachable members are on fewer hosts than the write's copies must span (rule K6).
     TooFewHosts {
         needed: u8,
         reached: u8,
@@ -76,7 +76,7 @@ pub enum WriteFault {
 }
 
 impl WriteFault {
-    /// Whether another node may succeed.
+    /// Whether retrying the failed write through another node may succeed.
     #[must_use]
     pub const fn may_be_cured(&self) -> bool {
         matches!(
@@ -95,7 +95,7 @@ impl WriteFault {
 /// Why a read failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadFault {
-    /// Fewer homes can be reached than answers are needed.
+    /// Fewer homes can be reached than the read needs answers.
     Unavailable {
         needed: u8,
         reached: u8,

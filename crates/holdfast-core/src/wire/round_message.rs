@@ -11,7 +11,7 @@ use crate::types::place::Place;
 use crate::types::version::VersionQuestion;
 use crate::wire::message::{MultipartRow, ReadResult, RecordCopy, VersionsHeld};
 
-/// Names one round.
+/// Identifies one round: its key and its ballot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RoundId {
     pub place: Place,
@@ -20,7 +20,7 @@ pub struct RoundId {
     pub ballot: Ballot,
 }
 
-/// The value of a round.
+/// The value that a round proposes.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Proposal {
     /// The whole record after the round, with all its bodies.
@@ -45,16 +45,16 @@ impl Proposal {
     }
 }
 
-/// An acceptor state with the proposal that it has accepted.
+/// A home's acceptor state, with the proposal that the home has accepted.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct AcceptorCopy {
     pub state: AcceptorState,
-    /// `None`: the proposal is committed, so it is part of the home's record.
+    /// The accepted proposal, or `None` if it is committed, and so is part of the home's record.
     pub unfinished: Option<Proposal>,
 }
 
 impl AcceptorCopy {
-    /// Takes the higher promise, the later proposal and the later commit of two homes.
+    /// Merges another home's acceptor state: keeps the higher promise, the later proposal and the later commit.
     pub(crate) fn merge(&mut self, other: Self) {
         let (own, theirs) = (&mut self.state, other.state);
         own.n = own.n.max(theirs.n);
@@ -74,67 +74,67 @@ impl AcceptorCopy {
     }
 }
 
-/// What a home is asked.
+/// A request to a home as the Paxos acceptor of its keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RoundRequest {
-    /// Promise to take part in no lower round, and show what you hold.
+    /// Paxos *prepare*: asks the home to promise to take part in no lower round, and to return what it holds.
     Prepare {
         round: RoundId,
         /// Digest of the coordinator's record. A home with an equal one need not send it.
         known: Option<Digest>,
-        /// The requests that the round will decide. The home shows their receipts.
+        /// The requests that the round will decide. The home returns the receipts that it has for them.
         requests: Vec<RequestId>,
-        /// The round will store a new object, so a home with a full disk refuses.
+        /// Whether the round will store a new object. If so, a home with a full disk refuses.
         adds_data: bool,
-        /// The versions that the round needs. `None`: it concerns only the null version.
+        /// The versions that the round needs, or `None` if it concerns only the null version.
         versions: Option<VersionQuestion>,
     },
-    /// Store this proposal beside the record, unless you have promised a higher round.
+    /// Paxos *accept*: asks the home to store the proposal apart from the record, unless it promised a higher round.
     Accept(RoundId, Proposal),
-    /// This proposal is chosen: merge it into the record.
+    /// Reports that the proposal is chosen, so that the home merges it into its record.
     Commit(RoundId, Proposal),
-    /// Show the next page of acceptor states or receipts.
+    /// Asks for the next page of acceptor states or receipts, for a home that is copying them.
     Copy(AcceptorCursor),
 }
 
-/// How far the copying of a member's acceptor states has come. Receipts follow the acceptor states, so that no
-/// acceptor state tells of a commit whose receipts were missed.
+/// The position in copying a member's acceptor states. Receipts are copied after the acceptor states, so that no copied
+/// state refers to a commit whose receipts were missed.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct AcceptorCursor {
-    /// The one key that is wanted. `None`: all keys of which the sender is a home.
+    /// The one key whose acceptor state is wanted, or `None` for all keys of which the sender is a home.
     pub only: Option<Place>,
     pub is_at_receipts: bool,
-    /// The first row key, inclusive.
+    /// The row key at which the next page begins, inclusive.
     pub from: Vec<u8>,
 }
 
-/// Acceptor states and receipts of a member.
+/// One page of a member's acceptor states and receipts.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct AcceptorPage {
-    /// `None`: the member cannot read this acceptor state.
+    /// The acceptor state of each key, or `None` where the member cannot read it.
     pub states: Vec<(Place, Option<AcceptorCopy>)>,
     pub receipts: Vec<(Place, Receipt)>,
     pub next: Option<AcceptorCursor>,
 }
 
-/// What a home shows with its promise.
+/// What a home returns with its promise: its acceptor state, its record and its receipts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PrepareReply {
     pub acceptor: AcceptorCopy,
     pub record: ReadResult,
     pub receipts: Vec<Receipt>,
-    /// If versions were asked for: the home's clock in Unix milliseconds (rule V8), and what it holds of
-    /// them, without the null version.
+    /// If the round asked for versions: the home's clock in Unix milliseconds (rule V8), and its records of those
+    /// versions, without the null version.
     pub versions: Option<(u64, VersionsHeld)>,
 }
 
-/// What a home answers, once that is synced.
+/// A home's answer to a [`RoundRequest`], sent once the home has synced its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RoundReply {
     Promised(Box<PrepareReply>),
-    /// The proposal is accepted or committed.
+    /// The home has accepted or committed the proposal.
     Stored,
-    /// The home has promised this higher ballot.
+    /// The home refuses the round, because it has promised this higher ballot.
     Outbid(Ballot),
     Page(Box<AcceptorPage>),
 }

@@ -1,4 +1,4 @@
-//! The answer of a node to a gateway that looks for the way to a key.
+//! A node's answer to a gateway that looks up the route to a key.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,25 +6,24 @@ use alloc::vec::Vec;
 use crate::chord::Hop;
 use crate::types::ids::{NodeId, Partition};
 
-/// Nodes that are named for a key: the homes of any bucket but the system's, and some that may
-/// stand in for them.
+/// The most nodes in a key's route: the homes for any bucket but the system bucket, and some possible stand-ins.
 pub const PLACED_MAX: usize = 16;
 
 /// Answers [`crate::wire::message::Message::Find`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RouteReply {
-    /// The node that answers for the position on the ring of Chord, or a node that is closer to it.
+    /// The owner of the position on the Chord ring, or nodes that are closer to the position.
     pub hop: Hop,
-    /// What the layout says of the position. Only the last hop tells it.
+    /// The position's partition and preference list. Only the last hop of a lookup returns them.
     pub key_route: Option<KeyRoute>,
-    /// Addresses of the nodes named above, as far as they are known.
+    /// The addresses of the nodes in `hop` and `key_route`, as far as they are known.
     pub addresses: Vec<(NodeId, String)>,
 }
 
-/// What the layout says of a position.
+/// A position's partition and the beginning of its preference list, according to the layout.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyRoute {
-    /// Logarithm of the number of partitions.
+    /// The base-2 logarithm of the number of partitions.
     pub partition_bits: u8,
     pub partition: Partition,
     pub members: u32,

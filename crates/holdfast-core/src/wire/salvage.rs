@@ -14,7 +14,7 @@ use crate::types::record::Record;
 use crate::types::storage::ChunkHeader;
 use crate::wire::message::{RecordCopy, Refusal};
 
-/// The offers of one request.
+/// The offers that `holdfast salvage` sends in one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SalvageBatch {
     /// The cluster to which the old disks belonged. A node must refuse offers for another cluster, because buckets of
@@ -27,7 +27,7 @@ pub struct SalvageBatch {
 pub enum SalvageOffer {
     /// Asks which pieces of a chunk the cluster needs.
     Chunk(ChunkOffer),
-    /// Stores pieces of one chunk, and has its homes make theirs.
+    /// Stores salvaged pieces of one chunk, and has the chunk's homes rebuild their own pieces.
     Pieces(ChunkHeader, Vec<PieceBody>),
     Record(RecordOffer),
 }
@@ -37,7 +37,7 @@ pub enum SalvageOffer {
 pub struct OldDisk {
     /// The last layout in which the disk was a member.
     pub layout: Arc<Layout>,
-    /// For each other member, a time at which the disk was still in use and heard from it, in Unix milliseconds.
+    /// For each other member, a time at which the old disk was in use and heard from it, in Unix milliseconds.
     pub contacts: Vec<(NodeId, u64)>,
     /// Whether the disk is damaged. Damage can hide a row's deletion, and so expose a value from long before the times
     /// in `contacts`.
@@ -50,9 +50,9 @@ pub struct ChunkOffer {
     pub pieces: Vec<Piece>,
     /// The old disk that holds the pieces, or `None` if its layout cannot be read.
     pub disk: Option<Arc<OldDisk>>,
-    /// A read of the whole chunk has failed, so the pieces that members list may be damaged.
+    /// Whether a read of the whole chunk has failed, so that the pieces which members list may be damaged.
     pub has_failed_read: bool,
-    /// A record that names the chunk returns as soon as the chunk is readable.
+    /// Whether a salvaged record that refers to the chunk will be restored as soon as the chunk is readable.
     pub is_awaited: bool,
 }
 
@@ -73,26 +73,26 @@ pub struct RecordOffer {
 pub enum SalvageOutcome {
     /// The cluster already has the offered data or a newer version, or nothing refers to the data.
     Unneeded,
-    /// The members list enough pieces of the chunk. If it is fragile, some are missing.
+    /// The members already list enough pieces of the chunk. `is_fragile` says that some pieces are missing.
     Listed {
         is_fragile: bool,
     },
     WantsPieces(Vec<Piece>),
-    /// The pieces that were stored, and their bytes.
+    /// The offered pieces were stored. The fields give their number and their bytes.
     StoredPieces {
         count: u64,
         bytes: u64,
     },
-    /// The record would be merged into the bucket of this name.
+    /// The offered record would be merged into the bucket of this name.
     WantsRecord(String),
     StoredRecord,
-    /// The bucket of this name lacks the record, but does not take it. `salvage/record.rs` lists the reasons.
+    /// The named bucket lacks the offered record, but does not accept it. `salvage/record.rs` lists the reasons.
     Withheld(String),
-    /// The bucket of this name would take the record, but the cluster lacks the key that has encrypted it.
+    /// The named bucket would accept the offered record, but the cluster lacks the key that encrypted it.
     Undecryptable(String),
-    /// The cluster has never heard of the record's bucket, or the record is a version and the bucket has none.
+    /// The cluster does not know the offered record's bucket, or the record is a version and the bucket keeps none.
     LacksBucket,
-    /// A home of the key has not answered.
+    /// The offer is undecided, because a home of the key has not answered.
     Undecided,
     Refused(Refusal),
 }
@@ -101,12 +101,12 @@ pub enum SalvageOutcome {
 /// milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recollection {
-    /// The member's copy or hint. It has no siblings if there is none.
+    /// The member's copy or hint of the key, or a record without siblings if it has neither.
     pub record: Record,
-    /// When the member's rows began. A lost or rolled-back disk begins anew.
+    /// When the member's store of rows was created. A lost or rolled-back disk gets a new time.
     pub born_ms: u64,
     /// The latest time at which the member may have erased a tombstone of this key.
     pub erased_ms: u64,
-    /// Until this time the member ran a release that keeps no log of erasures.
+    /// The time until which the member ran a release that keeps no log of erased tombstones.
     pub unlogged_until_ms: u64,
 }

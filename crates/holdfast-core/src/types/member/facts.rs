@@ -5,21 +5,21 @@ use alloc::vec::Vec;
 use crate::types::ids::{ActorId, NodeId, Partition, Tick};
 use crate::types::member::identity::Generation;
 
-/// Partitions that a list of hints names. More would not fit into a datagram, and a node with hints
-/// for more must be asked anyway.
+/// The most partitions with hints that a member lists in gossip. More would not fit into a datagram, and a node with
+/// hints for more must be asked anyway.
 pub const HINTED_MAX: usize = 32;
 
 /// The partitions for which a node holds hints.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Hinted {
-    /// Exactly these, ascending; at most [`HINTED_MAX`].
+    /// The node holds hints for exactly these partitions, which ascend and number at most [`HINTED_MAX`].
     Only(Vec<Partition>),
-    /// Too many to list. The node must be asked.
+    /// The node holds hints for too many partitions to list, so it must be asked about any partition.
     Many,
 }
 
 impl Hinted {
-    /// From partitions in any order.
+    /// Builds the list of hinted partitions from partitions in any order.
     #[must_use]
     pub fn of(partitions: &[Partition]) -> Self {
         let mut partitions = partitions.to_vec();
@@ -44,35 +44,34 @@ impl Hinted {
 /// The facts that a member gossips about itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeFacts {
-    /// The incarnation of its disk (rule S1).
+    /// The incarnation of the member's disk (rule S1).
     pub actor: ActorId,
-    /// The number of its start (rule S1).
+    /// The member's boot number, which counts its starts (rule S1).
     pub boot: u64,
-    /// The number of its layout.
+    /// The epoch of the member's layout.
     pub epoch: u64,
-    /// The newest format level that it understands (rule L8).
+    /// The newest format level that the member understands (rule L8).
     pub format_level: u16,
-    /// Used bytes of its disk.
     pub disk_used_bytes: u64,
-    /// Size of its disk in bytes.
     pub disk_total_bytes: u64,
-    /// The partitions for which it holds hints.
+    /// The partitions for which the member holds hints.
     pub hinted: Hinted,
-    /// A random number that distinguishes this start from others with the same number (rule S1).
+    /// A random id that distinguishes this start of the member from others with the same boot number (rule S1).
     pub run: u64,
-    /// Every tick that it has issued lies below this bound (rule S1).
+    /// The bound below which every tick lies that the member has issued (rule S1).
     pub tick_bound: Tick,
-    /// Whether its disk can be trusted.
+    /// Whether the member's disk can be trusted to have all writes that it has acknowledged.
     pub trust: Trust,
-    /// The member is stopping, and sends nothing more in this generation (rule F5).
+    /// Whether the member is shutting down, and sends nothing more in this generation (rule F5).
     pub is_ending: bool,
     pub pieces: PieceFacts,
 }
 
-/// Why the layout alone does not tell which pieces a member holds (rules E8, R5, T1).
+/// The ways in which the pieces on a member differ from what the layout assigns to it (rules E8, R5, T1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PieceFacts {
-    /// It may hold the only copies of a write that fell back, in any partition.
+    /// The member holds strays, which may be the only copies of a write that fell back from erasure coding. They may
+    /// belong to any partition.
     pub holds_strays: bool,
     /// The member has lost its disk, and has not yet rebuilt all its copies and fragments.
     pub is_refilling: bool,
@@ -84,7 +83,7 @@ pub struct PieceFacts {
 /// S2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// The disk can be trusted.
+    /// The node's disk is trusted, so the node answers for what it holds.
     Sound,
     /// The node has started, and not enough members have confirmed yet that its disk is no old
     /// copy.
@@ -96,11 +95,10 @@ pub enum Trust {
 /// The facts of a member, as datagrams carry them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberFacts {
-    /// The member.
     pub node: NodeId,
     /// The generation in which the member stated these facts.
     pub generation: Generation,
-    /// Raised with each change within a generation.
+    /// The version of the member's facts, raised with each change within a generation.
     pub version: u64,
     pub facts: NodeFacts,
 }

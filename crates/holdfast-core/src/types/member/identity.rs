@@ -7,22 +7,22 @@
 
 use crate::types::ids::NodeId;
 
-/// Bits for the returns within one boot. More of them would read as the next boot, which does no
-/// harm.
+/// The low bits of a generation, which count a member's returns from being declared dead within one boot. An overflow
+/// would read as the next boot, which does no harm.
 const RENEWAL_BITS: u32 = 20;
 
-/// The boot of a member, and how often it has returned within that boot.
+/// A member's boot number, combined with how often the member has returned from being declared dead in that boot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Generation(pub u64);
 
 impl Generation {
-    /// The generation of a member that was not heard of yet. Below every real one.
+    /// The generation of a member that has not been heard from yet. It lies below every real generation.
     pub const UNKNOWN: Self = Self(0);
 
-    /// The first generation of a boot.
+    /// The first gossip generation of a member with this boot number.
     #[must_use]
     pub const fn of_boot(boot: u64) -> Self {
-        // Saturates. Only a damaged disk has such a large boot number.
+        // Caps the generation instead of overflowing. Only a damaged disk has such a large boot number.
         if boot >= 1 << (63 - RENEWAL_BITS) {
             Self(1 << 62)
         } else {
@@ -30,14 +30,14 @@ impl Generation {
         }
     }
 
-    /// The next generation.
+    /// The next higher generation, under which a member that was declared dead returns.
     #[must_use]
     pub const fn above(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 }
 
-/// A member in one of its generations: foca's identity.
+/// A member in one of its generations. This is the identity that the SWIM library foca uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GossipIdentity {
     pub node: NodeId,

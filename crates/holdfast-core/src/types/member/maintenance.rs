@@ -5,13 +5,12 @@ use crate::types::ids::NodeId;
 /// Whether a member is down on purpose, as an operator last said.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MaintenanceMark {
-    /// The member.
     pub node: NodeId,
-    /// Whether it is in maintenance.
+    /// Whether the member is in maintenance.
     pub on: bool,
-    /// When the mark was set, in Unix milliseconds. Always above earlier marks of the member.
+    /// When the maintenance mark was set, in Unix milliseconds. Always above earlier marks of the member.
     pub at_ms: u64,
-    /// The node through which the operator set it.
+    /// The node through which the operator set the maintenance mark.
     pub by: NodeId,
 }
 

@@ -3,20 +3,20 @@
 /// Whether a member is up, as this node sees it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MemberState {
-    /// It answers, or other members say that it does.
+    /// The member answers, or other members report that it does.
     Up,
-    /// It does not answer, and has some seconds to refute the suspicion. It is still used.
+    /// The member does not answer, and has some seconds to refute the suspicion. Requests still use it.
     Suspect,
-    /// It was not heard of since this node's recent start. It is used if it can be reached.
+    /// The member has not been heard from since this node's recent start. Requests use it if it can be reached.
     Unheard,
-    /// It is dead, or cannot be reached from here.
+    /// The member is dead, or cannot be reached from this node.
     Down,
-    /// It has shut down cleanly, and announced that.
+    /// The member has shut down cleanly, and announced that.
     Stopped,
 }
 
 impl MemberState {
-    /// Whether the member is of no use now.
+    /// Whether the member is down or stopped, so that requests cannot use it.
     #[must_use]
     pub const fn is_down(self) -> bool {
         matches!(self, Self::Down | Self::Stopped)

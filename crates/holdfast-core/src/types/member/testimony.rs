@@ -5,18 +5,18 @@ use alloc::vec::Vec;
 use crate::types::context::Context;
 use crate::types::ids::{NodeId, Tick};
 
-/// What a member has seen of the other members since its start.
+/// A member's report of the comparisons and absences that it has witnessed since its start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Testimony {
-    /// The members with which it has compared all shared records since their last return. They may be down now.
+    /// The members with which the witness has compared all shared records since they last returned. They may be down.
     pub compared: Vec<NodeId>,
-    /// The members that went down after such a comparison. They may be up again.
+    /// The members that went down after the witness had compared all shared records with them. They may be up again.
     pub seen_leaving: Vec<NodeId>,
-    /// The homes to which it may owe a hint of the key that a get has named. It is empty without such a hint.
+    /// The homes to which the witness may owe a hint of the key that a get reads. Empty if it has no such hint.
     pub owed: Vec<NodeId>,
-    /// The context of its hint for the named record. By this a get tells that hint from the row of a former home.
+    /// The context of the witness's hint for the key, by which a get tells that hint from a former home's row.
     pub hinted: Context,
-    /// A hint below this tick may be outdated, by the rows of that key which the member still has as a former home.
-    /// It is zero without such rows, and the highest tick if they cannot be read.
+    /// The tick below which a hint may be outdated, according to the key's rows that the witness keeps as a former
+    /// home. Zero without such rows, and the maximum tick if they cannot be read.
     pub former_tick: Tick,
 }

@@ -1,9 +1,9 @@
-//! Counts answers: are there enough, or can there not be any more? Pure arithmetic, after the put
-//! and get cores of Riak.
+//! Counts the answers for a quorum, and decides whether it is met or out of reach. Pure arithmetic, after the put and
+//! get cores of Riak.
 //!
-//! A tally counts homes, each once, by name: W answers stand for W different homes (rule Q1). In a joint
-//! layout it counts the old and the new homes apart, and reports on the set that lags (rule L3). Where
-//! members are disks, it counts hosts as well, and a write may count zones (`spread.rs`).
+//! A tally counts homes, each once, by name: W answers stand for W different homes (rule Q1). In a joint layout it
+//! counts the old and the new homes apart, and reports on the set that lags (rule L3). Where members are disks, it
+//! counts hosts as well, and a write may count zones (`spread.rs`).
 
 mod spread;
 
@@ -23,15 +23,15 @@ pub const fn majority(homes: usize) -> usize {
 /// What is known of a home's answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Vote {
-    /// Not asked yet.
+    /// The node has not been asked yet.
     Spare,
-    /// Asked, and has not answered.
+    /// The node was asked, and has not answered yet.
     Asked,
-    /// Has done what it was asked.
+    /// The node has done what it was asked.
     Yes,
-    /// Has refused.
+    /// The node has refused the request.
     No,
-    /// Cannot be reached.
+    /// The node cannot be reached.
     Down,
 }
 
@@ -44,17 +44,17 @@ impl Vote {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuorumState {
     Pending,
-    /// Enough homes have answered.
+    /// Enough homes have answered for the quorum.
     Met,
-    /// Too few homes are left.
+    /// Too few homes are left to reach the quorum.
     Unreachable,
 }
 
-/// A home, its answer, and the node that stands in for it.
+/// One home's *seat* in a quorum: the home, its answer, and the node that stands in for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Seat {
     home: NodeId,
-    /// Whether the home belongs to the old set, and to the new one.
+    /// Whether the home is among the old homes of a joint layout, and whether it is among the new ones.
     sets: [bool; 2],
     vote: Vote,
     stand_in: Option<(NodeId, Vote)>,
@@ -63,8 +63,7 @@ struct Seat {
 }
 
 impl Seat {
-    /// The node that fills this seat, if votes like this one count: the home itself, or else its
-    /// stand-in.
+    /// The node whose vote for this home satisfies `counts`: the home itself, or else its stand-in.
     fn filled_by(&self, counts: impl Fn(Vote) -> bool) -> Option<NodeId> {
         if counts(self.vote) {
             return Some(self.home);
@@ -79,12 +78,11 @@ impl Seat {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tally {
     seats: Vec<Seat>,
-    /// The answers needed from the old homes and from the new ones. A settled layout needs none of the
-    /// second.
+    /// The answers needed from the old homes and from the new homes. Outside a layout change, the second number is 0.
     needed: [usize; 2],
-    /// A node that must answer *yes*: for writes, the coordinator itself (rule Q1).
+    /// A node that must answer *yes* for the quorum to be met: for writes, the coordinator itself (rule Q1).
     required: Option<NodeId>,
-    /// The most hosts that a quorum with stand-ins must lie on (rule T2).
+    /// Caps the number of different hosts that a quorum with stand-ins must span (rule T2).
     hosts_max: usize,
     zone_rule: ZoneRule,
     /// A planted fault: a home and its stand-in count twice.
@@ -92,7 +90,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Needs this many answers of these homes, or all if there are fewer homes (rule B2).
+    /// A tally that needs `needed` answers of the given homes, or all of them if there are fewer (rule B2).
     #[must_use]
     pub fn new(homes: impl IntoIterator<Item = NodeId>, needed: usize) -> Self {
         let seats: Vec<_> = homes
@@ -116,7 +114,7 @@ impl Tally {
         }
     }
 
-    /// Needs so many answers of each of two sets. Homes in neither set are asked, and do not count.
+    /// A tally that needs a quorum of both the old and the new homes. Homes in neither set are asked, but do not count.
     pub(crate) fn joint(homes: impl IntoIterator<Item = NodeId>, sets: [(&[NodeId], usize); 2]) -> Self {
         let mut tally = Self::new(homes, 1);
         tally.needed = sets.map(|(set, needed)| needed.max(1).min(set.len()));
@@ -126,7 +124,7 @@ impl Tally {
         tally
     }
 
-    /// The same count, if each set must give at least so many answers, or all that it has.
+    /// A copy of the tally in which each set of homes needs at least `answers` answers, or all if it has fewer homes.
     pub(crate) fn needing(&self, answers: usize) -> Self {
         Self {
             needed: [0, 1].map(|set| self.needed[set].max(answers.min(self.seats_of(set).count()))),
@@ -134,7 +132,7 @@ impl Tally {
         }
     }
 
-    /// Requires a *yes* of this node.
+    /// Makes the quorum depend on a *yes* from the given node.
     #[must_use]
     pub fn requiring(mut self, node: NodeId) -> Self {
         self.required = Some(node);
@@ -152,7 +150,7 @@ impl Tally {
         self
     }
 
-    /// The same homes, without their answers.
+    /// A copy of the tally with the same homes, but without their answers and stand-ins.
     #[must_use]
     pub fn anew(&self) -> Self {
         let mut tally = self.clone();
@@ -167,17 +165,17 @@ impl Tally {
         self.needed[0].max(self.needed[1])
     }
 
-    /// What the less demanding set of homes needs.
+    /// The smaller of the quorums of the old and the new homes.
     pub(crate) fn needed_of_each_set(&self) -> usize {
         self.needed.into_iter().filter(|needed| *needed > 0).min().unwrap_or(0)
     }
 
-    /// Every write that a joint layout or the one before it has acknowledged had so many answers.
+    /// The quorum of the old homes. Every write acknowledged in a joint layout, or in the one before, has met it.
     pub(crate) const fn needed_of_old_homes(&self) -> usize {
         self.needed[0]
     }
 
-    /// Notes the answer of a home or a stand-in. A *yes* or *no* is final. Other nodes are ignored.
+    /// Records the vote of a home or a stand-in. A *yes* or *no* is final. Other nodes are ignored.
     pub fn set(&mut self, node: NodeId, vote: Vote) {
         for seat in &mut self.seats {
             let old = match &mut seat.stand_in {
@@ -191,15 +189,15 @@ impl Tally {
         }
     }
 
-    /// A stand-in is asked in place of a home.
+    /// Records that a stand-in was asked in place of a home.
     pub fn seat(&mut self, home: NodeId, stand_in: NodeId) {
         if let Some(seat) = self.seats.iter_mut().find(|seat| seat.home == home) {
             seat.stand_in = Some((stand_in, Vote::Asked));
         }
     }
 
-    /// Where a set of a joint layout lacks stand-ins, seats the homes that belong only to the other set, with their
-    /// present votes. That is for reads alone, because a home takes no hint.
+    /// Where the old or the new homes of a joint layout lack stand-ins, counts the homes that belong only to the other
+    /// set as stand-ins, with their present votes. Only reads may do that, because a home accepts no hint.
     pub(crate) fn seat_homes_of_other_set(&mut self) {
         let reach = |tally: &Self| [0, 1].map(|set| tally.filled_in(set, Vote::may_be_yes).min(tally.needed[set]));
         let mut spares = self.seats.clone();
@@ -239,7 +237,7 @@ impl Tally {
         self.with(vote).count()
     }
 
-    /// Homes with this vote, best first.
+    /// The homes with the given vote, in order of preference.
     pub fn with(&self, vote: Vote) -> impl Iterator<Item = NodeId> + '_ {
         let with = self.seats.iter().filter(move |seat| seat.vote == vote);
         with.map(|seat| seat.home)
@@ -274,7 +272,7 @@ impl Tally {
         seats.any(|seat| seat.home == home && matches!(seat.stand_in, Some((_, Vote::Asked | Vote::Yes))))
     }
 
-    /// All homes, best first.
+    /// All homes of the tally, in order of preference.
     pub fn homes(&self) -> impl ExactSizeIterator<Item = NodeId> + '_ {
         self.seats.iter().map(|seat| seat.home)
     }
@@ -283,12 +281,12 @@ impl Tally {
         self.seats.iter().filter(move |seat| seat.sets[set])
     }
 
-    /// Whether `is_short` holds for a set of this home.
+    /// Whether `is_short` holds for the old or the new set of homes, among the sets that contain this home.
     fn any_set_of(&self, home: NodeId, is_short: impl Fn(usize) -> bool) -> bool {
         (0..2).any(|set| self.seats_of(set).any(|seat| seat.home == home) && is_short(set))
     }
 
-    /// Whether a read must ask this home to have enough answers on their way, and `beyond` more.
+    /// Whether a read must ask this home so that a quorum of answers, plus `beyond`, has arrived or is awaited.
     pub(crate) fn wants(&self, home: NodeId, beyond: usize) -> bool {
         self.any_set_of(home, |set| {
             self.seats_of(set)
@@ -298,7 +296,7 @@ impl Tally {
         })
     }
 
-    /// Whether too few are left in a set of this home.
+    /// Whether a home needs a stand-in, because a set of homes that contains it cannot reach its quorum otherwise.
     pub(crate) fn wants_stand_in(&self, home: NodeId) -> bool {
         self.any_set_of(home, |set| self.filled_in(set, Vote::may_be_yes) < self.needed[set])
     }
@@ -308,8 +306,8 @@ impl Tally {
         (0..2).all(|set| self.seats_of(set).filter(|seat| seat.vote == Vote::Yes).count() >= self.needed[set])
     }
 
-    /// The verdict for a read. A stand-in that one set needs counts in the other one, too, and must
-    /// not spare that set the answer of a home (rule Q3).
+    /// The quorum's state for a read. A stand-in that one set of homes needs counts in the other set too, but must not
+    /// keep that set from waiting for the answer of a home (rule Q3).
     pub(crate) fn verdict_homes_first(&self) -> QuorumState {
         let count = |set, vote| self.seats_of(set).filter(|seat| seat.vote == vote).count();
         match self.verdict() {
@@ -322,12 +320,12 @@ impl Tally {
         }
     }
 
-    /// Whether a home of each set has this vote. New homes alone may not be filled yet.
+    /// Whether an old home and a new home each have this vote. New homes alone may not have received the data yet.
     pub(crate) fn has_home_with(&self, vote: Vote) -> bool {
         (0..2).all(|set| self.needed[set] == 0 || self.seats_of(set).any(|seat| seat.vote == vote))
     }
 
-    /// [`Self::needed`], less what the set that lags is short of.
+    /// The votes that satisfy `counts`, as [`Self::needed`] minus the shortfall of the set of homes that lags.
     fn filled(&self, counts: impl Fn(Vote) -> bool) -> usize {
         let sets = (0..2).filter(|set| self.needed[*set] > 0);
         sets.map(|set| self.filled_in(set, &counts) + self.needed() - self.needed[set])
@@ -335,7 +333,7 @@ impl Tally {
             .unwrap_or(0)
     }
 
-    /// Different nodes that fill the seats of a set, if votes like this one count.
+    /// How many different nodes have a vote that satisfies `counts`, as a home of the set or as its stand-in.
     fn filled_in(&self, set: usize, counts: impl Fn(Vote) -> bool) -> usize {
         if self.seats.iter().all(|seat| seat.stand_in.is_none()) {
             return self.seats_of(set).filter(|seat| counts(seat.vote)).count();
@@ -352,13 +350,13 @@ impl Tally {
         nodes.count().min(self.limit_by_places(set, counts))
     }
 
-    /// Copies that exist, on homes and stand-ins.
+    /// How many *yes* votes of homes and stand-ins count towards the quorum.
     #[must_use]
     pub fn yes(&self) -> usize {
         self.filled(|vote| vote == Vote::Yes)
     }
 
-    /// Answers that exist or may still come.
+    /// How many *yes* votes count towards the quorum already, or may still come.
     #[must_use]
     pub fn possible(&self) -> usize {
         self.filled(Vote::may_be_yes)
@@ -377,7 +375,7 @@ impl Tally {
         }
     }
 
-    /// Whether no answer is expected any more.
+    /// Whether every home and stand-in that was asked has answered or is down.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.count(Vote::Asked) == 0 && self.stand_ins(Vote::Asked).next().is_none()

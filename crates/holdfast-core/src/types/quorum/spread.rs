@@ -20,22 +20,22 @@ pub(crate) enum FailureDomain {
     Zone,
 }
 
-/// Whether a write with stand-ins must be in two zones, where every quorum of its homes is (rule Z2).
+/// Whether a write with stand-ins must reach two zones, if every quorum of its homes would (rule Z2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ZoneRule {
-    /// As in releases up to 0.4.0.
+    /// A write ignores zones, as in releases up to 0.4.0.
     #[default]
     Ignored = 0,
-    /// It waits for a second zone as long as one can still take it, and for half of its time at most.
+    /// A write waits for a second zone while one can still store it, but for at most half of its deadline.
     Counted = 1,
-    /// It fails without a second zone.
+    /// A write fails unless a second zone stores it.
     Required = 2,
 }
 
-/// A second zone is enough to survive the loss of one.
+/// The most zones that a quorum must span. Two are enough to survive the loss of one.
 const ZONES_MAX: usize = 2;
 
-/// A copy that counts: its home and the node that holds it, each with the number of its host or zone.
+/// A copy that counts for a quorum: its home and the node that holds it, each with the index of its host or zone.
 type CountedCopy = [(NodeId, usize); 2];
 
 impl Seat {
@@ -54,13 +54,13 @@ impl Tally {
         self
     }
 
-    /// Only writes have a rule, because a read may be answered from any zone.
+    /// Sets the tally's zone rule. Only writes have one, because any zone may answer a read.
     pub(crate) const fn with_zone_rule(mut self, zone_rule: ZoneRule) -> Self {
         self.zone_rule = zone_rule;
         self
     }
 
-    /// Notes the hosts or zones of the homes and of their present stand-ins. Without this, all count as in one.
+    /// Records the hosts or zones of the homes and their present stand-ins. Until this call, all count as being in one.
     pub(crate) fn locate<Name: PartialEq>(&mut self, domain: FailureDomain, name_of: impl Fn(NodeId) -> Name) {
         let mut known: Vec<Name> = Vec::new();
         for seat in &mut self.seats {
@@ -93,7 +93,7 @@ impl Tally {
         needed.min([self.hosts_max, ZONES_MAX][domain as usize])
     }
 
-    /// The copies of a set that occupy different hosts or zones, if votes like this one count.
+    /// The copies in a set of homes whose votes satisfy `counts`, and that occupy different hosts or zones.
     fn counted_copies(
         &self,
         (domain, set): (FailureDomain, usize),
@@ -102,7 +102,7 @@ impl Tally {
     ) -> Vec<CountedCopy> {
         let seats = self.seats_of(set).filter(|seat| Some(seat.home) != without);
         let mut copies: Vec<CountedCopy> = seats.filter_map(|seat| seat.copy(domain, &counts)).collect();
-        // Copies on the host of their home come first, because they occupy only one.
+        // Copies on the host of their home are counted first, because they occupy only one host.
         copies.sort_by_key(|[home, holder]| home.1 != holder.1);
         let mut occupied = Vec::new();
         copies.retain(|copy| {
@@ -123,7 +123,7 @@ impl Tally {
         copies
     }
 
-    /// The most answers that a set may count, given the hosts or zones that they come from.
+    /// The most answers that count for a set of homes, given the hosts or zones that they come from.
     fn limit_by(&self, domain: FailureDomain, set: usize, counts: impl Fn(Vote) -> bool) -> usize {
         match self.places_needed(domain, set) {
             0 | 1 => usize::MAX,
@@ -162,7 +162,7 @@ impl Tally {
         (0..2).any(|set| !self.has_zones(set, |vote| vote == Vote::Yes) && self.has_zones(set, Vote::may_be_yes))
     }
 
-    /// How many hosts are needed and how many are left, if they are too few.
+    /// The numbers of hosts that the quorum needs and that are left, or `None` if enough are left.
     pub(crate) fn lack_of_hosts(&self) -> Option<(usize, usize)> {
         (0..2).find_map(|set| {
             let needed = Some(self.places_needed(FailureDomain::Host, set)).filter(|needed| *needed > 1)?;
@@ -173,8 +173,8 @@ impl Tally {
         })
     }
 
-    /// A node on each host or in each zone that other copies occupy, once for each set of this home. `None`: one is
-    /// enough, so it does not matter where the home's stand-in is.
+    /// A node on each host or in each zone that the other copies occupy, once for each set that contains this home.
+    /// `None` if one host or zone is enough, so that it does not matter where the home's stand-in is.
     pub(crate) fn occupied_beside(&self, domain: FailureDomain, home: NodeId) -> Option<Vec<NodeId>> {
         let mut occupied = None;
         for set in 0..2 {

@@ -1,4 +1,4 @@
-//! Datagrams of Chord. Their first byte tells them from gossip.
+//! The encoding of Chord's datagrams. Their first byte distinguishes them from gossip.
 
 use alloc::vec::Vec;
 
@@ -10,12 +10,12 @@ use crate::wire::format::datagram::DATAGRAM_BYTES_MAX;
 /// First byte of every Chord datagram. Gossip begins with a low number.
 pub const CHORD_DATAGRAM: u8 = 0x81;
 
-/// Nodes in one list.
+/// The most nodes in one list of a Chord datagram.
 const NAMED_MAX: usize = if SUCCESSORS > DEAD_MAX { SUCCESSORS } else { DEAD_MAX } + 1;
 
 const ID_BYTES: usize = 8;
 
-/// First byte, tag, token, position or predecessor, the list and its length.
+/// The longest Chord message fits a datagram: first byte, tag, token, position or predecessor, list length, and list.
 const _: () = assert!(1 + 1 + 10 + 1 + ID_BYTES + 2 + NAMED_MAX * ID_BYTES <= DATAGRAM_BYTES_MAX);
 
 const ASK: u8 = 1;

@@ -1,6 +1,6 @@
-//! The content of a sibling, as bytes. This part of a record grows with what Holdfast can do, so it
-//! has room: storage class, chunk code, stored length and encryption are written from the first
-//! version on. Each has one value today, and any other is refused.
+//! The encoding of a sibling's content. This part of a record grows with Holdfast's features, so it has reserved fields
+//! from its first version on: storage class, chunk code, stored length and encryption. Each has one value today, and
+//! any other is refused.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
 use crate::wire::format::field::{Field, read_all};
 use crate::wire::format::limit::{ETAG_BYTES_MAX, HEADER_BYTES_MAX};
 
-/// Storage class `replicate`, chunk code (k, m) = (0, 0), no encryption.
+/// The reserved bytes of a sibling's content: storage class `replicate`, chunk code (k, m) = (0, 0), no encryption.
 const ROOM: [u8; 4] = [0; 4];
 
 /// What each byte of [`ROOM`] means.
@@ -21,7 +21,7 @@ const ROOM_NAMES: [&str; 4] = [
     "encryption",
 ];
 
-/// Precedes the kind if a revision follows. Programs below format level 5 reject this byte as an unknown kind.
+/// The byte that marks a revision before a sibling's kind. Programs below format level 5 reject it as an unknown kind.
 const REVISED: u8 = 0x80;
 
 fn read_revision(from: &mut Decoder<'_>) -> Result<Revision, DecodeError> {
@@ -56,8 +56,7 @@ impl Field for Content {
         });
         to.raw(&ROOM);
         to.varint(self.size);
-        // The stored length. It will differ from the logical one once bodies can be compressed or
-        // coded.
+        // Writes the size again as the stored length, a reserved field for when bodies can be compressed or coded.
         to.varint(self.size);
         to.str(&self.etag);
         write_headers(to, &self.headers);
@@ -93,7 +92,7 @@ pub struct ContentView<'a> {
 }
 
 impl<'a> ContentView<'a> {
-    /// Whether the content that follows is a value. The rest of it is neither read nor checked.
+    /// Whether the encoded content that follows is a value, and no deletion. The rest is neither read nor checked.
     pub(super) fn begins_value(from: &mut Decoder<'_>) -> Result<bool, DecodeError> {
         read_revision(from)?;
         Ok(from.u8()? == 0)
@@ -142,12 +141,12 @@ impl<'a> ContentView<'a> {
     /// Names and values of the headers, in the order in which they were written.
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let mut reader = self.headers.clone();
-        // All headers were read once, so none fails now.
+        // Decoding the headers cannot fail here, because all were checked when the view was read.
         (0..self.headers_count).map_while(move |_| read_header(&mut reader).ok())
     }
 }
 
-/// Two empty strings.
+/// The shortest encoding of a header: an empty name and an empty value.
 const HEADER_BYTES_MIN: usize = 2;
 
 fn read_header<'a>(from: &mut Decoder<'a>) -> Result<(&'a str, &'a str), DecodeError> {
@@ -203,7 +202,7 @@ impl Field for BodyForm {
     }
 }
 
-/// A list of names and values, in the order given.
+/// Writes a list of header names and values, in the order given.
 pub fn write_headers(to: &mut Encoder, headers: &[(String, String)]) {
     to.count(headers.len());
     for (name, value) in headers {

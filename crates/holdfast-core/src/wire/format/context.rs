@@ -1,4 +1,4 @@
-//! A context on its own, as in a context token (rule D8).
+//! The encoding of a context outside a record, as in a context token (rule D8).
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::context::Context;
 use crate::wire::format::field::Field;
 
-/// First byte of a context on its own.
+/// The format version, which is the first byte of a context that is encoded outside a record.
 pub const CONTEXT_VERSION: u8 = 1;
 
 #[must_use]

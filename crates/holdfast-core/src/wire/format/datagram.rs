@@ -1,9 +1,8 @@
-//! A datagram of gossip: the sender's view of the receiver, its clock, one message of foca, facts
-//! of members, and maintenance marks.
+//! A gossip datagram: the sender's view of the receiver, its clock, one message of the SWIM library foca, facts of
+//! members, and maintenance marks.
 //!
-//! The runtime seals it, which adds at most [`SEAL_BYTES_MAX`]. A datagram that does not fit one
-//! Ethernet frame would be lost with any of its fragments. The bounds below make sure that each
-//! fits.
+//! The runtime seals it, which adds at most [`SEAL_BYTES_MAX`]. A datagram that does not fit one Ethernet frame would
+//! be lost with any of its fragments. The bounds below make sure that each fits.
 
 use alloc::vec::Vec;
 use foca::State;
@@ -20,13 +19,13 @@ pub const DATAGRAM_VERSION: u8 = 1;
 /// The largest datagram on the network.
 pub const SEALED_BYTES_MAX: usize = 1_200;
 
-/// What sealing adds at most.
+/// The most bytes that the runtime adds when it seals a datagram.
 pub const SEAL_BYTES_MAX: usize = 64;
 
 /// The largest datagram before it is sealed.
 pub const DATAGRAM_BYTES_MAX: usize = SEALED_BYTES_MAX - SEAL_BYTES_MAX;
 
-/// The part that foca writes.
+/// The most bytes of a datagram that the SWIM library foca may fill.
 pub(crate) const SWIM_BYTES_MAX: usize = 480;
 
 /// The most members whose facts one datagram carries, the sender among them.
@@ -34,13 +33,13 @@ pub(crate) const FACTS_MAX: usize = 3;
 
 pub(crate) const MARKS_MAX: usize = 4;
 
-/// The facts of one member. Numbers are varints with seven bits per byte.
+/// The longest encoding of one member's facts. Its numbers are varints with seven bits per byte.
 const TOLD_BYTES_MAX: usize = 8 + 10 + 10 + 8 + 10 + 10 + 3 + 10 + 10 + 2 + 2 * HINTED_MAX + 8 + 8 + 1 + 1;
 
-/// A mark.
+/// The longest encoding of a maintenance mark.
 const MARK_BYTES_MAX: usize = 8 + 1 + 10 + 8;
 
-/// Version, view of the receiver, clock, and three lengths.
+/// The longest framing of a gossip datagram: version, view of the receiver, clock, and three lengths.
 const FRAME_BYTES_MAX: usize = 1 + 10 + 3 + 1 + 10 + 2 + 1 + 1;
 
 const _: () = assert!(TOLD_BYTES_MAX <= 200);
@@ -49,7 +48,7 @@ const _: () = assert!(
     FRAME_BYTES_MAX + SWIM_BYTES_MAX + FACTS_MAX * TOLD_BYTES_MAX + MARKS_MAX * MARK_BYTES_MAX <= DATAGRAM_BYTES_MAX
 );
 
-/// The sender's view of the receiver. A suspect learns of the suspicion by it, and can refute it. A
+/// The sender's view of a datagram's receiver. From it a suspected node learns of the suspicion, and can refute it. A
 /// node that starts on a wiped disk learns which of its generations are taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PeerRegard {
@@ -61,7 +60,7 @@ pub(crate) struct PeerRegard {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GossipDatagram<'a> {
     pub(crate) regard: PeerRegard,
-    /// What the sender's clock shows, Unix milliseconds (rule S4).
+    /// The sender's wall clock, in Unix milliseconds (rule S4).
     pub(crate) wall_ms: u64,
     pub(crate) swim: &'a [u8],
     pub(crate) facts: Vec<MemberFacts>,
@@ -185,7 +184,7 @@ fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
             pieces: PieceFacts::default(),
         },
     };
-    // Older programs refuse the bits that they do not know, so `membership/levels.rs` sets none beside such a member.
+    // Older programs refuse unknown flags, so `membership/levels.rs` sets none while such a program is a member.
     let flags = reader.u8()?;
     if flags >> 4 != 0 {
         let what = "set of flags";

@@ -27,11 +27,10 @@ pub struct EncodedRecord {
     seen: RecordSummary,
 }
 
-/// What was noted of a record when it was checked.
+/// The facts about an encoded record that were gathered while it was validated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RecordSummary {
-    /// Where the newest sibling begins, in bytes before the end of the record, if it is a value or a
-    /// marker. Otherwise 0.
+    /// Where the newest sibling begins, in bytes before the record's end, or 0 unless it is a value or a marker.
     shown_from_end: usize,
     is_visible: bool,
     /// Whether any sibling is a value or a marker, even one that a newer deletion hides.
@@ -39,7 +38,7 @@ pub(crate) struct RecordSummary {
 }
 
 impl RecordSummary {
-    /// Checks the record in `bytes`, which must hold nothing else.
+    /// Validates and summarises the record in `bytes`, which must hold nothing else.
     pub(crate) fn in_record(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Decoder::over_slice(bytes);
         let seen = skim(&mut reader)?;
@@ -47,7 +46,7 @@ impl RecordSummary {
         Ok(seen)
     }
 
-    /// Like [`Self::is_visible`], without checking the record. That is enough for a load, which decides nothing.
+    /// Like [`Self::is_visible`], without validating the record. That is enough for a load, which only prefetches rows.
     pub(crate) fn peek_visible(bytes: &[u8]) -> Result<bool, DecodeError> {
         let from = &mut Decoder::over_slice(bytes);
         let version = read_version_id(from)?;
@@ -64,13 +63,13 @@ impl RecordSummary {
         self.is_visible
     }
 
-    /// Whether all siblings are deletions, so that no merge of such records can show anything.
+    /// Whether all siblings are deletions, so that merging such records can never show an object or a marker.
     pub(crate) const fn is_tombstone(self) -> bool {
         !self.has_content
     }
 }
 
-/// The newest sibling of a record.
+/// The newest sibling of an encoded record, borrowed from its bytes.
 #[derive(Clone, Debug)]
 pub struct SiblingView<'a> {
     pub dot: Dot,
@@ -78,7 +77,7 @@ pub struct SiblingView<'a> {
 }
 
 impl SiblingView<'_> {
-    /// Last-Modified, in Unix milliseconds.
+    /// The sibling's Last-Modified, in Unix milliseconds.
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
         modified_ms(self.dot, self.content.kind, self.content.headers())
@@ -103,7 +102,7 @@ impl EncodedRecord {
         Ok(Self { bytes, seen })
     }
 
-    /// Wraps bytes that have been checked.
+    /// Wraps the bytes of a record that were already validated, with their summary.
     pub(crate) const fn seen(bytes: Bytes, seen: RecordSummary) -> Self {
         Self { bytes, seen }
     }
@@ -125,7 +124,7 @@ impl EncodedRecord {
         record.unwrap_or_default()
     }
 
-    /// Like [`Record::visible`], without decoding.
+    /// Whether the record's newest sibling is a value, like [`Record::visible`] but without decoding.
     #[must_use]
     pub const fn is_visible(&self) -> bool {
         self.seen.is_visible()
@@ -135,7 +134,7 @@ impl EncodedRecord {
         self.seen.is_tombstone()
     }
 
-    /// Like [`Record::visible`].
+    /// The newest sibling if it is a value, like [`Record::visible`].
     #[must_use]
     pub fn visible(&self) -> Option<SiblingView<'_>> {
         self.is_visible().then(|| self.shown())?
@@ -146,7 +145,7 @@ impl EncodedRecord {
         read_version_id(&mut Decoder::over_slice(&self.bytes)).unwrap_or_default()
     }
 
-    /// Like [`Record::rank`].
+    /// The record's rank among the versions of its key, like [`Record::rank`].
     #[must_use]
     pub fn rank(&self) -> Option<VersionRank> {
         let (dot, version) = (Dot::read(&mut self.at_shown()?).ok()?, self.version());
@@ -158,7 +157,7 @@ impl EncodedRecord {
         (self.seen.shown_from_end > 0).then(|| Decoder::over_slice(&self.bytes[from..]))
     }
 
-    /// Like [`Record::shown`].
+    /// The newest sibling if it is a value or a delete marker, like [`Record::shown`].
     #[must_use]
     pub fn shown(&self) -> Option<SiblingView<'_>> {
         let mut reader = self.at_shown()?;
@@ -168,7 +167,7 @@ impl EncodedRecord {
     }
 }
 
-/// Checks a record like the decoder, in the same order, and keeps nothing of it.
+/// Validates an encoded record with the decoder's checks, in the same order, but returns only a summary.
 fn skim(from: &mut Decoder<'_>) -> Result<RecordSummary, DecodeError> {
     let version = read_version_id(from)?;
     let context = ContextView::read(from)?;
@@ -236,7 +235,7 @@ impl Field for EncodedRecord {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let mut whole = from.clone();
         let seen = skim(from)?;
-        // A copy, so one record does not keep a message of a thousand alive.
+        // Copies the record's bytes, so that one record does not keep a message of a thousand in memory.
         let bytes = Bytes::copy_from_slice(whole.raw(whole.remaining() - from.remaining())?);
         Ok(Self { bytes, seen })
     }

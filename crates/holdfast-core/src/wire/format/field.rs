@@ -1,7 +1,6 @@
-//! Encodings that many formats share: names, dots, contexts, lists, options.
+//! Encodings that many formats share: ids, dots, contexts, lists, options.
 //!
-//! Names of fixed length are written big endian in full. They are random, so a varint would save
-//! nothing.
+//! Ids have a fixed length, and are written big endian in full. They are random, so a varint would save nothing.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,7 +14,7 @@ use crate::types::ids::{
 
 /// A value with one encoding, whatever message or row it stands in.
 pub trait Field: Sized {
-    /// Length of the shortest encoding. A list must hold at least this much for each element.
+    /// The length of the type's shortest encoding. A list must have at least this many bytes for each element.
     const BYTES_MIN: usize;
 
     fn write(&self, to: &mut Encoder);
@@ -53,7 +52,7 @@ fixed! {
     Partition: u16, 2;
 }
 
-/// A struct as its fields in the order given here, which is part of the format.
+/// Implements [`Field`] for a struct by encoding its fields in the given order, which is part of the format.
 macro_rules! in_order {
     ($($name:ident, $bytes_min:literal: $($field:ident),+;)+) => {$(
         impl Field for $name {
@@ -117,7 +116,7 @@ impl Field for Context {
         }
     }
 
-    /// Entries must ascend, which makes the encoding of a context unique.
+    /// Decodes a context, and refuses entries that do not ascend, so that each context has only one encoding.
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let mut context = Self::new();
         let mut last = None;
@@ -244,8 +243,8 @@ impl<T: Field> Field for Box<T> {
     }
 }
 
-/// Marks an optional field that a later format level has inserted before a value. No such value begins with this byte.
-/// If the field is absent, the encoding is the one that earlier programs know.
+/// The byte that marks an optional field which a later format level has inserted before a value. No such value begins
+/// with this byte. If the field is absent, the encoding is the one that earlier programs know.
 const ADDED: u8 = 0xff;
 
 pub(crate) fn write_added<T: Field>(to: &mut Encoder, added: Option<&T>) {
@@ -260,7 +259,7 @@ pub(crate) fn read_added<T: Field>(from: &mut Decoder<'_>) -> Result<Option<T>, 
     from.takes(ADDED).then(|| T::read(from)).transpose()
 }
 
-/// Like [`write_added`], for a field whose default is left out.
+/// Like [`write_added`], but omits the field if it has its default value.
 pub(crate) fn write_unless_default<T: Field + Default + PartialEq>(to: &mut Encoder, added: &T) {
     write_added(to, Some(added).filter(|added| **added != T::default()));
 }

@@ -1,4 +1,4 @@
-//! Garbage as rows (rule D10).
+//! The encoding of the rows that record garbage (rule D10).
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ pub fn encode_garbage(body: &GarbageBody) -> Vec<u8> {
     row(body.since_ms, body.homes, &encode_manifest(&body.manifest))
 }
 
-/// A row for a manifest that is encoded already.
+/// Encodes the garbage row of a dead body whose manifest is already encoded.
 #[must_use]
 pub fn garbage_row(since_ms: u64, manifest: &[u8]) -> Vec<u8> {
     row(since_ms, 0, manifest)

@@ -39,14 +39,14 @@ pub fn decode_hint(hint: impl AsRef<[u8]>) -> Result<HintRow, DecodeError> {
     Ok(HintRow { owed, local, record })
 }
 
-/// The row within a hint, without decoding it.
+/// The record's row within an encoded hint, without decoding that row.
 pub fn row_in_hint(hint: &[u8]) -> Result<&[u8], DecodeError> {
     let mut reader = Decoder::over_slice(hint);
     read_owed(&mut reader)?;
     Ok(reader.take_rest())
 }
 
-/// The homes that are owed a chunk, ascending.
+/// Encodes a chunk's hint: the homes that are owed the chunk, ascending.
 #[must_use]
 pub fn encode_chunk_hint(owed: &[NodeId]) -> Bytes {
     let mut writer = Encoder::with_capacity(8 + owed.len() * 8);
@@ -61,7 +61,7 @@ pub fn decode_chunk_hint(row: &[u8]) -> Result<Vec<NodeId>, DecodeError> {
     Ok(owed)
 }
 
-/// The homes in a row of either keyspace, without decoding the rest.
+/// Decodes only the homes that are owed the hint of a record or a chunk.
 pub fn decode_owed(row: &[u8]) -> Result<Vec<NodeId>, DecodeError> {
     read_owed(&mut Decoder::over_slice(row))
 }

@@ -1,4 +1,4 @@
-//! The messages and votes that change a layout, as bytes. `Half` is of format level 7, and the others of level 3.
+//! The encoding of the messages and votes that change a layout. `Half` needs format level 7, and the others level 3.
 
 use alloc::sync::Arc;
 
@@ -15,7 +15,7 @@ in_order! {
     MovedRows, 10: key_count, records, multipart;
 }
 
-/// An enum as a tag and the fields of its variant.
+/// Implements [`Field`] for an enum by encoding a tag, and then the fields of the variant.
 macro_rules! tagged {
     ($name:ident, $what:literal: $($tag:literal $variant:ident $(($($field:ident),+))?;)+) => {
         impl Field for $name {

@@ -13,10 +13,10 @@ use crate::wire::format::rows::EntryRow;
 
 const TAG: u8 = 1;
 
-/// The tag, the bucket's id and its N.
+/// The length of one deleted bucket's item in the extensions: the tag, the bucket's id and its N.
 const ITEM_BYTES: usize = 10;
 
-/// Only the latest buckets are kept, so that the row stays an inline body beside the longest policy.
+/// How many deleted buckets a row remembers. More could exceed an inline body, together with the longest policy.
 const ITEMS_MAX: usize = 256;
 
 fn decode(extensions: &[u8]) -> PastCopies {
@@ -27,7 +27,7 @@ fn decode(extensions: &[u8]) -> PastCopies {
     extensions.as_chunks().0.iter().map_while(item).collect()
 }
 
-/// The extensions of a bucket that replaces a deleted one. All other extensions of the deleted bucket end with it.
+/// The extensions that a bucket inherits from a deleted bucket of its name: only the N of earlier buckets.
 pub(crate) fn inherited_extensions(deleted: &BucketSettings, extensions: &[u8]) -> Vec<u8> {
     let mut past = decode(extensions);
     past.extend((deleted.n != N_DEFAULT).then_some((deleted.id, deleted.n)));
@@ -37,7 +37,7 @@ pub(crate) fn inherited_extensions(deleted: &BucketSettings, extensions: &[u8]) 
 }
 
 impl EntryRow {
-    /// Applies the entry to a registry, with what its extensions say.
+    /// Applies the entry to a registry, along with the N of earlier buckets that its extensions list.
     pub fn apply_to(self, registry: &mut Registry) {
         if let RegistryEntry::Bucket(bucket) = &self.entry {
             registry.set_past_copies(&bucket.name, decode(&self.extensions));

@@ -25,21 +25,21 @@ use crate::wire::format::field::Field;
 /// First byte of the record of a null version.
 pub const RECORD_VERSION: u8 = 1;
 
-/// First byte of the record of any other version. Its id follows.
+/// The first byte of the record of any version but the null version. The version id follows.
 const RECORD_WITH_ID: u8 = 2;
 
 /// First byte of every row of `Space::Rows`.
 pub const ROW_VERSION: u8 = 1;
 
-/// Version, life and number of the start: what stands before the record in a row.
+/// The bytes that precede the record in a row: format version, life and boot number.
 const ROW_LOCAL_BYTES: usize = 1 + 8 + 8;
 
-/// What a node knows of its own copy of a key. Never leaves its disk (rule D2).
+/// The node-local part of a key's row, which never leaves the node's disk (rule D2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RowLocal {
-    /// The life of this copy; 0 if none has begun.
+    /// The life of this node's copy of the key, or 0 if none has begun.
     pub life: Life,
-    /// The start in which that life began.
+    /// The boot number of the start in which the copy's life began.
     pub life_boot: u64,
 }
 
@@ -98,7 +98,7 @@ pub fn row_digest(row: &[u8]) -> Result<Digest, DecodeError> {
     Ok(bytes_digest(record_in_row(row)?))
 }
 
-/// The first 16 bytes of the BLAKE3 hash.
+/// Digests bytes: the first 16 bytes of their BLAKE3 hash.
 #[must_use]
 pub fn bytes_digest(bytes: &[u8]) -> Digest {
     let mut digest = [0; 16];
@@ -116,7 +116,7 @@ fn read_local(reader: &mut Decoder<'_>) -> Result<RowLocal, DecodeError> {
     }
 }
 
-/// Estimates the length of a record. Only huge numbers make it longer, so one allocation is enough.
+/// Estimates a record's encoded length. Only huge numbers exceed the estimate, so one allocation is enough.
 pub(crate) fn capacity_of(record: &Record) -> usize {
     let siblings = record.siblings().iter().map(|sibling| {
         let headers = &sibling.content.headers;
@@ -126,10 +126,10 @@ pub(crate) fn capacity_of(record: &Record) -> usize {
     32 + record.context().len() * Dot::BYTES_MIN + siblings.sum::<usize>()
 }
 
-/// The error for siblings that are not sorted or not covered.
+/// The error for a record whose siblings are not sorted, or not covered by its context.
 pub(crate) const NOT_SORTED: DecodeError = DecodeError::NotCanonical { what: "record" };
 
-/// Reads what stands before the context.
+/// Reads the format byte and the version id, which precede the context in an encoded record.
 pub(crate) fn read_version_id(from: &mut Decoder<'_>) -> Result<VersionId, DecodeError> {
     match from.u8()? {
         RECORD_VERSION => Ok(VersionId::NULL),
@@ -149,8 +149,8 @@ pub(crate) fn read_sibling_count(from: &mut Decoder<'_>, version: VersionId) -> 
     (version.is_null() || count == 1).then_some(count).ok_or(NOT_SORTED)
 }
 
-/// Reads what follows the dot of a sibling: the request, which only the coordinator uses, and the
-/// content, borrowed.
+/// Reads what follows a sibling's dot: skips the request id, which only the coordinator uses, and returns the borrowed
+/// content.
 pub(crate) fn read_value<'a>(from: &mut Decoder<'a>) -> Result<ContentView<'a>, DecodeError> {
     RequestId::read(from)?;
     ContentView::read(from)

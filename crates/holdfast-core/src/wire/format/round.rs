@@ -15,9 +15,9 @@ use crate::wire::round_message::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReceiptRow {
     pub receipt: Receipt,
-    /// The run of this node that stored the receipt.
+    /// The id of the run, from a start to a stop of this node, in which the receipt was stored.
     pub run: u64,
-    /// When, in monotonic microseconds of that run. A wall clock that jumps would expire it early.
+    /// When the receipt was stored, in monotonic microseconds of `run`. A wall-clock jump would expire it early.
     pub stored_us: u64,
 }
 

@@ -32,16 +32,16 @@ pub struct UploadRow {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartRow {
-    /// Tells which of two attempts at a part is the newer: the one with the higher stamp. Concurrent ones may tie.
+    /// Orders two attempts at a part: the one with the higher stamp is newer. Concurrent attempts may tie.
     pub stamp: (Tick, ActorId),
     pub part: UploadPart,
 }
 
-/// A registry entry with what newer programs have added to it.
+/// A registry entry with its *extensions*, the fields that newer programs have added to it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EntryRow {
     pub entry: RegistryEntry,
-    /// Written back unchanged.
+    /// The fields that newer programs have added to the entry. This program writes them back unchanged.
     pub extensions: Bytes,
 }
 
@@ -74,13 +74,13 @@ pub fn decode_part(bytes: impl AsRef<[u8]>) -> Result<PartRow, DecodeError> {
     decode("part", bytes.as_ref())
 }
 
-/// Writes an entry without extensions.
+/// Encodes a registry entry without extensions.
 #[must_use]
 pub fn encode_entry(entry: &RegistryEntry) -> Vec<u8> {
     encode_entry_with(entry, &[])
 }
 
-/// Writes an entry with the extensions that it was read with.
+/// Encodes a registry entry with the extensions that it was read with.
 #[must_use]
 pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     let mut writer = Encoder::with_capacity(160 + extensions.len());
@@ -127,12 +127,12 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     writer.into_vec()
 }
 
-/// Reads an entry without its extensions, for readers that do not write it back.
+/// Decodes a registry entry without its extensions, for readers that do not write it back.
 pub fn decode_entry(bytes: impl AsRef<[u8]>) -> Result<RegistryEntry, DecodeError> {
     Ok(decode_entry_row(bytes)?.entry)
 }
 
-/// Reads an entry with its extensions.
+/// Decodes a registry entry with its extensions.
 pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError> {
     let mut reader = Decoder::over_slice(bytes.as_ref());
     read_version(&mut reader, "registry entry")?;
@@ -194,7 +194,7 @@ pub fn decode_counts(bytes: impl AsRef<[u8]>) -> Result<ObjectCount, DecodeError
     decode("counts", bytes.as_ref())
 }
 
-/// A row that is its version and one value.
+/// Encodes a row that consists of the format version and one value.
 pub fn encode<T: Field>(value: &T, capacity: usize) -> Vec<u8> {
     let mut writer = Encoder::with_capacity(capacity);
     writer.u8(SIDE_VERSION);
@@ -218,7 +218,7 @@ fn read_version(reader: &mut Decoder<'_>, what: &'static str) -> Result<(), Deco
     }
 }
 
-/// A policy or a setting. An entry is an inline body, so neither is longer than one.
+/// Encodes a policy or a setting's value. A registry entry is an inline body, which limits the length of both.
 impl Field for Arc<str> {
     const BYTES_MIN: usize = 1;
 
@@ -433,7 +433,7 @@ impl Field for BucketSettings {
     }
 }
 
-/// The lowest kind of entry that has room for all that a bucket uses. A program refuses a kind that it does
+/// The lowest kind of registry entry that can encode all features of a bucket. A program refuses a kind that it does
 /// not know, and so never serves a bucket whose rules it would ignore.
 fn kind_of(bucket: &Bucket) -> u8 {
     let access = &bucket.access;

@@ -16,7 +16,7 @@ use crate::wire::salvage::{
     ChunkOffer, OldDisk, Recollection, RecordOffer, SalvageBatch, SalvageOffer, SalvageOutcome,
 };
 
-/// Limits an encoded batch. The pieces of one chunk in two codes fit, and so does a record with its manifests.
+/// The longest encoded salvage batch. A chunk's pieces in two codes fit, and so does a record with its manifests.
 pub const BATCH_BYTES_MAX: usize = 48 << 20;
 
 impl SalvageBatch {

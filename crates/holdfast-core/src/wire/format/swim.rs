@@ -1,8 +1,8 @@
-//! Headers and membership claims of foca, as bytes. All have a fixed length, so [`screen`] can take
-//! claims out of a message and put others in without understanding the rest.
+//! The encoding of the headers and membership claims of the SWIM library foca. All have a fixed length, so [`screen`]
+//! can remove and replace the claims of a message without understanding the rest.
 //!
-//! `docs/internals/format.md` draws them. foca writes the number of claims (`u16`, big endian) between header
-//! and claims.
+//! `docs/internals/format.md` draws them. foca writes the number of claims (`u16`, big endian) between header and
+//! claims.
 
 use alloc::vec::Vec;
 use bytes::{Buf, BufMut};
@@ -12,19 +12,19 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::NodeId;
 use crate::types::member::identity::{Generation, GossipIdentity};
 
-/// Identity, incarnation, state.
+/// The encoded length of a SWIM membership claim: identity, incarnation and state.
 const CLAIM_BYTES: usize = 8 + 8 + 2 + 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum SwimError {
-    /// The datagram is full. foca sends the claim with a later one.
+    /// The datagram is full. The SWIM library sends the membership claim with a later datagram.
     #[error("the datagram is full")]
     NoRoom,
     #[error("{0}")]
     Malformed(DecodeError),
 }
 
-/// Reads and writes for foca.
+/// Encodes and decodes headers and membership claims for the SWIM library foca.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SwimCodec;
 
@@ -169,7 +169,7 @@ fn read_header(reader: &mut Decoder<'_>) -> Result<Header<GossipIdentity>, Decod
         7 => Message::Feed,
         8 => Message::Gossip,
         10 => Message::TurnUndead,
-        // 9 is foca's broadcast, which Holdfast does not use: facts travel beside foca's messages.
+        // Refuses tag 9, foca's broadcast, too: Holdfast sends members' facts outside foca's messages.
         tag => {
             return Err(DecodeError::BadTag {
                 what: "gossip message",
@@ -185,7 +185,7 @@ fn read_header(reader: &mut Decoder<'_>) -> Result<Header<GossipIdentity>, Decod
     })
 }
 
-/// The member that a message is about, beside its sender and its receiver.
+/// The third member of an indirect SWIM probe, besides the message's sender and receiver.
 pub(crate) const fn third(message: &Message<GossipIdentity>) -> Option<GossipIdentity> {
     match message {
         Message::PingReq { target: third, .. }
@@ -200,7 +200,7 @@ pub(crate) fn header_of(message: &[u8]) -> Result<Header<GossipIdentity>, Decode
     read_header(&mut Decoder::over_slice(message))
 }
 
-/// Replaces each claim of a message by what `judge` makes of it, or leaves it out.
+/// Replaces each membership claim in a SWIM message by the result of `judge`, or drops it if that is `None`.
 pub(crate) fn screen(
     message: &[u8],
     mut judge: impl FnMut(Member<GossipIdentity>) -> Option<Member<GossipIdentity>>,

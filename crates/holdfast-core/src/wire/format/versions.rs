@@ -20,9 +20,9 @@ use crate::wire::message::VersionsHeld;
 pub struct NewestRow {
     /// How many versions with an id the key has, removed ones included. The row is erased when this reaches 0.
     pub records: u64,
-    /// The highest dot that any of them has had.
+    /// The highest dot that any of the key's versions with an id has had.
     pub highest: Dot,
-    /// The record of the newest one that is not removed.
+    /// The record of the key's newest version that has an id and is not removed.
     pub newest: Option<EncodedRecord>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn record_in_newest(row: &[u8]) -> Option<&[u8]> {
     row.get(1 + NewestRow::BYTES_MIN..).filter(|record| !record.is_empty())
 }
 
-/// Reads a row of the index that is one record.
+/// Decodes a row of the index of versions that consists of one record.
 pub(crate) fn decode_ranked(row: &[u8]) -> Result<EncodedRecord, DecodeError> {
     EncodedRecord::read_all(Bytes::copy_from_slice(row))
 }

@@ -1,4 +1,4 @@
-//! Announcements of a start and their answers, as bytes.
+//! The encoding of a starting node's announcement, and of the members' answers.
 
 use crate::types::announcement::{Announcement, FormerActor, PriorKnowledge};
 use crate::types::codec::{DecodeError, Decoder, Encoder};

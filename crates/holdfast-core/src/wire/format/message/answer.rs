@@ -95,7 +95,7 @@ pub fn read_answer(from: &mut Decoder<'_>, payload: &mut Payload) -> Result<Answ
     })
 }
 
-/// Estimates the length of an answer.
+/// Estimates the encoded length of an answer, to size its buffer.
 pub fn capacity_of(answer: &Answer) -> usize {
     match answer {
         Answer::Put(_) => 512,

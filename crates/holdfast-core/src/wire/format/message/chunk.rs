@@ -20,7 +20,7 @@ use crate::wire::piece_message::{HeldPieces, MakeOutcome, PieceReply, PieceReque
 /// The tag of [`PieceRequest::Write`].
 const WRITE_PIECE: u8 = 0;
 
-/// The piece that a head asks its receiver to store. It can be read before the payload has arrived.
+/// The piece that a message asks its receiver to store, read from the head alone, before the payload has arrived.
 #[must_use]
 pub fn piece_to_store(head: &[u8]) -> Option<(ChunkHeader, Piece)> {
     let mut from = Decoder::over_slice(head.get(HEAD_BYTES_MIN - 1..)?);
@@ -254,7 +254,7 @@ fn read_slice(from: &mut Decoder<'_>, payload: &mut Payload) -> Result<PieceSlic
     })
 }
 
-/// A node allocates the length of a chunk in order to rebuild it, and no payload of that length comes along as proof.
+/// Refuses an oversized chunk length: a node allocates that much for a rebuild, and no payload proves the length.
 const fn bounded(chunk_length: u32) -> Result<u32, DecodeError> {
     if chunk_length as usize > PAYLOAD_BYTES_MAX {
         return Err(DecodeError::TooLong { what: "chunk" });
@@ -360,7 +360,7 @@ impl Field for StoredChunk {
         self.pieces.write(to);
     }
 
-    /// There is at least one piece, and the pieces ascend. So none can count twice.
+    /// Decodes a stored chunk. It must have at least one piece, and the pieces must ascend so that none counts twice.
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let header = read_chunk_header(from)?;
         let pieces = Vec::<StoredPiece>::read(from)?;
@@ -374,7 +374,7 @@ impl Field for StoredChunk {
 impl Field for MakeOutcome {
     const BYTES_MIN: usize = 1;
 
-    /// Like any result that may be refused, with the kind of outcome as its value.
+    /// Encodes the outcome like a `Result<_, Refusal>` whose value is the kind of outcome.
     fn write(&self, to: &mut Encoder) {
         match *self {
             Self::Confirmed(digest) => {

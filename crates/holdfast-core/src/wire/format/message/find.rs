@@ -1,4 +1,4 @@
-//! The way to a key, as bytes: what a node tells a gateway of the ring and the layout.
+//! The encoding of a key's route, which a node sends to a gateway: the next Chord hop, and the key's placement.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,8 +10,7 @@ use crate::wire::format::field::{Field, read_all};
 use crate::wire::format::limit::ADDRESS_BYTES_MAX;
 use crate::wire::route_reply::{KeyRoute, PLACED_MAX, RouteReply};
 
-/// Nodes in one list: those that are down, a node with its successors, or the beginning of a
-/// preference list.
+/// The most nodes in one list of a lookup: dead nodes, a node with its successors, or the start of a preference list.
 const NAMED_MAX: usize = largest([DEAD_MAX, SUCCESSORS + 1, PLACED_MAX]);
 
 const OWNERS: u8 = 0;
@@ -23,7 +22,7 @@ const fn largest(of: [usize; 3]) -> usize {
     if first > of[2] { first } else { of[2] }
 }
 
-/// Reads a list of bounded length.
+/// Reads a list of node ids, and refuses one that is too long.
 pub fn read_nodes(from: &mut Decoder<'_>) -> Result<Vec<NodeId>, DecodeError> {
     bounded(read_all(from, NodeId::BYTES_MIN, Field::read)?)
 }

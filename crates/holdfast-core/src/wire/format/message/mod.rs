@@ -143,7 +143,7 @@ const PIECE: u8 = 35;
 const PIECE_REPLY: u8 = 36;
 const LIST_SKIPPING: u8 = 37;
 
-/// The tags of a listing, in the order of [`WalkKind`].
+/// The message tags of a listing request, in the order of [`WalkKind`].
 const LIST_OF_KIND: [u8; 3] = [LIST, LIST_CURRENT, LIST_VERSIONS];
 
 const fn tag_of(message: &Message) -> u8 {
@@ -202,7 +202,7 @@ fn payload_of(message: &Message) -> Bytes {
     }
 }
 
-/// The payload while its message is read. The head says how long it must be.
+/// The payload of a message that is being decoded. The message's head says how long it must be.
 pub(crate) struct Payload(Bytes);
 
 impl Payload {
@@ -211,7 +211,7 @@ impl Payload {
         to.count(body.len());
     }
 
-    /// Takes the body whose length comes next in the head.
+    /// Returns the payload as a body, after checking its length against the next number in the head.
     fn take(&mut self, from: &mut Decoder<'_>) -> Result<Bytes, DecodeError> {
         let length = from.varint()?;
         if length > PAYLOAD_BYTES_MAX as u64 {
@@ -233,7 +233,7 @@ impl Payload {
     }
 }
 
-/// Writes all that follows the tag.
+/// Writes the fields of a message, which follow its tag.
 fn write_message(to: &mut Encoder, message: &Message) {
     match message {
         Message::Write(write) => write.write(to),
@@ -326,7 +326,7 @@ fn write_message(to: &mut Encoder, message: &Message) {
     }
 }
 
-/// Messages that belong to no client's request.
+/// Writes the fields of the messages that belong to no client's request.
 fn write_message_between_members(to: &mut Encoder, message: &Message) {
     match message {
         Message::GcRequest { op, ask } => {
@@ -365,7 +365,7 @@ fn write_message_between_members(to: &mut Encoder, message: &Message) {
     }
 }
 
-/// Messages about one key.
+/// Decodes the fields of a message about one key, or about the layout.
 fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -> Result<Message, DecodeError> {
     if tag == WRITE {
         return Field::read(from).map(Message::Write);
@@ -417,7 +417,7 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
     })
 }
 
-/// Messages about ranges of rows.
+/// Decodes the fields of a message about ranges of rows, garbage, a go-ahead, an announcement or a lookup.
 fn read_range_message(tag: u8, from: &mut Decoder<'_>) -> Result<Message, DecodeError> {
     let op = Field::read(from)?;
     Ok(match tag {

@@ -11,7 +11,7 @@ use crate::wire::format::field::{Field, read_all};
 use crate::wire::format::limit::{ROW_KEY_BYTES_MAX, SIDE_ROW_BYTES_MAX};
 use crate::wire::message::{Comparison, ComparisonSubject, MultipartRange, MultipartRow, RangeRows};
 
-/// Stands for chunks in a comparison. Every lower number is that of a keyspace.
+/// The tag for chunks as the subject of a comparison. Every lower number is that of a keyspace.
 const CHUNKS: u8 = u8::MAX;
 
 fn space_of(number: u8) -> Option<Space> {

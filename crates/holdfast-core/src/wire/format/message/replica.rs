@@ -1,5 +1,4 @@
-//! What coordinators and homes say about one key, as bytes: places, copies, writes and their
-//! answers.
+//! The encoding of the messages between coordinators and homes about one key: places, copies, writes and answers.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -28,7 +27,7 @@ pub fn write_bodies(to: &mut Encoder, bodies: &[(Dot, Bytes)]) {
     }
 }
 
-/// Reads body rows as slices of the head.
+/// Reads body rows as slices of the message's head, without copying them.
 pub fn read_bodies(from: &mut Decoder<'_>) -> Result<Vec<(Dot, Bytes)>, DecodeError> {
     read_all(from, Dot::BYTES_MIN + 1, |from| {
         Ok((Dot::read(from)?, from.bytes("row of a body", BODY_ROW_BYTES_MAX)?))
@@ -76,7 +75,7 @@ impl Field for Digest {
     }
 }
 
-/// The tag and the id of a version in a place.
+/// The bytes that a version adds to an encoded place: a tag and the version id.
 const VERSION_BYTES: usize = 1 + VersionId::BYTES_MIN;
 
 impl Field for Place {
@@ -89,7 +88,7 @@ impl Field for Place {
         if self.version.is_null() {
             return to.str(&self.key);
         }
-        // The id is encoded inside the key field, after a byte that is invalid UTF-8, so earlier programs reject it.
+        // The version id goes inside the key field, after a byte that is invalid UTF-8, so older programs reject it.
         to.count(VERSION_BYTES + self.key.len());
         to.u8(VERSION_TAG);
         self.version.write(to);

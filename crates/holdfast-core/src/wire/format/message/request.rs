@@ -123,7 +123,7 @@ pub fn read_client_request(from: &mut Decoder<'_>, payload: &mut Payload) -> Res
     })
 }
 
-/// Estimates the length of a request.
+/// Estimates the encoded length of a request, to size its buffer.
 pub fn capacity_of(request: &ClientRequest) -> usize {
     match &request.what {
         Request::Put(put) => match &put.value {
@@ -187,7 +187,7 @@ impl Field for Put {
             value: Field::read(from)?,
             w: Field::read(from)?,
             wait_all: from.flag("wait for all homes")?,
-            // The tag of the request tells whether there is one.
+            // A put's condition is decoded by the caller, because the request's tag says whether there is one.
             condition: None,
         })
     }
@@ -329,7 +329,7 @@ impl Field for List {
             delimiter: from.str("delimiter", SEARCH_BYTES_MAX)?,
             after: from.str("start of a page", SEARCH_BYTES_MAX)?,
             count_max: from.u32()?,
-            // The tag of the request tells whether versions are listed.
+            // The caller sets what is listed, because the request's tag says whether versions are wanted.
             what: Listed::Objects,
             scope: ListScope::default(),
         })

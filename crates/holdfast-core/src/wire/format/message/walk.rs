@@ -28,7 +28,7 @@ pub(super) fn read_list(
     })
 }
 
-/// An object's key.
+/// Encodes a `String` as an object key, with that limit on its length.
 impl Field for String {
     const BYTES_MIN: usize = 1;
 
