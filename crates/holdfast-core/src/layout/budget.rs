@@ -1,9 +1,9 @@
-//! The failure budget: how many more members or hosts the cluster can lose (rule T1). The status, removals,
-//! the autopilot and maintenance all go by it.
+//! The failure budget: how many more members or hosts the cluster can lose (rule T1). The status, removals, the
+//! autopilot and maintenance all use this one calculation.
 //!
 //! Losses count across the whole cluster, and not by partition, because any serving member may be a stand-in.
 //!
-//! **Weak**: it is only as recent as gossip, and it does not know of writes whose client asked for a lower W.
+//! **Weak**: the budget is only as recent as gossip, and ignores writes whose client asked for a lower W.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -20,28 +20,27 @@ use crate::types::quorum::{ZoneRule, majority};
 pub struct Budget {
     /// How many members may be lost while every acknowledged write stays readable.
     pub disks: usize,
-    /// How many whole hosts may be lost instead, while all requests still succeed.
+    /// How many whole hosts may be lost, instead of single members, while all requests still succeed.
     pub hosts: usize,
-    /// The same for a whole zone, if there are several. No removal rests on it, because a silent zone may take writes alone.
+    /// How many of several zones may be lost. No removal relies on this, as a silent zone may accept writes alone.
     pub zones: usize,
     /// How many members may be lost while all requests still succeed. This is below `disks` if the last loss leaves a
     /// read-only half of a machine (rule T5).
     pub writable_disks: usize,
     /// How many members may be lost without losing an acknowledged write, although requests may fail.
     pub durable_disks: usize,
-    /// Whether the members that are already lost may hold the only intact copies of some writes. All figures are 0
-    /// then.
+    /// Whether the members already lost may hold the only intact copies of some writes. If so, the budget is 0.
     pub is_exceeded: bool,
     pub service: Service,
 }
 
-/// Which requests the members that are left can serve now.
+/// Which requests the surviving members can serve now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Service {
     Full,
-    /// Half of a single machine serves reads (rule T5).
+    /// Half of a single machine's disks are left, and serve only reads (rule T5).
     ReadOnly,
-    /// Some requests lack their quorum.
+    /// Too few members are left for the quorums of some requests.
     Partial,
 }
 
@@ -49,31 +48,31 @@ pub enum Service {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Losses {
     pub down: BTreeSet<NodeId>,
-    /// Members that report a missing copy of some object. They lower the figures. Only those in [`CodeFacts::damaged`]
-    /// also prevent a removal, because a piece of an unfinished upload can be missing for ever.
+    /// Members that report a missing copy of some object, which lowers the budget. Only members in
+    /// [`CodeFacts::damaged`] also prevent a removal, because a piece of an unfinished upload can be missing for ever.
     pub damaged: BTreeSet<NodeId>,
 }
 
 /// The reason why every acknowledged write survives the loss of a set of members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cover {
-    /// The set is smaller than any write quorum, and `left` more members may be lost.
+    /// The lost members are fewer than any write quorum, and `left` more members may be lost.
     Count { left: usize },
-    /// The set lies on one host, and every write is on several. That is not guaranteed while chunks move, so no layout
-    /// settles until these members have all returned or been removed.
+    /// The lost members share one host, and every write is on several hosts. Writes may not be so spread while chunks
+    /// move, so no layout settles until the lost members have all returned or been removed.
     Host,
 }
 
-/// Names the group of members with which one may fail.
+/// Returns a member's failure domain: its host or its zone.
 type GroupOf = fn(&Member) -> &str;
 const HOST: GroupOf = |member| &member.host;
 const ZONE: GroupOf = |member| &member.zone;
 
-/// Homes, and how many of them a request needs.
+/// A set of homes, and how many of them a request needs.
 type HomeSet<'a> = (&'a [NodeId], usize);
 
 impl Layout {
-    /// What the cluster can still lose.
+    /// Computes how many more members, hosts or zones the cluster can lose.
     #[must_use]
     pub fn budget(&self, facts: &CodeFacts, losses: &Losses) -> Budget {
         let (quorums, lost) = (self.quorums_of(facts), self.lost_members(&losses.down, facts));
@@ -83,10 +82,10 @@ impl Layout {
             Some(Cover::Count { left }) => left.saturating_sub(self.fall_at_settling(facts)),
             _ => 0,
         };
-        // The operator has already decided about the members that are being removed.
+        // Members that are being removed do not by themselves exceed the budget: the operator has accepted their loss.
         let has_undecided = lost.iter().any(|node| self.role(*node) != Some(MemberRole::Gone));
         let is_exceeded = cover.is_none() && has_undecided;
-        // Damage fails only the requests for its own objects, so it does not change the service.
+        // Damage fails only requests for the damaged objects, so it does not change the reported `Service`.
         let with_damaged = self.unsound_members(&lost, facts);
         let is_exceeded_by_damage =
             has_undecided && with_damaged != lost && self.cover(&with_damaged, &quorums, facts.planted).is_none();
@@ -101,7 +100,7 @@ impl Layout {
         let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
-        // A joint layout may settle at any moment, which ends `Cover::Host`, so it does not promise that cover.
+        // A joint layout promises no whole host or zone, because it may settle at any moment and end `Cover::Host`.
         let survives_any = |group: GroupOf| {
             unsound.is_empty()
                 && !self.is_joint()
@@ -128,7 +127,7 @@ impl Layout {
         }
     }
 
-    /// Those of `down` that may hold a write, and the members that are refilling or being removed.
+    /// The members that count as lost: down, refilling or being removed, except for spares that hold no writes.
     pub(crate) fn lost_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
         let gone = self.with_role(MemberRole::Gone);
         let absent = down.iter().chain(&facts.refilling).chain(&gone);
@@ -138,19 +137,19 @@ impl Layout {
             .collect()
     }
 
-    /// The [lost members](Self::lost_members), and those with known damage. A removal must be safe without all of them
-    /// (rule R5).
+    /// The [lost members](Self::lost_members) plus the damaged ones. A removal must be safe without them all (rule R5).
     pub(crate) fn unsound_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
         self.lost_members(&(down | &facts.damaged), facts)
     }
 
-    /// Gossip does not say whether a spare's hints have counted for a quorum, so we assume that they have.
+    /// Whether a member may hold acknowledged writes. Gossip does not say whether a spare's hints have counted for a
+    /// quorum, so we assume that they have.
     fn may_hold_writes(&self, node: NodeId, facts: &CodeFacts) -> bool {
         !self.is_spare_or_drained_spare(node) || facts.stray_holders.contains(&node)
     }
 
-    /// Why the budget covers the loss of these members. `None`: they may hold the only copies of a write, or too many
-    /// of its fragments.
+    /// The reason why the budget covers the loss of the `lost` members. `None` if they may hold the only copies of a
+    /// write, or too many of its fragments.
     pub(crate) fn cover(
         &self,
         lost: &BTreeSet<NodeId>,
@@ -160,7 +159,7 @@ impl Layout {
         let remembered = self.moving.filter(|_| !Planted::EarlierRemovalForgotten.is(planted));
         let removed = remembered.map_or(0, |moving| usize::from(moving.removed));
         let of_copies = self.spare_copies(quorums).saturating_sub(removed);
-        // Every empty slot was left by a removed member. Adding the two counts would count that member twice.
+        // Takes the larger of removed members and empty slots, not their sum: a removed member left each empty slot.
         let of_code = |code| {
             (self.spare_copies(quorums).min(Code::m(code).into()))
                 .saturating_sub(removed.max(self.empty_slots_count(code)))
@@ -183,7 +182,7 @@ impl Layout {
         is_covered.then_some(Cover::Host)
     }
 
-    /// The weakest bucket's W - 1.
+    /// How many copies any acknowledged write can lose: the weakest bucket's W - 1.
     fn spare_copies(&self, quorums: &QuorumsInUse) -> usize {
         self.write_quorums(quorums)
             .iter()
@@ -192,8 +191,8 @@ impl Layout {
             .unwrap_or(0)
     }
 
-    /// By how much the weakest W falls when this layout settles. That may happen at any moment, and a member that was lost
-    /// within the higher budget could then not be removed.
+    /// By how much the weakest W falls when this layout settles. The budget subtracts this in advance, because the
+    /// layout may settle at any moment, and a member lost within the higher budget could then not be removed.
     fn fall_at_settling(&self, facts: &CodeFacts) -> usize {
         let rows = facts.buckets.iter().copied().chain([DEFAULT_ROW]);
         let settled = rows.map(|row| self.effective_settings(row)[1]);
@@ -204,7 +203,7 @@ impl Layout {
     /// The N and the effective W of all buckets but the registry, whose majority is at least as large. A W above the
     /// majority adds nothing, because a new home copies from enough old ones to meet every majority (rule L5).
     fn write_quorums(&self, quorums: &QuorumsInUse) -> BTreeSet<(u8, usize)> {
-        // The default always counts, because the cluster creates its hidden buckets when it first needs them.
+        // The default quorums always count, because the cluster creates its hidden buckets on demand.
         let new = self.default_settings();
         let of_buckets = quorums.iter().copied().filter(|(n, _)| *n != N_ALL);
         let effective = |(n, w): (u8, u8)| {
@@ -221,7 +220,7 @@ impl Layout {
         settings.map(|bucket| (bucket.n, bucket.w)).collect()
     }
 
-    /// Whether no quorum of homes fits into one host or zone. Rules K6, Z2 and E3 then spread the other writes as well.
+    /// Whether no quorum of homes fits into one host or zone. If so, rules K6, Z2 and E3 spread all other writes too.
     fn are_writes_in_several(&self, group: GroupOf, quorums: &QuorumsInUse) -> bool {
         let quorums = self.write_quorums(quorums);
         let is_spread = |partition| {
@@ -235,11 +234,11 @@ impl Layout {
         !self.is_moving_chunks() && self.partitions().all(is_spread)
     }
 
-    /// Every set of homes of which some request needs a quorum. Uploads and conditional writes take no stand-ins.
+    /// Every set of homes of which some request needs a quorum. Uploads and conditional writes accept no stand-ins.
     fn home_sets(&self, facts: &CodeFacts) -> Vec<HomeSet<'_>> {
         let mut quorums = BTreeSet::from([(N_ALL, 0_usize, false), (N_ALL, 0, self.is_joint())]);
         for row in facts.buckets.iter().copied().chain([DEFAULT_ROW]) {
-            // Until the row has its new N, requests still ask for its R or W, if that was above the majority (rule B2).
+            // Until a bucket's row has its new N, requests still ask for its R or W, if above the majority (rule B2).
             let of_row = self.overruled_quorum(&row, row.r.max(row.w)).unwrap_or(0);
             for (settings, is_new) in self.effective_settings(row).into_iter().zip([false, self.is_joint()]) {
                 quorums.insert((settings.n, of_row.max(settings.r.max(settings.w).into()), is_new));
@@ -247,7 +246,7 @@ impl Layout {
         }
         let mut sets = Vec::new();
         for (n, wanted, is_new) in quorums {
-            // The registry has the same homes in all partitions.
+            // One partition is enough for the registry, which has the same homes in all partitions.
             for at in self.partitions().take_while(|at| n != N_ALL || at.0 == 0) {
                 let homes = if is_new {
                     self.new_homes(at, n)
@@ -255,7 +254,7 @@ impl Layout {
                     self.old_list(at, n)
                 };
                 let mut needed = wanted.clamp(majority(homes.len()), homes.len());
-                // After the operator has given up, a quorum needs at most the old homes that are left (rule G4).
+                // Once the operator has given up lost homes, a quorum needs at most the remaining old homes (rule G4).
                 if !is_new && self.gives_up() {
                     needed = needed.min(self.old_homes(at, n).count());
                 }
@@ -265,7 +264,7 @@ impl Layout {
         sets
     }
 
-    /// After how many more losses exactly half of a single machine is left, if that half would serve reads (rule T5).
+    /// How many more losses leave exactly half of a single machine's disks, if that half would serve reads (rule T5).
     fn losses_until_half(&self, lost: &BTreeSet<NodeId>, facts: &CodeFacts) -> Option<usize> {
         let disks = self.old_list(Partition(0), N_ALL);
         let may_serve = self.settings.members_are_disks
@@ -277,7 +276,7 @@ impl Layout {
         (disks.len() / 2).checked_sub(lost_count).filter(|_| may_serve)
     }
 
-    /// How many of the largest hosts together have at most `members_max` members that are not lost yet.
+    /// How many hosts, the largest first, can fail without losing more than `members_max` further members.
     fn hosts_within(&self, members_max: usize, lost: &BTreeSet<NodeId>, facts: &CodeFacts) -> usize {
         let members = self.members.iter().map(|member| &member.id);
         let left = members.filter(|node| !lost.contains(node) && self.may_hold_writes(**node, facts));
@@ -302,8 +301,8 @@ impl Layout {
         counts
     }
 
-    /// If this settled layout raises W, the budget must not rise until the chunks have moved, because older writes have
-    /// fewer pieces. The layout therefore records the increase as that many removed members.
+    /// Keeps the budget from rising with W until the chunks have moved, because older writes have fewer pieces. This
+    /// settled layout records the increase of W as that many removed members.
     pub(crate) fn defer_raised_quorum(&mut self, joint: &Self, facts: &CodeFacts) {
         let has_sent_all = joint.sends_chunks_first() && !joint.has_codes();
         if has_sent_all {
@@ -313,7 +312,7 @@ impl Layout {
         self.count_as_removed(now.saturating_sub(before));
     }
 
-    /// Lowers the budget until all members have handed over.
+    /// Lowers the budget by `count` until all members have handed over their chunks.
     pub(super) fn count_as_removed(&mut self, count: usize) {
         if count > 0 {
             let moving = self.moving.get_or_insert_default();
@@ -321,7 +320,7 @@ impl Layout {
         }
     }
 
-    /// How many copies the budget assumes of a chunk with this number of homes.
+    /// How many copies of a chunk with this number of homes the budget assumes to exist.
     pub(crate) fn copies_for_budget(&self, homes: usize) -> usize {
         majority(homes).max(self.default_settings().w.into()).min(homes)
     }

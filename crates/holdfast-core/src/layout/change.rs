@@ -1,7 +1,7 @@
-//! Which layout follows from an operator's change, and from the end of a change (rules L3, G4).
+//! Computes the next layout, for an operator's change or when a change has finished (rules L3, G4).
 //!
-//! **Invariant**: homes change only through a joint layout, and a joint layout keeps its old homes
-//! until it is settled. So every quorum of one layout meets every quorum of the next.
+//! **Invariant**: homes change only through a joint layout, and a joint layout keeps its old homes until it is settled.
+//! So every quorum of one layout intersects every quorum of the next.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -15,19 +15,19 @@ use crate::layout::{
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition};
 
-/// A layout must fit into a message of 8 MiB, with room for the rest.
+/// The size limit of an encoded layout, which must fit into a message of 8 MiB along with the other fields.
 const LAYOUT_BYTES_MAX: usize = 4 << 20;
 
-/// What an operator wants.
+/// A change of the layout that an operator requests.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct LayoutChange {
-    /// The layout of which the operator has seen a preview. `None`: any.
+    /// The layout on which the operator's preview was based, and which must still be current. `None` accepts any.
     pub based_on: Option<LayoutStamp>,
     pub edits: Vec<LayoutEdit>,
-    /// Does without the writes that only removed members hold.
+    /// Accepts the loss of the writes that only the removed members hold.
     pub gives_up: bool,
-    /// Begins a new era without a vote, and gives up as well. The number is random, so that two
-    /// forced layouts differ. Without edits, half of a machine takes over, and only `gives_up` gives up (rule T6).
+    /// Forces a layout of a new era without a vote, and implies `gives_up`. The number is random, so that two forced
+    /// layouts differ. Without edits, half of a machine takes over, and `gives_up` is not implied (rule T6).
     pub force: Option<u16>,
 }
 
@@ -37,44 +37,44 @@ pub enum LayoutEdit {
     Join(Member, String),
     /// A spare, or a member that is leaving, takes its share of the data.
     Add(NodeId),
-    /// A member hands its data over, and then leaves.
+    /// Drains a member: it hands its data over to the new homes, and then leaves the cluster.
     Drain(NodeId),
-    /// A dead member leaves. Its data are copied from the other homes.
+    /// Removes a dead member. Its data are copied from the other homes.
     Remove(NodeId),
-    /// A spare takes the places of a member, which is drained unless it is also removed.
+    /// A spare takes a member's ranks in all preference lists. That member is drained, unless it is also removed.
     Replace {
         old: NodeId,
         new: NodeId,
     },
-    /// The member with this id gets another zone, host or capacity.
+    /// Changes the zone, host or capacity of the member with this id.
     Update(Member),
-    /// All members of a host get a host name that no member has. It must be the only edit of its change.
+    /// Renames a host to a name that no member uses. A rename must be the only edit of its change.
     RenameHost {
         old: String,
         new: String,
     },
-    /// A bucket gets another N, between 1 and 254. `from` is the N of its row.
+    /// Changes a bucket's N to a number between 1 and 254. `from` is the N in the bucket's registry row.
     Copies {
         bucket: BucketId,
         from: u8,
         to: u8,
     },
-    /// A joint layout returns to its old homes.
+    /// Cancels the running change: the joint layout returns to its old homes.
     Cancel,
     Tune(LayoutSettings),
-    /// A bucket, or with `None` the default, is converted to another code or to copies (rules E1, E9).
+    /// Converts a bucket, or with `None` the cluster's default, to another erasure code or to copies (rules E1, E9).
     Code {
         bucket: Option<BucketId>,
         choice: CodeChoice,
     },
-    /// All that is being converted returns to the choice that it had before.
+    /// Cancels all running conversions: each bucket returns to the code or the copies that it had before.
     CancelConversion,
 }
 
-/// Why a change was not made.
+/// Why a change of the layout was refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LayoutRefusal {
-    /// Another change came first.
+    /// The change was based on a layout that another change has superseded.
     Outdated,
     NoSuchMember(NodeId),
     /// The edit does not apply to a member in this role.
@@ -84,11 +84,11 @@ pub enum LayoutRefusal {
     TooLarge,
     /// No member would hold the data, or none would have a vote.
     NoMemberLeft,
-    /// The layout is settled, or has given up its old homes.
+    /// No change can be cancelled: the layout is settled, or has given up its old homes.
     NothingToCancel,
-    /// Only the removed members may hold some writes of these partitions.
+    /// The removed members may hold the only copies of some writes in the listed partitions.
     WouldLoseData(Vec<Partition>),
-    /// A member that should take data is down.
+    /// A member that is to receive data is down.
     IsDown(NodeId),
     /// A member that should be removed is up, and can be drained instead.
     IsUp(NodeId),
@@ -96,11 +96,11 @@ pub enum LayoutRefusal {
     NeedsUpgrade(NodeId),
     /// A majority can vote, so there is no reason to force a layout.
     HasMajority,
-    /// No majority has voted. Nothing has changed.
+    /// No majority of the members has voted for the change, so the layout stays as it is.
     NoMajority,
-    /// The change was proposed, and may still be chosen.
+    /// The outcome is unknown: the change was proposed, and may still be chosen.
     Undecided,
-    /// The code needs k + m serving members.
+    /// Fewer members serve than the k + m that the erasure code needs.
     TooFewMembers {
         code: Code,
         serving: usize,
@@ -110,13 +110,13 @@ pub enum LayoutRefusal {
         code: Code,
         left: usize,
     },
-    /// The code does not fit this bucket, or with `None` cannot be the default.
+    /// The erasure code does not fit this bucket's settings, or with `None` cannot be the default.
     CodeMisfit {
         bucket: Option<BucketId>,
         code: Code,
         cause: CodeMisfit,
     },
-    /// No conversion is running.
+    /// No conversion between erasure codes is running, so none can be cancelled.
     NoConversion,
 }
 
@@ -124,12 +124,12 @@ pub enum LayoutRefusal {
 pub type QuorumsInUse = BTreeSet<(u8, u8)>;
 
 impl Layout {
-    /// The next layout, as far as it can be checked without the buckets' rows and gossip.
+    /// The layout after `change`, with only those checks that need neither the buckets' rows nor gossip.
     pub fn changed(&self, change: &LayoutChange, quorums: &QuorumsInUse) -> Result<Self, LayoutRefusal> {
         self.changed_with(change, quorums, &CodeFacts::default())
     }
 
-    /// The next layout.
+    /// The layout after `change`, checked against the buckets' rows and gossip in `facts`.
     pub fn changed_with(
         &self,
         change: &LayoutChange,
@@ -157,7 +157,7 @@ impl Layout {
         let former = (self.chunk_holders()).filter(|node| self.is_moving_chunks() && may_list(node));
         let is_recalled = |node: &NodeId| next.is_serving(*node) && !old.lists[0].contains(node);
         old.recalled = former.filter(is_recalled).collect();
-        // A removal that was allowed must not block other edits because a member has begun to refill since.
+        // Only new removals count refilling and damaged members, or a refill after a removal would block other edits.
         let removes = change.edits.iter().any(|edit| matches!(edit, LayoutEdit::Remove(_)));
         let gone = next.with_role(MemberRole::Gone);
         let lost = if removes {
@@ -183,7 +183,7 @@ impl Layout {
         }
         next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
         next.forget_gone(self);
-        // A member that was still joining is no old home, but it has been a stand-in for them (rule T1).
+        // A joining member that leaves with strays counts as removed: it was a stand-in for the old homes (rule T1).
         let was_joining = |node: NodeId| self.is_serving(node) && self.recalled().all(|counted| counted != node);
         let has_left = |node: &&NodeId| was_joining(**node) && next.role(**node).is_none();
         next.count_as_removed(facts.stray_holders.iter().filter(has_left).count());
@@ -200,7 +200,7 @@ impl Layout {
         Ok(next)
     }
 
-    /// The same members share a host as before, so the lists stay as they are.
+    /// The next layout, with a host renamed. The same members share a host as before, so the preference lists stay.
     fn with_host_renamed(&self, old: &str, new: &str) -> Result<Self, LayoutRefusal> {
         if self.members.iter().any(|member| member.host == new) {
             return Err(LayoutRefusal::NameTaken(new.into()));
@@ -215,7 +215,7 @@ impl Layout {
         fits.then_some(next).ok_or(LayoutRefusal::TooLarge)
     }
 
-    /// The change after which members are disks (rules K5, K6). `None`: they are already.
+    /// The change that declares the members to be disks (rules K5, K6), or `None` if they are already.
     #[must_use]
     pub fn change_to_disks(&self) -> Option<LayoutChange> {
         (!self.settings.members_are_disks).then(|| LayoutChange {
@@ -225,11 +225,11 @@ impl Layout {
         })
     }
 
-    /// The next layout, once the new homes are filled.
+    /// The settled successor of this joint layout, for when the new homes are filled.
     #[must_use]
     pub fn settled(&self) -> Self {
         let mut next = self.successor();
-        // A newcomer in an empty slot lacks its fragments until the chunks have moved (rule E8).
+        // Empty slots still count as losses, as a newcomer lacks its fragments until the chunks have moved (rule E8).
         let empty_slots = self.codes_in_use().map(|code| self.empty_slots_count(code) as u8);
         let removed = empty_slots.fold(self.moving.unwrap_or_default().removed, u8::max);
         (next.old, next.moving) = (None, Some(MovingChunks { removed }));
@@ -242,8 +242,8 @@ impl Layout {
         next
     }
 
-    /// The next layout of a settled one, given who has handed over. Drained members that have done so
-    /// leave, and the chunks are on their homes once all have. `None`: there is nothing new.
+    /// The successor of a settled layout, given who has handed over, or `None` if nothing changes. Drained members that
+    /// have handed over leave, and the chunks stop counting as moving once all members have.
     pub(crate) fn after_handover(&self, has_handed_over: impl Fn(NodeId) -> bool) -> Option<Self> {
         let mut empty = self.with_role(MemberRole::Leaving);
         empty.retain(|node| has_handed_over(*node));
@@ -266,7 +266,7 @@ impl Layout {
         self.old.as_ref().is_some_and(|old| old.lists[0].contains(&node))
     }
 
-    /// Forgets the gone members, and counts those whose chunks must still be copied from others.
+    /// Drops the removed members from the layout, and counts those whose chunks must still be copied from others.
     fn forget_gone(&mut self, before: &Self) {
         self.forget(&self.with_role(MemberRole::Gone));
         let lost = before.chunk_holders().filter(|node| self.role(*node).is_none()).count();
@@ -275,7 +275,7 @@ impl Layout {
         });
     }
 
-    /// Takes members out of the table, unless they are old homes.
+    /// Drops the given members from the layout, unless they are old homes.
     fn forget(&mut self, nodes: &[NodeId]) {
         for node in nodes {
             if !self.was_serving(*node) {
@@ -298,7 +298,7 @@ impl Layout {
             LayoutEdit::Join(_, address) if address.len() > PLACE_NAME_BYTES_MAX => {
                 return Err(LayoutRefusal::TooLarge);
             }
-            // A node asks again if the answer was lost.
+            // Joining is idempotent, because a node retries its request if the answer was lost.
             LayoutEdit::Join(member, _) if self.role(member.id).is_some() => {}
             LayoutEdit::Join(member, address) => {
                 self.put_member(member)?;

@@ -1,7 +1,7 @@
-//! Applies an operator's choice of a code, and refuses what would break a promise (rules E1, E8).
+//! Applies an operator's choice of an erasure code, and refuses choices that would weaken durability (rules E1, E8).
 //!
-//! **Weak**: a bucket's row and the layout change independently. A bucket that gets a higher W or object lock at
-//! the moment at which its code changes can pass both checks.
+//! **Weak**: a bucket's row and the layout change independently. A bucket that gets a higher W or object lock at the
+//! moment at which its code changes can pass both checks.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -16,10 +16,10 @@ use crate::types::quorum::majority;
 
 pub use holdfast_types::code::CodeMisfit;
 
-/// What the rules for codes need to know from the registry and from gossip.
+/// The facts from the registry and from gossip that are needed to check a layout change or compute the budget.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct CodeFacts {
-    /// The rows of the buckets that exist.
+    /// The registry rows of the buckets that exist.
     pub buckets: Vec<BucketSettings>,
     /// Buckets that are known to be deleted.
     pub deleted: BTreeSet<BucketId>,
@@ -27,11 +27,12 @@ pub struct CodeFacts {
     pub refilling: BTreeSet<NodeId>,
     /// Members with known damage, of which another member may hold the last intact copy (rule R5).
     pub damaged: BTreeSet<NodeId>,
-    /// Members that may hold the only copies of a write that fell back, in any partition, or hints as no old home.
+    /// Members that may hold the only copies of a chunk whose coded write fell back to copies, in any partition.
+    /// Members that hold hints without being an old home count too.
     pub stray_holders: BTreeSet<NodeId>,
     /// Whether some member holds hints. A write that was acknowledged in a single zone always leaves one (rule Z2).
     pub has_hints: bool,
-    /// Whether some member is not known to have format level 8, so that the layout must not list recalled members.
+    /// Whether some member may lack format level 8, in which case the layout must not list recalled members.
     pub has_earlier_release: bool,
     pub planted: Option<Planted>,
 }
@@ -42,7 +43,7 @@ fn check_fit(bucket: Scope, code: Code, quorums: (u8, u8), is_locked: bool) -> R
 }
 
 impl Codes {
-    /// Gives a bucket the codes that it has through the default as its own. `takes_default` is for its present N.
+    /// Turns the codes that a bucket inherits from the default into its own. `takes_default` is for its present N.
     fn pin(&mut self, bucket: BucketId, takes_default: bool) {
         let scope = Some(bucket);
         let pinned = |own: CodeChoice, default: CodeChoice| CodeChoice::from(own.resolve(takes_default, default));
@@ -62,7 +63,7 @@ impl Codes {
         self.set_target(scope, target);
     }
 
-    /// Converts the orphans of deleted buckets to copies if nothing else needs their code. That code would
+    /// Converts the orphans of deleted buckets to copies if nothing else needs their erasure code. An unused code would
     /// otherwise forbid drains for ever.
     fn release_codes_of(&mut self, deleted: &BTreeSet<BucketId>) {
         let coded = self
@@ -95,8 +96,8 @@ impl Layout {
         check_fit(Some(row.id), code, (row.n, row.w), row.versioning == Versioning::Locked)
     }
 
-    /// The default code must fit the old N too, because the change may be cancelled. Buckets that keep N=3 under a raised
-    /// default are checked one by one.
+    /// Checks that a code can be the default under the new N and the old one, because the change may be cancelled.
+    /// Buckets that keep N=3 under a raised default are checked one by one.
     pub(super) fn check_default(&self, code: Code) -> Result<(), LayoutRefusal> {
         let [old, new] = self.default_n();
         check_fit(None, code, (old.min(new), majority(new.into()) as u8), false)
@@ -121,7 +122,7 @@ impl Layout {
         });
         let codes = self.codes.get_or_insert_default();
         if keeps_code && !codes.recodings.contains_key(&scope) && !codes.recodings.contains_key(&None) {
-            // No chunk changes, so no member has to walk its disk.
+            // The bucket's effective code stays the same, so no conversion starts and no member scans its disk.
             codes.set_target(scope, choice);
         } else {
             codes.request(scope, choice);
@@ -129,7 +130,7 @@ impl Layout {
         codes.release_codes_of(&facts.deleted);
     }
 
-    /// Checks and completes the codes, once all edits of a change are applied and the lists are computed.
+    /// Checks and completes the erasure codes of a new layout, once its edits are applied and its lists are computed.
     pub(super) fn finish_codes(&mut self, before: &Self, facts: &CodeFacts) -> Result<(), LayoutRefusal> {
         let Some(codes) = &self.codes else { return Ok(()) };
         for scope in codes.recodings.keys() {
@@ -157,7 +158,8 @@ impl Layout {
         self.check_drains(before)
     }
 
-    /// A change of its N, or of the default's, could otherwise convert all partitions of a bucket at once, without steps.
+    /// Pins the code of each bucket that gains or loses the default code because its N or the default N changes. The
+    /// bucket would otherwise convert all its partitions at once, without steps.
     fn pin_changing_buckets(&mut self, facts: &CodeFacts) {
         let takes_default = |n: [u8; 2]| [0, 1].map(|set| takes_default_code(n[set], self.default_n()[set]));
         let rows = facts.buckets.iter().map(|row| (row.id, self.n_of(row.copies())));
@@ -173,7 +175,7 @@ impl Layout {
         }
     }
 
-    /// A member could never hand over its fragments while a slot is empty (rule E6).
+    /// Refuses a drain that leaves a slot empty, because the member could never hand over its fragments (rule E6).
     fn check_drains(&self, before: &Self) -> Result<(), LayoutRefusal> {
         let drains = self
             .with_role(MemberRole::Leaving)
@@ -187,7 +189,7 @@ impl Layout {
         }
     }
 
-    /// The bytes that the slots of codes that are not in use yet will add to the encoding.
+    /// How many bytes the encoded layout will grow by, for the slots of codes that are requested but not yet in use.
     pub(super) fn coming_slots_bytes(&self) -> usize {
         let coming = self
             .needed_codes()

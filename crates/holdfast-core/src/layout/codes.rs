@@ -1,9 +1,9 @@
 //! Says which erasure code a bucket has in a partition (rule E1).
 //!
-//! The code stands in the layout, not in the bucket's row. Members drop a piece only under equal stamps, so two
-//! members never rely on each other while they assume different codes.
+//! The code is stored in the layout, not in the bucket's row. Members drop a piece only if they have the same layout,
+//! so two members never rely on each other while they assume different codes.
 //!
-//! **Invariant**: every code that holds in some partition has slots, and keeps them until all members have handed
+//! **Invariant**: every code that applies in some partition has slots, and keeps them until all members have handed
 //! over its fragments.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,16 +24,15 @@ pub(super) const fn takes_default_code(n: u8, default_n: u8) -> bool {
 /// How an operator wants the chunks of a bucket stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CodeChoice {
-    /// The cluster's default code if N is 3 or the default's, and copies otherwise. For the default itself this means
-    /// `Off`.
+    /// The cluster's default code if the bucket's N is 3 or the default N, else copies. For the default itself: `Off`.
     Default,
-    /// N copies, whatever the default is.
+    /// N copies, whatever the cluster's default code is.
     Off,
     Code(Code),
 }
 
 impl CodeChoice {
-    /// The code that this choice names itself.
+    /// The erasure code that this choice names explicitly, without resolving the default.
     #[must_use]
     pub const fn code(self) -> Option<Code> {
         match self {
@@ -57,30 +56,30 @@ impl From<Option<Code>> for CodeChoice {
     }
 }
 
-/// What a choice applies to: a bucket, or with `None` the default.
+/// What a choice of erasure code applies to: a bucket, or with `None` the cluster's default.
 pub(super) type Scope = Option<BucketId>;
 
-/// All that a layout says of erasure coding.
+/// The erasure coding state of a layout.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct Codes {
-    /// The choices once the conversion has ended. Buckets that follow the default have no entry, and neither has a
-    /// default that is off.
+    /// Each scope's choice of code once the conversion has ended. Buckets that follow the default have no entry, and
+    /// neither has a default that is off.
     pub(super) targets: BTreeMap<Scope, CodeChoice>,
-    /// The scopes that are being converted.
+    /// The running conversions to another code, by bucket or for the default.
     pub(super) recodings: BTreeMap<Scope, Recoding>,
-    /// The partitions whose codes have changed since all members last handed over.
+    /// The conversion's present step: the partitions whose codes have changed since all members last handed over.
     pub(super) step: Option<Range<usize>>,
     pub(super) slots: BTreeMap<Code, Slots>,
 }
 
-/// The way of one scope to its target.
+/// The progress of one bucket, or of the default, in converting to its target code.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Recoding {
-    /// The choice to which cancelling returns. Once cancelled, the choice that was given up.
+    /// The choice of code to which cancelling the conversion returns. Once cancelled, the choice that was abandoned.
     pub(super) from: CodeChoice,
     pub(super) is_cancelled: bool,
-    /// The choices that hold now, each from its first partition on. The first run begins at 0, and neighbours differ.
-    /// One request gives two runs, with the cursor between them. Further requests can leave more.
+    /// The present choices of code, each with the first partition of its run. The first run begins at 0, and neighbours
+    /// differ. One request gives two runs, converted and unconverted. Further requests can leave more.
     pub(super) runs: Vec<(usize, CodeChoice)>,
 }
 
@@ -95,7 +94,7 @@ impl Recoding {
 }
 
 impl Codes {
-    /// The choice of a scope without an entry.
+    /// The choice of code that a bucket, or the default, has if none was set.
     pub(super) const fn unset(scope: Scope) -> CodeChoice {
         match scope {
             Some(_) => CodeChoice::Default,
@@ -120,7 +119,7 @@ impl Codes {
         recoding.map_or_else(|| self.target(scope), |recoding| recoding.choice_in(partition))
     }
 
-    /// The partitions at which the code of a bucket may differ from the one before.
+    /// The partitions in which a bucket's code may differ from its code in the preceding partition.
     pub(super) fn starts_of(&self, bucket: Scope) -> BTreeSet<usize> {
         let recodings = [bucket, None]
             .into_iter()
@@ -128,7 +127,7 @@ impl Codes {
         recodings.flat_map(Recoding::starts).chain([0]).collect()
     }
 
-    /// The codes of the scopes that are not being converted.
+    /// The erasure codes of the buckets, and of the default, that are not being converted.
     pub(super) fn steady_codes(&self) -> BTreeSet<Code> {
         let steady = self
             .targets
@@ -137,7 +136,7 @@ impl Codes {
         steady.filter_map(|(_, choice)| choice.code()).collect()
     }
 
-    /// The codes that hold in at least one partition.
+    /// The erasure codes that apply in at least one partition now.
     pub(super) fn holding_codes(&self) -> BTreeSet<Code> {
         let runs = self.recodings.values().flat_map(|recoding| &recoding.runs);
         let converting = runs.filter_map(|(_, choice)| choice.code());
@@ -167,26 +166,26 @@ impl Layout {
         Ok(self)
     }
 
-    /// Whether a code was ever set. Once true it stays true, because disks may still hold fragments (rule E10).
+    /// Whether an erasure code was ever set. This stays true, because disks may still hold fragments (rule E10).
     #[must_use]
     pub const fn has_codes(&self) -> bool {
         self.codes.is_some()
     }
 
-    /// The code that a bucket has in a partition now. `None`: copies.
+    /// The erasure code that a bucket has in a partition now, or `None` for copies.
     #[must_use]
     pub fn code_of(&self, partition: Partition, copies: impl Into<Copies>) -> Option<Code> {
         let partition = usize::from(partition.0) % self.partition_count();
         self.code_by(copies.into(), |codes, scope| codes.choice_in(scope, partition))
     }
 
-    /// The code that a bucket has once the conversion has ended. `None`: copies.
+    /// The erasure code that a bucket has once the conversion has ended, or `None` for copies.
     #[must_use]
     pub fn target_code(&self, copies: impl Into<Copies>) -> Option<Code> {
         self.code_by(copies.into(), Codes::target)
     }
 
-    /// The codes that a bucket has in any partition now, and its target. `None` stands for copies.
+    /// The erasure codes that a bucket has in any partition now, and its target code. `None` stands for copies.
     #[must_use]
     pub fn codes_of(&self, copies: impl Into<Copies>) -> BTreeSet<Option<Code>> {
         let copies: Copies = copies.into();
@@ -216,25 +215,25 @@ impl Layout {
         choice.resolve(takes_default_code(n, self.default_n()[0]), self.default_code().into())
     }
 
-    /// The choice of a bucket once the conversion has ended.
+    /// The operator's choice of code for a bucket, as it applies once the conversion has ended.
     #[must_use]
     pub fn code_choice(&self, bucket: BucketId) -> CodeChoice {
         let codes = self.codes.as_ref();
         codes.map_or(CodeChoice::Default, |codes| codes.target(Some(bucket)))
     }
 
-    /// The buckets that do not follow the default once the conversion has ended, deleted ones included.
+    /// The buckets, deleted ones included, that do not follow the default code once the conversion has ended.
     pub fn code_choices(&self) -> impl Iterator<Item = (BucketId, CodeChoice)> {
         let targets = self.codes.iter().flat_map(|codes| &codes.targets);
         targets.filter_map(|(scope, choice)| Some(((*scope)?, *choice)))
     }
 
-    /// The codes of which members may hold fragments. Each has slots.
+    /// The erasure codes of which members may hold fragments. Each of these codes has slots.
     pub fn codes_in_use(&self) -> impl Iterator<Item = Code> {
         self.codes.iter().flat_map(|codes| codes.slots.keys().copied())
     }
 
-    /// The codes in use, and those that the conversion will bring.
+    /// The erasure codes in use, and those that a running conversion will introduce.
     #[must_use]
     pub fn needed_codes(&self) -> BTreeSet<Code> {
         let targets = self.codes.iter().flat_map(|codes| codes.targets.values());

@@ -1,10 +1,10 @@
-//! Converts buckets to other codes, a range of partitions at a time (rule E9).
+//! Converts buckets to other erasure codes in *steps*, a range of partitions at a time (rule E9).
 //!
-//! A request only sets a target. Each step takes the first partitions that differ from a target, and gives them the
-//! targets of all scopes. So cancelling, and any further request, is just another target.
+//! An operator's request only sets a target code. Each step selects the first partitions that differ from a target, and
+//! gives them the targets of all buckets. So cancelling, and any further request, is just another target.
 //!
-//! **Invariant**: the code of a bucket changes only in the partitions of the step. The step ends only when all
-//! members have handed over under the codes that it has last.
+//! **Invariant**: the code of a bucket changes only in the partitions of the step. The step ends only when all members
+//! have handed over under the step's latest codes.
 
 use alloc::collections::BTreeSet;
 use alloc::vec;
@@ -18,23 +18,23 @@ use crate::types::bucket::Copies;
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition};
 
-/// A step takes about this long, in microseconds. Comparisons pause in its partitions meanwhile.
+/// The intended duration of a conversion step, in microseconds. Comparisons pause in its partitions meanwhile.
 const STEP_US: u64 = 3_600_000_000;
-/// A conversion has at least this many steps. The old and the new pieces of a step may need room at the same time.
+/// The fewest steps of a conversion. This bounds the extra space, as a step's old and new pieces may exist together.
 const STEPS_MIN: usize = 4;
-/// The speed that sizes a step if there is no throttle.
+/// The speed that is assumed for sizing a conversion step if there is no throttle.
 const UNTHROTTLED_BYTES_PER_US: u64 = 250;
 
-/// How far a conversion has come.
+/// The progress of a conversion between erasure codes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Conversion {
-    /// The default first, then by bucket id.
+    /// The changes of code in this conversion: the default's first, then by bucket id.
     pub changes: Vec<CodeChange>,
-    /// Partitions that have all their targets. A further request lowers this number.
+    /// Partitions in which all buckets have reached their target codes. A further request lowers this number.
     pub partitions_done: usize,
     pub partitions_in_step: usize,
     pub partitions_total: usize,
-    /// All changes are cancelled.
+    /// Whether all changes of this conversion are cancelled, and are being undone.
     pub is_cancelled: bool,
     pub pause: Option<ConversionPause>,
 }
@@ -42,25 +42,25 @@ pub struct Conversion {
 /// What a conversion does to one bucket, or to the default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CodeChange {
-    /// `None`: the default.
+    /// The bucket that is converted, or `None` for the cluster's default.
     pub bucket: Option<BucketId>,
     pub from: CodeChoice,
     pub to: CodeChoice,
-    /// The change is being undone. Then `to` is the choice that held before it.
+    /// Whether the change of code is being undone. If so, `to` is the choice that applied before the change.
     pub is_cancelled: bool,
 }
 
 /// Why a conversion begins no further step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConversionPause {
-    /// Members or a bucket's N are changing, or chunks still move after such a change.
+    /// The members or a bucket's N are changing, or chunks are still moving after such a change.
     MembersChange,
-    /// This target would have an empty slot. No old piece could be dropped, so the disks would fill.
+    /// Too few members serve to fill this target code's slots. No old piece could be dropped, so the disks would fill.
     TooFewMembers(Code),
 }
 
 impl Recoding {
-    /// Canonical runs, from the partitions at which the choice may change.
+    /// Builds runs of partitions with the same choice of code, given the partitions at which the choice may change.
     pub(super) fn runs_of(
         starts: BTreeSet<usize>,
         choice_in: impl Fn(usize) -> CodeChoice,
@@ -83,7 +83,7 @@ impl Recoding {
 }
 
 impl Codes {
-    /// Gives a scope another target. Asking for the choice that held before the conversion cancels it.
+    /// Sets the target code of a scope. Requesting the choice from before a running conversion cancels that conversion.
     pub(super) fn request(&mut self, scope: Scope, choice: CodeChoice) {
         let former = self.target(scope);
         if choice == former {
@@ -100,7 +100,7 @@ impl Codes {
         self.set_target(scope, choice);
     }
 
-    /// Without a step, drops the recodings that have reached their targets and the slots that nothing needs.
+    /// Between two conversion steps, drops the finished conversions and the slots of codes that no longer apply.
     pub(super) fn drop_finished(&mut self) {
         if self.step.is_some() {
             return;
@@ -112,7 +112,7 @@ impl Codes {
         self.slots.retain(|code, _| holding.contains(code));
     }
 
-    /// For each partition, whether some scope does not have its target there.
+    /// For each partition, whether some bucket, or the default, has not reached its target code there.
     fn pending(&self, total: usize) -> Vec<bool> {
         let mut pending = vec![false; total];
         for (scope, recoding) in &self.recodings {
@@ -126,7 +126,7 @@ impl Codes {
         pending
     }
 
-    /// Gives the partitions of the step all their targets.
+    /// Switches all buckets to their target codes in the partitions of the present conversion step.
     fn convert_step(&mut self, lists: &[Vec<NodeId>]) {
         let Some(step) = &self.step else { return };
         for (scope, recoding) in &mut self.recodings {
@@ -140,7 +140,7 @@ impl Codes {
 }
 
 impl Layout {
-    /// Whether some bucket, or the default, has not reached its target.
+    /// Whether some bucket, or the default, has not reached its target code.
     #[must_use]
     pub fn is_converting(&self) -> bool {
         self.codes.as_ref().is_some_and(|codes| !codes.recodings.is_empty())
@@ -150,13 +150,13 @@ impl Layout {
         self.codes.as_ref()?.step.as_ref()
     }
 
-    /// Whether any partition is in the present step.
+    /// Whether a step of a conversion is running.
     #[must_use]
     pub fn has_conversion_step(&self) -> bool {
         self.step().is_some()
     }
 
-    /// Whether a partition is in the present step, so that members may still hold pieces of its former codes.
+    /// Whether a partition is in the running conversion step, so members may still hold pieces of its former codes.
     #[must_use]
     pub fn is_converting_in(&self, partition: Partition) -> bool {
         let partition = usize::from(partition.0) % self.partition_count();
@@ -166,7 +166,7 @@ impl Layout {
     /// Whether a member that had handed over its chunks in `before` has done so for this layout's codes, too.
     pub(crate) fn keeps_codes_of(&self, before: &Self) -> bool {
         let Some(codes) = &self.codes else { return true };
-        // A layout in between may have had other codes.
+        // `before` must be the direct predecessor, because a layout in between may have had other codes.
         let is_next = (self.era(), self.epoch()) == (before.era(), before.epoch() + 1);
         let has_same_slots = |old: &Codes| {
             let is_kept = |(code, slots)| old.slots.get(code) == Some(slots);
@@ -177,7 +177,7 @@ impl Layout {
         is_next && old.is_none_or(has_same_slots) && (codes.step.is_none() || old.is_some_and(has_same_step))
     }
 
-    /// `None`: no conversion is running.
+    /// The progress of the running conversion, or `None` if there is none.
     #[must_use]
     pub fn conversion(&self) -> Option<Conversion> {
         let codes = self.codes.as_ref().filter(|_| self.is_converting())?;
@@ -206,7 +206,7 @@ impl Layout {
         too_wide.or(members_change.then_some(ConversionPause::MembersChange))
     }
 
-    /// The code to which a scope converts. A bucket whose N the layout does not name is taken to have three copies.
+    /// The erasure code to which a scope converts. A bucket whose N is not in the layout is assumed to have N=3.
     pub(super) fn target_of(&self, scope: Scope) -> Option<Code> {
         self.target_code(Copies {
             bucket: scope,
@@ -220,12 +220,12 @@ impl Layout {
         targets.find(|code| self.check_width(*code).is_err())
     }
 
-    /// Whether a step ends or begins once all members have handed over.
+    /// Whether a conversion step will end or begin once all members have handed over.
     pub(crate) fn awaits_conversion_step(&self) -> bool {
         self.has_conversion_step() || (self.is_converting() && self.conversion_pause().is_none())
     }
 
-    /// How many partitions a step should have, if this member stores so many bytes.
+    /// How many partitions a conversion step should cover, if `node` stores `stored_bytes`.
     #[must_use]
     pub fn step_partitions_count(&self, node: NodeId, stored_bytes: u64) -> usize {
         let all_us = match self.settings.move_bytes_per_s {
@@ -236,7 +236,7 @@ impl Layout {
         count.min((self.partition_count() / STEPS_MIN) as u64).max(1) as usize
     }
 
-    /// Ends the step, which all members have handed over, and begins the next unless the conversion pauses.
+    /// Ends the conversion step, which all members have handed over, and begins the next unless the conversion pauses.
     pub(super) fn take_step(&mut self, partitions_count: usize) {
         let is_paused = self.conversion_pause().is_some();
         let Some(codes) = &mut self.codes else { return };
@@ -251,8 +251,8 @@ impl Layout {
         codes.convert_step(&self.lists);
     }
 
-    /// Applies new targets to the running step at once. Otherwise a step that cannot finish, for example because
-    /// the disks are full, could not be cancelled.
+    /// Applies new target codes to the running conversion step at once. Otherwise a step that cannot finish, for
+    /// example because the disks are full, could not be cancelled.
     pub(super) fn retarget_step(&mut self) {
         let may_convert = !self.is_joint() && self.too_wide_target().is_none();
         if let Some(codes) = self.codes.as_mut().filter(|_| may_convert) {
@@ -271,8 +271,8 @@ impl Layout {
         Ok(())
     }
 
-    /// The next layout once all members have handed over, with a step of so many partitions. `None`: the layout is
-    /// joint, or there is nothing new.
+    /// The next layout once all members have handed over, with a conversion step of `partitions_count` partitions.
+    /// `None` if this layout is joint, or if nothing would change.
     #[must_use]
     pub fn after_step(&self, partitions_count: usize) -> Option<Self> {
         (!self.is_joint()).then(|| self.after_reports(|_| true, partitions_count))?

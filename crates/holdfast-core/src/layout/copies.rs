@@ -1,11 +1,11 @@
-//! The number of copies where it differs from a bucket's row: an operator has changed it (rule B2), or the bucket
-//! follows a raised default (rule T2).
+//! Computes a bucket's N where it differs from the bucket's registry row: an operator has changed it (rule B2), or the
+//! bucket follows a default N that was raised above 3 (rule T2).
 //!
-//! A request carries the N of its bucket's row, which may be outdated. So the layout has the last
-//! word: all nodes of one quorum have the same layout, and therefore count the same homes.
+//! A request carries the N of its bucket's row, which may be outdated. So the layout overrules the request: all nodes
+//! of one quorum have the same layout, and therefore count the same homes.
 //!
 //! **Invariant**: the default is never written into a row. A row with N=3 follows it, whichever release or gateway has
-//! written that row, and so do deleted buckets, unknown ones, and those that a backup brings.
+//! written that row, and so do deleted buckets, unknown ones, and those that a backup restores.
 
 use alloc::collections::BTreeMap;
 
@@ -15,19 +15,19 @@ use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
 use crate::types::import::ImportState;
 use crate::types::quorum::majority;
 
-/// The N in the row of a bucket whose creator has named none (rule B1).
+/// The N in the registry row of a bucket whose creator has not specified one (rule B1).
 pub const N_DEFAULT: u8 = 3;
-/// The N of a raised default. Its majority survives two lost disks, and is still there without them.
+/// The default N once it is raised. A majority write survives two lost disks, and a majority of homes remains.
 pub const N_RAISED: u8 = 5;
-/// The highest default. Its majority survives three lost disks, so half of six disks serve reads (rule T5).
+/// The highest default N. A majority write survives three lost disks, so half of six disks serve reads (rule T5).
 pub const N_RAISED_MAX: u8 = 6;
 
-/// The layout stores the default as the N of this id, so the default changes as the N of any bucket does.
+/// The pseudo bucket under which the layout stores the default N, so that it changes like the N of any bucket.
 pub const DEFAULT_BUCKET: BucketId = BucketId(u64::MAX);
-/// Stands for any bucket that follows the default. A bare `Copies::from(3)` means three homes.
+/// The copies of any bucket that follows the default N. A bare `Copies::from(3)` means exactly three homes.
 pub const DEFAULT_COPIES: Copies = Copies::of(DEFAULT_BUCKET, N_DEFAULT);
 
-/// Stands for any bucket that the layout does not name, whatever its N.
+/// A pseudo bucket that stands for any bucket without an entry in the layout, whatever its N.
 const UNNAMED_BUCKET: BucketId = BucketId(u64::MAX - 1);
 
 pub(super) const DEFAULT_ROW: BucketSettings = BucketSettings {
@@ -56,7 +56,7 @@ const fn with_majority_of(n: u8, row: BucketSettings) -> BucketSettings {
 }
 
 impl LayoutEdit {
-    /// Gives the default another N, which is [`N_DEFAULT`], [`N_RAISED`] or [`N_RAISED_MAX`].
+    /// The edit that sets the default N to [`N_DEFAULT`], [`N_RAISED`] or [`N_RAISED_MAX`].
     #[must_use]
     pub const fn default_copies(to: u8) -> Self {
         let (bucket, from) = (DEFAULT_BUCKET, N_DEFAULT);
@@ -65,7 +65,7 @@ impl LayoutEdit {
 }
 
 impl Layout {
-    /// The old and the new N. They differ only in a joint layout.
+    /// A bucket's old and new N, which differ only in a joint layout.
     #[must_use]
     pub fn n_of(&self, copies: impl Into<Copies>) -> [u8; 2] {
         let Copies { bucket, n } = copies.into();
@@ -76,7 +76,7 @@ impl Layout {
         }
     }
 
-    /// A value with the same homes and codes, which is equal for all buckets with this N that the layout does not name.
+    /// Normalises `copies`, keeping homes and codes: all buckets with one N and no entry in the layout become equal.
     pub(crate) fn common_copies(&self, copies: Copies) -> Copies {
         let has_code = self.codes.as_ref().is_some_and(|codes| {
             codes.targets.contains_key(&copies.bucket) || codes.recodings.contains_key(&copies.bucket)
@@ -94,25 +94,25 @@ impl Layout {
         changing.copied().or_else(|| Some([*self.copies.get(&bucket)?; 2]))
     }
 
-    /// The old and the new N of the buckets that follow the default.
+    /// The old and the new N of the buckets that follow the cluster's default.
     #[must_use]
     pub fn default_n(&self) -> [u8; 2] {
         self.stored_n(DEFAULT_BUCKET).unwrap_or([N_DEFAULT; 2])
     }
 
-    /// Whether the old or the new default is raised.
+    /// Whether the old or the new default N is raised above 3.
     #[must_use]
     pub fn has_raised_default(&self) -> bool {
         self.default_n() != [N_DEFAULT; 2]
     }
 
-    /// Whether the layout has an entry for the default, which programs below format level 7 would ignore.
+    /// Whether the layout has an entry for the default N, which programs below format level 7 would ignore.
     #[must_use]
     pub fn names_default_n(&self) -> bool {
         self.stored_n(DEFAULT_BUCKET).is_some()
     }
 
-    /// Whether a bucket has the default's N, whichever that is.
+    /// Whether a bucket follows the cluster's default N, raised or not.
     #[must_use]
     pub fn follows_default(&self, Copies { bucket, n }: Copies) -> bool {
         let has_no_entry = |id| id == DEFAULT_BUCKET || id != SYSTEM_BUCKET && self.stored_n(id).is_none();
@@ -139,8 +139,8 @@ impl Layout {
         }
     }
 
-    /// The most hosts that a quorum with stand-ins must lie on (rule K6). Three of five homes may lie on three hosts, but
-    /// two hosts could write before the default was raised, and still must.
+    /// The most hosts that a quorum with stand-ins is required to span (rule K6). Three of five homes may lie on three
+    /// hosts, but two hosts could accept writes before the default N was raised, and must still be able to.
     #[must_use]
     pub fn hosts_max(&self, copies: Copies) -> usize {
         if self.follows_raised_default(copies) {
@@ -150,8 +150,8 @@ impl Layout {
         }
     }
 
-    /// The buckets whose N is changing, each with its old and its new N. While the default changes, they include
-    /// [`DEFAULT_BUCKET`], and with equal numbers the buckets that stay behind.
+    /// The buckets whose N is changing, each with its old and its new N. While the default N changes, they include
+    /// [`DEFAULT_BUCKET`], and the buckets that keep the old default, with two equal numbers.
     pub fn changing_copies(&self) -> impl Iterator<Item = (BucketId, [u8; 2])> + '_ {
         self.old
             .iter()
@@ -159,14 +159,14 @@ impl Layout {
             .map(|(bucket, n)| (*bucket, *n))
     }
 
-    /// The settings as the bucket's row should have them. A change of N makes R and W its majority.
+    /// The settings that a bucket's registry row should have under this layout. A new N sets R and W to its majority.
     #[must_use]
     pub fn settings_for_row(&self, row: BucketSettings) -> BucketSettings {
         self.copies.get(&row.id).map_or(row, |n| with_majority_of(*n, row))
     }
 
-    /// The N, R and W that hold for the old homes and for the new ones. They are for counting and showing. A request
-    /// must carry the row, because these no longer say that the bucket follows the default.
+    /// A bucket's effective N, R and W for the old homes and for the new ones, for counting and display only. A request
+    /// must carry the bucket's row, because the result no longer shows that the bucket follows the default.
     #[must_use]
     pub fn effective_settings(&self, row: BucketSettings) -> [BucketSettings; 2] {
         let (copies, [old, new]) = (row.copies(), self.n_of(row.copies()));
@@ -189,18 +189,18 @@ impl Layout {
         self.effective_settings(row)[0]
     }
 
-    /// The [`Self::settled_settings`] of a bucket whose creator names no quorums.
+    /// The [`Self::settled_settings`] of a bucket whose creator specifies no quorums.
     #[must_use]
     pub fn default_settings(&self) -> BucketSettings {
         self.settled_settings(DEFAULT_ROW)
     }
 
-    /// What a request's R or W asks for beyond a majority, if it was meant for another N. Two of
+    /// What a request's R or W demands beyond a majority, if the layout overrules the N that it was meant for. Two of
     /// three must not become two of five, and three of five need not become three of three.
     ///
-    /// A raised default overrules for ever, so there one home stays one, and all three become all five. Quorums that
-    /// overlapped then still do, also those of single requests. A bucket with W=3 gets majorities instead, because no
-    /// code fits W=5.
+    /// A raised default overrules N=3 permanently, so there a quorum of one stays one, and all three become all five.
+    /// Quorums that overlapped under N=3 still do, also those of single requests. A bucket with W=3 gets majorities
+    /// instead, because no erasure code fits W=5.
     pub(crate) fn overruled_quorum(&self, settings: &BucketSettings, wanted: u8) -> Option<usize> {
         if self.follows_raised_default(settings.copies()) && settings.w < N_DEFAULT {
             match wanted {
@@ -229,7 +229,7 @@ impl Layout {
         self
     }
 
-    /// Whether the default code, and any from which it is still converted, has the parity that W=3 needs (rule E1).
+    /// Whether the default code, and any that it is being converted from, has the parity that W=3 needs (rule E1).
     #[must_use]
     pub fn codes_allow_raised_default(&self) -> bool {
         self.do_codes_fit(DEFAULT_COPIES, N_RAISED)
@@ -240,7 +240,7 @@ impl Layout {
         codes.all(|code| CodeMisfit::of(code, (n, majority_of(n)), false).is_none())
     }
 
-    /// Applies [`LayoutEdit::Copies`]. While edits are applied, this layout lacks its joint part, which is `changing`.
+    /// Applies [`LayoutEdit::Copies`]. During edits the joint part is detached, so `changing` holds the changes of N.
     pub(super) fn edit_copies(
         &mut self,
         (bucket, from, to): (BucketId, u8, u8),
@@ -259,7 +259,7 @@ impl Layout {
         if bucket == DEFAULT_BUCKET && to == old {
             changing.retain(|_, [old, new]| old != new);
         } else if bucket == DEFAULT_BUCKET {
-            // Writes will leave strays, whose worklist runs only in a layout with codes (rule T3).
+            // Enables the strays' worklist, which runs only in a layout with codes: writes will leave strays (rule T3).
             self.codes.get_or_insert_default();
             for row in facts.buckets.iter().filter(|row| self.follows_default(row.copies())) {
                 let has_own_quorums = old == row.n && (row.r, row.w) != (DEFAULT_ROW.r, DEFAULT_ROW.w);

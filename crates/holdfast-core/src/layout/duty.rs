@@ -1,29 +1,29 @@
-//! The changes of the layout that a launcher asks of a disk's autopilot, and what can delay them.
+//! *Duties*: the layout changes that a machine's launcher asks a disk's autopilot to make, and what can delay them.
 
 use crate::layout::LayoutRefusal;
 use crate::types::ids::NodeId;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DiskDuty {
-    /// Tell the cluster that its members are disks (rules K5, K6).
+    /// Declare in the layout that the cluster's members are disks (rules K5, K6).
     DeclareDisks,
-    /// Take the place of this predecessor, at whose path this empty disk is mounted.
+    /// Replace the given member, at whose former path this empty disk is mounted.
     Replace(NodeId),
 }
 
-/// Why a duty waits.
+/// Why a layout change that the launcher has requested is delayed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DutyObstacle {
     AutopilotOff,
     ChangeUnderWay,
-    /// This member is away or refilling as well, and the budget does not allow a replacement without it (rule T4).
+    /// Another member is away or refilling as well, and the budget allows no replacement without it (rule T4).
     OtherMemberAway(NodeId),
-    /// The budget would allow the replacement without the known damage of this member (rule R5).
+    /// The budget would allow the disk's replacement if this other member had no known damage (rule R5).
     OtherMemberDamaged(NodeId),
     PredecessorNotDown,
     PredecessorInMaintenance,
     PredecessorDraining,
-    /// The predecessor has another host or zone.
+    /// The member that is to be replaced has another host or zone than the new disk.
     PredecessorElsewhere,
     PredecessorLarger,
     Refused(LayoutRefusal),

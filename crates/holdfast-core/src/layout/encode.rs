@@ -1,7 +1,7 @@
 //! Encodes a layout: its members, and a digest of the preference lists (rules L1, L8).
 //!
-//! That is format 1, for the founding layout. Later ones have their lists instead (`stored_lists.rs`).
-//! Codes follow at the end, in formats that older programs refuse (`stored_codes.rs`).
+//! The digest is in format 1, for the founding layout. Later layouts store their lists instead (`stored_lists.rs`).
+//! Erasure codes follow at the end, in formats that older programs refuse (`stored_codes.rs`).
 //!
 //! The founding lists are not written, because they follow from the members. But a program that
 //! computed other lists would store and acknowledge writes in the wrong places. So the bytes name
@@ -38,59 +38,57 @@ use crate::layout::{Layout, Member, optimise};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::NodeId;
 
-/// Version of the encoding.
+/// The format version of a plain founding layout.
 const FORMAT_VERSION: u8 = 1;
-/// The version for all layouts after the first.
+/// The format version of the layouts after the founding one, which store their preference lists.
 const STORED_LISTS_VERSION: u8 = 2;
-/// The version of a founding layout whose members are disks. It is of format level 5.
+/// The format version of a founding layout whose members are disks. It needs format level 5.
 const DISKS_VERSION: u8 = 3;
-/// The versions of a founding layout with a default code, and of a later layout with codes. They are of format
-/// level 6.
+/// The format versions of a founding layout with a default code, and of a later one with codes (format level 6).
 const DEFAULT_CODE_VERSION: u8 = 4;
 const STORED_CODES_VERSION: u8 = 5;
-/// The version of a founding layout with a default code and a raised default. It is of format level 7.
+/// The format version of a founding layout with a default code and a default N of 5. It needs format level 7.
 const RAISED_DEFAULT_VERSION: u8 = 6;
-/// The settings of zones, and then a layout of another version. It is of format level 8.
+/// The format version that puts the settings of zones before a layout of another version. It needs format level 8.
 const ZONES_VERSION: u8 = 7;
 
-/// Partition numbers have 16 bits.
+/// The limit for log₂ of the number of partitions, because partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
 
-/// Members of a layout. All of them are homes of the registry (rule B3), and homes are counted in a
-/// byte.
+/// The most members of a layout. All of them are homes of the registry (rule B3), and homes are counted in a byte.
 pub const MEMBERS_MAX: usize = u8::MAX as usize;
 
-/// Bytes of a member's name, zone or host.
+/// The length limit of a member's name, zone or host, in bytes.
 pub const PLACE_NAME_BYTES_MAX: usize = 255;
 
 /// Why this program cannot use a layout. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LayoutDecodeError {
-    /// The bytes are no layout, or one in a newer format.
+    /// The bytes are not a layout, or are a layout in a newer format.
     #[error("the layout cannot be read: {0}")]
     Malformed(#[from] DecodeError),
-    /// Another version of the optimiser has computed the lists.
+    /// Another version of the optimiser has computed the layout's preference lists.
     #[error(
         "the layout was computed by version {written_by} of the optimiser, this program has version {known}: \
          run the version of Holdfast that the other nodes run"
     )]
     OtherOptimiser {
-        /// The version that has computed them.
+        /// The version of the optimiser that has computed the preference lists.
         written_by: u8,
-        /// The version in this program.
+        /// The version of the optimiser in this program.
         known: u8,
     },
-    /// The optimiser has the same version but computes other lists. Such nodes must not serve the
-    /// same cluster.
+    /// This program's optimiser has the founder's version but computes other preference lists. Two such nodes must not
+    /// serve the same cluster.
     #[error(
         "this program computes other preference lists from the layout's members than the founder did: \
          run the version of Holdfast that the other nodes run"
     )]
     OtherLists,
-    /// There are too many members or partitions, or none.
+    /// The layout has too many members or partitions, or no member.
     #[error("the layout's number of {what} is out of bounds")]
     OutOfBounds {
-        /// Members or partitions.
+        /// Which count is out of bounds: "members" or "partitions".
         what: &'static str,
     },
 }
@@ -129,11 +127,11 @@ impl Layout {
         to.into_vec()
     }
 
-    /// Reads a layout, and computes its lists.
+    /// Decodes a layout, and computes its preference lists if it is a founding layout.
     ///
     /// # Errors
     ///
-    /// When the bytes are no layout, or when this program computes other lists.
+    /// When the bytes are not a layout, or when this program computes other lists than the founder did.
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
         let (zones, version) = match from.u8()? {
@@ -177,7 +175,7 @@ impl Layout {
         layout.read_founding(&mut from, version)
     }
 
-    /// Reads what a founding layout has after its members.
+    /// Decodes the fields that follow the members in a founding layout.
     fn read_founding(mut self, from: &mut Decoder<'_>, version: u8) -> Result<Self, LayoutDecodeError> {
         let digest: [u8; 32] = from.array()?;
         let has_code = matches!(version, DEFAULT_CODE_VERSION | RAISED_DEFAULT_VERSION);
@@ -199,8 +197,7 @@ impl Layout {
         }
     }
 
-    /// Whether [`Layout::decode`] can read a layout of these members. The founder checks this
-    /// before it founds a cluster.
+    /// Whether [`Layout::decode`] can read a layout of these members. The founder checks this before founding.
     #[must_use]
     pub fn is_storable(members: &[Member], partition_bits: u8) -> bool {
         let short = |member: &Member| {
@@ -239,9 +236,9 @@ pub(super) fn write_members(to: &mut Encoder, members: &[Member]) {
     }
 }
 
-/// Reads the members. Their ids must ascend.
+/// Decodes a layout's members, whose ids must ascend.
 pub(super) fn read_members(from: &mut Decoder<'_>) -> Result<Vec<Member>, LayoutDecodeError> {
-    // An id, three lengths and a capacity.
+    // An encoded member has at least an id, three lengths and a capacity.
     let count = from.count(8 + 3 + 8)?;
     if count > MEMBERS_MAX {
         return Err(LayoutDecodeError::OutOfBounds { what: "members" });
@@ -266,7 +263,7 @@ pub(super) fn read_members(from: &mut Decoder<'_>) -> Result<Vec<Member>, Layout
     Ok(members)
 }
 
-/// Refuses numbers of members and partitions for which lists would cost too much.
+/// Refuses numbers of members and partitions for which the preference lists would be too costly to compute.
 const fn check_bounds(members_count: usize, partition_bits: u8) -> Result<(), LayoutDecodeError> {
     if members_count == 0 || members_count > MEMBERS_MAX {
         return Err(LayoutDecodeError::OutOfBounds { what: "members" });

@@ -1,8 +1,8 @@
-//! Half of a single machine's disks: when they are a half, and the layouts by which they take over (rules T5, T6).
+//! Recognises when exactly half of a single machine's disks are left, and computes their take-over (rules T5, T6).
 //!
 //! A take-over has two steps. First a forced layout excludes the lost disks from voting, so that the others can admit
-//! empty disks. The lost disks remain homes meanwhile, so the write quorum does not shrink. A joint layout then replaces
-//! all of them at once.
+//! empty disks. The lost disks remain homes meanwhile, so the write quorum does not shrink. A joint layout then
+//! replaces all of them at once.
 //!
 //! **Invariant**: a layout that excludes disks from voting is settled, and those disks are serving.
 
@@ -11,27 +11,27 @@ use alloc::vec::Vec;
 use crate::layout::{Layout, LayoutChange, LayoutRefusal, MemberRole, N_ALL};
 use crate::types::ids::{NodeId, Partition};
 
-/// Half of a single machine's disks, which serve reads without the others.
+/// Half of a single machine's disks, which serve reads while the other half is down.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Half {
     /// The disks of the other half, which are down.
     pub lost: Vec<NodeId>,
-    /// No majority has confirmed one of the disks since its start. The half may thus be an old copy, or the other half
-    /// may have taken over.
+    /// Whether a disk of the half has restarted, and no majority has confirmed it since. If so, the half may be an old
+    /// copy, or the other half may have taken over.
     pub has_restarted: bool,
-    /// The lost disks that can still be read, and have no record that this half lacks (rule R6).
+    /// The *guarantors*: lost disks that can still be read, and have no record that the surviving half lacks (rule R6).
     pub guarantors: Vec<NodeId>,
 }
 
 impl Half {
-    /// Whether the half may lack writes that the other half took while this one was off.
+    /// Whether the surviving half may lack writes that the other half accepted while this one was switched off.
     #[must_use]
     pub const fn may_be_outdated(&self) -> bool {
         self.has_restarted && self.guarantors.is_empty()
     }
 
-    /// Whether guarantors prove that no write with so many copies lies on these silent members alone. They prove nothing
-    /// while a disk of the half is silent, because only that one may hold their records.
+    /// Whether the readable lost disks (guarantors) prove that no write with `copies` copies lies only on `silent`
+    /// members. They prove nothing while a surviving disk is silent, because it alone may hold their records.
     #[must_use]
     pub fn is_guaranteed(&self, silent: &[NodeId], copies: usize) -> bool {
         !self.guarantors.is_empty()
@@ -41,7 +41,7 @@ impl Half {
 }
 
 impl LayoutChange {
-    /// Whether a half takes over by this change: it is forced, and names no member.
+    /// Whether this change is a take-over by half of a machine's disks: it is forced, and has no edits.
     #[must_use]
     pub const fn is_take_over(&self) -> bool {
         self.force.is_some() && self.edits.is_empty()
@@ -77,10 +77,11 @@ impl Layout {
     }
 
     /// Whether the disks that are down could have a majority in `next`, or reach a write quorum that they cannot reach
-    /// in this layout. If not, it makes no difference to a half's reads whether `next` was chosen.
+    /// in this layout. If not, the surviving half's reads are correct whether or not `next` was chosen.
     pub(crate) fn may_be_outrun_in(&self, next: &Self, is_up: impl Fn(NodeId) -> bool) -> bool {
         let is_absent_newcomer = |node| !is_up(node) && self.voters().all(|voter| voter != node);
-        // While this layout is joint, the half reads its old homes. A settled successor no longer writes to those.
+        // Checks whether a down disk becomes a home in `next`. While this layout is joint, the half reads its old
+        // homes, to which a settled successor no longer writes.
         let gains_absent_home = |partition| {
             let (old, new) = (self.old_list(partition, N_ALL), next.old_list(partition, N_ALL));
             (1..=new.len()).any(|n| !is_up(new[n - 1]) && old.iter().take(n).all(|home| *home != new[n - 1]))
@@ -98,11 +99,11 @@ impl Layout {
         &self.lineage.taken_over_from
     }
 
-    /// The forced layout in which only the disks of this half vote. `cancelled` is the successor of a joint layout that
-    /// returns to the old homes.
+    /// The forced layout in which only the disks of `half` vote. If this layout is joint, `cancelled` is its successor
+    /// that returns to the old homes.
     pub(crate) fn taken_over(&self, half: &Half, random: u16, cancelled: Option<Self>) -> Self {
         let mut next = cancelled.unwrap_or_else(|| self.successor());
-        // One bit tells the two halves apart, so that they never draw the same era.
+        // One bit of the era tells a machine's two halves apart, so that they never draw the same era.
         let has_lost_first = next.serving().next().is_some_and(|first| half.lost.contains(&first.id));
         next.begin_era(random << 1 | u16::from(has_lost_first));
         next.list_era_of(self);
@@ -110,14 +111,14 @@ impl Layout {
         next
     }
 
-    /// The next layout, in which all disks vote again because a lost one has returned.
+    /// The layout that undoes a take-over because a lost disk has returned: all disks vote again.
     pub(crate) fn with_votes_returned(&self) -> Self {
         let mut next = self.successor();
         next.lineage.taken_over_from.clear();
         next
     }
 
-    /// Ends a take-over if this layout changes homes. Its old homes have a quorum only if all lost disks are given up.
+    /// Ends a take-over if this layout changes homes. The old homes have a quorum only if all lost disks are given up.
     pub(super) fn finish_take_over(&mut self) -> Result<(), LayoutRefusal> {
         if !self.is_joint() || self.taken_over_from().is_empty() {
             return Ok(());

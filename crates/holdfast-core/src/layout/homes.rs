@@ -9,7 +9,7 @@ use crate::types::bucket::Copies;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::{Tally, Vote, majority};
 
-/// The N of the registry. Members that serve no data hold it as well, but count in no quorum.
+/// The N of the registry, which means all members. Members that serve no data hold it too, but count in no quorum.
 pub const N_ALL: u8 = u8::MAX;
 
 fn first_places(lists: &[Vec<NodeId>], partition: Partition, n: u8) -> &[NodeId] {
@@ -36,13 +36,13 @@ impl Layout {
         first_places(&self.lists, partition, self.n_of(n)[1])
     }
 
-    /// The homes that hold what earlier layouts acknowledged. In a settled layout: all homes.
+    /// The homes that hold the writes acknowledged under earlier layouts. In a settled layout, these are all homes.
     pub fn old_homes(&self, partition: Partition, n: impl Into<Copies>) -> impl Iterator<Item = NodeId> {
         let homes = self.old_list(partition, n).iter().copied();
         homes.filter(|home| !(self.gives_up() && self.role(*home) == Some(MemberRole::Gone)))
     }
 
-    /// The old homes, with those that were given up.
+    /// A partition's old homes, including removed ones that the operator has given up.
     pub(crate) fn old_list(&self, partition: Partition, n: impl Into<Copies>) -> &[NodeId] {
         first_places(
             self.old.as_ref().map_or(&self.lists, |old| &old.lists),
@@ -71,20 +71,20 @@ impl Layout {
         self.homes(partition, n).any(|home| home == node)
     }
 
-    /// Whether two nodes compare the keys of a partition (rule A1). New homes are left out, because
-    /// a pass of their own fills them and moves each row once (rule L5).
+    /// Whether two nodes compare the keys of a partition (rule A1). New homes are left out, because a separate pass
+    /// fills them and moves each row once (rule L5).
     pub(crate) fn are_both_old_homes(&self, nodes: [NodeId; 2], partition: Partition, n: Copies) -> bool {
         let old = self.old_list(partition, n);
         n.n == N_ALL || nodes.iter().all(|node| old.contains(node))
     }
 
-    /// The members that choose the next layout (rule L2). They are the old ones, so that they can
+    /// The members that choose the next layout (rule L2). In a joint layout the old members vote, so that they can
     /// cancel a change whose new members have died.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         (self.old_homes(Partition(0), N_ALL)).filter(|node| !self.taken_over_from().contains(node))
     }
 
-    /// The single node from which the cluster is growing.
+    /// The only old home, while a cluster grows from a single node.
     #[must_use]
     pub fn sole_old_home(&self) -> Option<NodeId> {
         match self.old_list(Partition(0), N_ALL) {
@@ -93,16 +93,16 @@ impl Layout {
         }
     }
 
-    /// Whether the old homes send their chunks before the layout is settled. Where keys get more
-    /// homes, the settled layout would otherwise promise copies that do not exist yet (rule L5). The
-    /// removal of a dead member does not wait for that.
+    /// Whether the old homes send their chunks before the layout is settled. Where keys get more homes, the settled
+    /// layout would otherwise promise copies that do not exist yet (rule L5). The removal of a dead member does not
+    /// wait for the chunks.
     #[must_use]
     pub fn sends_chunks_first(&self) -> bool {
         self.sole_old_home().is_some()
             || self.changing_copies().any(|(_, [old, new])| new > old) && self.with_role(MemberRole::Gone).is_empty()
     }
 
-    /// A count of the answers of the homes. `needed` says how many a set of a given size must give.
+    /// A new tally for the answers of a partition's homes. `needed` maps the size of a set of homes to its quorum.
     pub fn tally(&self, partition: Partition, n: impl Into<Copies>, needed: impl Fn(usize) -> usize) -> Tally {
         let n: Copies = n.into();
         let new = self.new_homes(partition, n);
@@ -114,8 +114,8 @@ impl Layout {
         Tally::joint(self.homes(partition, n), [(&old, old_needed), (new, needed(new.len()))])
     }
 
-    /// Counts a tally's answers again, against this layout, for assertions. Different nodes must have answered for
-    /// enough of the old homes and of the new ones (rules Q1, L3, L4).
+    /// Recounts a tally's answers against this layout, for assertions. Distinct nodes must have answered for enough of
+    /// the old homes and of the new ones (rules Q1, L3, L4).
     pub(crate) fn has_quorum(
         &self,
         tally: &Tally,
@@ -141,20 +141,20 @@ impl Layout {
         self.has_quorum(tally, partition, n, |_| tally.needed_of_each_set())
     }
 
-    /// Whether a node must copy these keys from the old homes before the layout is settled (rule L5).
-    /// Where the set shrinks, a write may lie on too few of the homes that stay.
+    /// Whether a node must copy a partition's keys from the old homes before the layout is settled (rule L5). If the
+    /// set of homes shrinks, staying homes must copy too, because a write may lie on too few of them.
     pub(crate) fn must_fill(&self, node: NodeId, partition: Partition, n: Copies) -> bool {
         let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));
         new.contains(&node) && (!old.contains(&node) || new.len() < old.len())
     }
 
-    /// So many old homes include one of every majority.
+    /// How many old homes a new home must copy from, so that they intersect every majority.
     pub(crate) fn sources_needed(&self, n: impl Into<Copies>) -> usize {
         let count = self.old_list(Partition(0), n).len();
         count - majority(count) + 1
     }
 
-    /// Whether the new homes may take over the keys of buckets with this `n` (rule L3).
+    /// Whether enough new homes are filled for the layout to settle, for the buckets with this `n` (rule L3).
     pub(crate) fn may_settle(&self, n: impl Into<Copies> + Copy, is_filled: impl Fn(NodeId) -> bool) -> bool {
         self.partitions().all(|partition| {
             let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));

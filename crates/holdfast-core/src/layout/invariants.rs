@@ -1,4 +1,4 @@
-//! Asserts what must hold between a layout and the next, however that was computed.
+//! Asserts the invariants between a layout and its successor, however the successor was computed.
 
 use alloc::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
-//! The eras from which a layout descends, and whether two layouts belong to different histories (rule T6).
+//! Records the eras from which a layout descends, to detect layouts of forked histories (rule T6).
 //!
-//! The upper 16 bits of an era count the forced layouts, and the lower ones are random. One history has one era for
-//! each count. Comparing only the present eras would miss a fork in which one side was forced more often.
+//! Each forced layout begins an *era*. Its upper 16 bits count the forced layouts, and the lower ones are random. One
+//! history has one era for each count. Comparing only the present eras would miss a fork in which one side was forced
+//! more often.
 //!
 //! **Weak**: releases before 0.4.0 listed no eras, so their forks show only while both sides have the same count.
 
@@ -13,12 +14,12 @@ use crate::types::ids::NodeId;
 
 const RANDOM_BITS: u32 = 16;
 
-/// What forced layouts leave to their successors. It is of format level 7.
+/// The history of forced layouts and take-overs that later layouts inherit. It needs format level 7.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct Lineage {
-    /// Oldest first.
+    /// The eras from which the layout descends, oldest first.
     earlier_eras: Vec<u32>,
-    /// By ascending id.
+    /// The lost disks that a take-over has excluded from voting, by ascending id.
     pub(super) taken_over_from: Vec<NodeId>,
 }
 
@@ -30,7 +31,7 @@ pub fn have_forked(one: &[u32], other: &[u32]) -> bool {
 }
 
 impl Layout {
-    /// The listed eras and the present one, oldest first.
+    /// The layout's recorded earlier eras and its present one, oldest first.
     #[must_use]
     pub fn eras(&self) -> Vec<u32> {
         [&self.lineage.earlier_eras[..], &[self.era()]].concat()
@@ -41,9 +42,9 @@ impl Layout {
         !self.lineage.earlier_eras.is_empty()
     }
 
-    /// Whether `other` belongs to another history of a single machine, so that adopting it would discard this one. It
-    /// does without this disk, or counts on one that this layout does without. Of two layouts that the same half has
-    /// forced at once, neither is a rival, and the higher one wins.
+    /// Whether `other` belongs to a forked history of a single machine, so that adopting it would discard our history.
+    /// A rival excludes `disk`, or has a voter that this layout excludes. Of two layouts that the same half has forced
+    /// concurrently, neither is a rival, and the higher one wins.
     #[must_use]
     pub fn is_rivalled_by(&self, other: &Self, disk: NodeId) -> bool {
         let is_of_other_half = other.does_without(disk) || other.voters().any(|voter| self.does_without(voter));
@@ -58,7 +59,7 @@ impl Layout {
         self.stamp.era = ((self.stamp.era >> RANDOM_BITS) + 1) << RANDOM_BITS | u32::from(random);
     }
 
-    /// Lists the era of the layout from which this one was forced.
+    /// Records the eras of `before`, from which this layout was forced, as this layout's history.
     pub(crate) fn list_era_of(&mut self, before: &Self) {
         self.lineage.earlier_eras = before.eras();
     }

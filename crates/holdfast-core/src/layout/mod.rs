@@ -1,5 +1,4 @@
-//! The layout of a cluster: its members, and for each partition the order in which they should hold
-//! a key (rules L1, L7).
+//! The layout of a cluster: its members, and the preference list of each partition (rules L1, L7).
 //!
 //! A layout never changes. The members of one layout choose the next (`change.rs`).
 
@@ -50,37 +49,37 @@ pub use zones::ZoneSettings;
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// The id in its certificate.
+    /// The node id in the member's certificate.
     pub id: NodeId,
-    /// Unique name, for people.
+    /// The member's unique, human-readable name.
     pub name: String,
-    /// Copies are spread over zones first.
+    /// The member's zone. Copies are spread over zones first.
     pub zone: String,
-    /// The machine that it runs on. Copies are spread over hosts second.
+    /// The machine on which the member runs. Copies are spread over hosts after zones.
     pub host: String,
-    /// Bytes that it offers. Its share of the partitions is proportional to this.
+    /// The bytes that the member offers. Its share of the partitions is proportional to its capacity.
     pub capacity_bytes: u64,
 }
 
-/// What a member does for the cluster. The numbers are part of the format.
+/// What a member does for the cluster. The discriminants are part of the stored format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberRole {
-    /// It is a home of its share of the partitions.
+    /// The member is a home of its share of the partitions.
     Serving = 0,
-    /// It takes requests, but is a home of nothing until it is added or replaces another member.
+    /// The member accepts requests, but is a home of nothing until it is added or replaces another member.
     Spare = 1,
-    /// It hands its data over, and then leaves.
+    /// The member is being drained: it hands its data over, and then leaves.
     Leaving = 2,
-    /// It is dead, and leaves when the layout is settled.
+    /// The member is dead and being removed. It leaves when the layout is settled.
     Gone = 3,
 }
 
-/// Orders the layouts of a cluster.
+/// The version of a layout, which orders the layouts of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct LayoutStamp {
-    /// Raised by a forced layout.
+    /// Rises when an operator forces a layout without a vote.
     pub era: u32,
-    /// Raised by every layout.
+    /// Rises by one with every layout.
     pub epoch: u64,
 }
 
@@ -88,24 +87,24 @@ impl LayoutStamp {
     pub const FOUNDING: Self = Self { era: 1, epoch: 1 };
 }
 
-/// How changes are carried out.
+/// The cluster-wide settings that a layout carries, mostly about how members change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LayoutSettings {
-    /// What each host sends at most, and what it receives at most. 0: no limit.
+    /// The throttle for moving data: the most that each host sends, and the most that it receives. 0: no limit.
     pub move_bytes_per_s: u64,
     /// The autopilot replaces a member that has been dead for this long. 0: never.
     pub replace_after_ms: u64,
-    /// A host may have a member for each of its disks, so the copies of a write count by host (rule K6).
-    /// Once set, it stays set.
+    /// Whether a host may have a member for each of its disks, so that the copies of a write count by host (rule K6).
+    /// Once set, the flag stays set.
     pub members_are_disks: bool,
-    /// The throttle applies to each member instead of each host. This holds where members are disks, until an
+    /// Whether the throttle applies to each member instead of each host. It does where members are disks, until an
     /// operator sets a throttle (rule K5).
     pub is_throttle_per_member: bool,
     pub zones: ZoneSettings,
 }
 
 impl LayoutSettings {
-    /// These settings, once members are disks. A throttle other than the default is an operator's.
+    /// These settings, once members are disks. Only the default throttle becomes per member, as an operator set others.
     #[must_use]
     pub fn for_disks(self) -> Self {
         if self.members_are_disks {
@@ -147,27 +146,27 @@ pub struct Layout {
     stamp: LayoutStamp,
     /// log₂ of the number of partitions.
     partition_bits: u8,
-    /// By ascending id.
+    /// All members, by ascending id.
     members: Vec<Member>,
-    /// Of the members that are not serving.
+    /// The roles of the members that are not serving.
     roles: BTreeMap<NodeId, MemberRole>,
-    /// Where members were when they joined. The founders' addresses are in the cluster file.
+    /// The addresses that members had when they joined. The founders' addresses are in the cluster file.
     addresses: BTreeMap<NodeId, String>,
     settings: LayoutSettings,
     /// For each partition, all serving members, best first.
     lists: Vec<Vec<NodeId>>,
     /// The N of the buckets whose N was changed, and of the default, as of the last settled layout.
     copies: BTreeMap<BucketId, u8>,
-    /// `None`: the layout is settled.
+    /// The old homes of a joint layout, or `None` if the layout is settled.
     old: Option<OldHomes>,
-    /// `None`: all chunks are on their homes.
+    /// Set while chunks are still moving to their homes after a change.
     moving: Option<MovingChunks>,
-    /// `None`: no code was ever set.
+    /// The state of erasure coding, or `None` if no code was ever set.
     codes: Option<Codes>,
     lineage: Lineage,
 }
 
-/// Chunks follow a settled layout. Until then any member may be the former home that holds one.
+/// Says that chunks are still moving after a layout has settled. Meanwhile any member may hold one as its former home.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct MovingChunks {
     /// Dead members that were removed since all chunks were last on their homes, plus any raise of W (rule T1).
@@ -181,10 +180,10 @@ struct OldHomes {
     lists: Vec<Vec<NodeId>>,
     /// The old and the new N of the buckets whose N is changing.
     changing_copies: BTreeMap<BucketId, [u8; 2]>,
-    /// The homes that are left count as all (rule G4).
+    /// Whether the operator has given up the removed homes, so that the remaining homes count as all (rule G4).
     gives_up: bool,
-    /// The members that were leaving, and serve again in the new homes. They may still hold chunks, so a cancelled
-    /// change lets them go on leaving (rule L5).
+    /// The *recalled* members, which were leaving and serve again in the new homes. They may still hold chunks, so they
+    /// resume leaving if the change is cancelled (rule L5).
     recalled: BTreeSet<NodeId>,
 }
 
@@ -256,13 +255,13 @@ impl Layout {
         self.stamp
     }
 
-    /// Raised by a forced layout.
+    /// The layout's era, which rises when an operator forces a layout without a vote.
     #[must_use]
     pub const fn era(&self) -> u32 {
         self.stamp.era
     }
 
-    /// The number of this layout.
+    /// The sequence number of this layout.
     #[must_use]
     pub const fn epoch(&self) -> u64 {
         self.stamp.epoch
@@ -295,7 +294,7 @@ impl Layout {
             .get(self.members.binary_search_by_key(&node, |member| member.id).ok()?)
     }
 
-    /// `None`: the node is no member.
+    /// A node's role, or `None` if the node is not a member.
     #[must_use]
     pub fn role(&self, node: NodeId) -> Option<MemberRole> {
         self.member(node)
@@ -322,9 +321,8 @@ impl Layout {
             .collect()
     }
 
-    /// How long the throttle makes a member take to send these bytes, or to receive them, in microseconds.
-    /// The members of one host share its link and its processors, and so they share its throttle, unless
-    /// each has its own (rule K5).
+    /// How long a member needs to send or receive `bytes` under the throttle, in microseconds. The members of one host
+    /// share its link and processors, and so its throttle, unless each has its own (rule K5).
     #[must_use]
     pub fn move_us(&self, node: NodeId, bytes: u64) -> u64 {
         let host = self.member(node).map(|member| &member.host);
@@ -337,7 +335,7 @@ impl Layout {
         time_us.unwrap_or(0).try_into().unwrap_or(u64::MAX)
     }
 
-    /// Where a member was when it joined. `None` for a founder.
+    /// The address that a member had when it joined, or `None` for a founder.
     #[must_use]
     pub fn address(&self, node: NodeId) -> Option<&str> {
         self.addresses.get(&node).map(String::as_str)
@@ -348,19 +346,19 @@ impl Layout {
         self.settings
     }
 
-    /// Whether partitions have old and new homes.
+    /// Whether the layout is *joint*: a change is running, and partitions have both old and new homes.
     #[must_use]
     pub const fn is_joint(&self) -> bool {
         self.old.is_some()
     }
 
-    /// Whether some chunks may not be on their homes yet. Another layout says when they are.
+    /// Whether some chunks may not be on their homes yet. A later layout clears this once all have arrived.
     #[must_use]
     pub const fn is_moving_chunks(&self) -> bool {
         self.moving.is_some()
     }
 
-    /// Whether the chunks of a removed member are still being copied from the others.
+    /// Whether the chunks of a removed member are still being restored from the remaining members.
     #[must_use]
     pub fn lacks_copies_of_removed(&self) -> bool {
         self.moving.is_some_and(|moving| moving.removed > 0)
@@ -378,8 +376,8 @@ impl Layout {
         self.old.iter().flat_map(|old| old.recalled.iter().copied())
     }
 
-    /// Whether a member is a spare, or was one until it was drained. A leaving member that has served keeps the
-    /// layout joint, and then its chunks moving, for as long as it is a member.
+    /// Whether a member is a spare, or was one until it was drained. A leaving member that has served is told apart
+    /// because it keeps the layout joint, and then the chunks moving, for as long as it is a member.
     #[must_use]
     pub fn is_spare_or_drained_spare(&self, node: NodeId) -> bool {
         match self.role(node) {
@@ -389,8 +387,8 @@ impl Layout {
         }
     }
 
-    /// Whether members are disks, and another serving member is on this one's host. An operator stops such disks
-    /// only together, so one that alone stays stopped has failed.
+    /// Whether members are disks, and another serving member shares `node`'s host. An operator stops a host's disks
+    /// only together, so a disk that alone stays stopped has failed.
     #[must_use]
     pub fn is_one_of_several_disks(&self, node: NodeId) -> bool {
         let host = self.member(node).map(|member| &member.host);
@@ -404,13 +402,13 @@ impl Layout {
         self.is_joint() || self.roles.values().any(|role| *role == MemberRole::Leaving)
     }
 
-    /// Whether the operator does without what only gone members, or damaged rows, hold.
+    /// Whether the operator has accepted the loss of writes that only removed members, or damaged rows, hold.
     #[must_use]
     pub fn gives_up(&self) -> bool {
         self.old.as_ref().is_some_and(|old| old.gives_up)
     }
 
-    /// Whether this layout follows right after another, and no key has other homes.
+    /// Whether this layout is the direct successor of `before`, and every key has the same homes in both.
     pub(crate) fn keeps_homes_of(&self, before: &Self) -> bool {
         (self.era(), self.epoch()) == (before.era(), before.epoch() + 1)
             && !self.is_joint()

@@ -25,16 +25,15 @@ use crate::types::random::SeededRandom;
 /// The n of most buckets, which is balanced first.
 const USUAL_N: usize = 3;
 
-/// The cost of copying a partition to a new home.
+/// The cost that rebalancing assigns to copying a partition to a new home.
 const COPY: u32 = 2;
 
-/// A second new home costs more, because the homes that stay no longer make both quorums (rule L3).
+/// The cost of a partition's second new home. It is higher, as the staying homes no longer form both quorums (rule L3).
 const FURTHER_COPY: u32 = 3;
 
-/// For each partition, all `members`, best first.
+/// Computes the new preference list of each partition: all `members`, best first.
 ///
-/// `old` has the lists so far, and may name other nodes. `members` are in the order of their ids,
-/// and there is at least one.
+/// `old` has the lists so far, and may name other nodes. `members` must be sorted by id, and must not be empty.
 #[must_use]
 pub fn rebalance(old: &[Vec<NodeId>], members: &[Member]) -> Vec<Vec<NodeId>> {
     let founded = preference_lists(members, old.len().next_power_of_two().ilog2() as u8);
@@ -54,19 +53,19 @@ pub fn rebalance(old: &[Vec<NodeId>], members: &[Member]) -> Vec<Vec<NodeId>> {
     plan.lists.iter().map(ids).collect()
 }
 
-/// Where a member runs. A zone or host is named by the index of its first member.
+/// The zone and host of a member, each identified by the index of its first member.
 struct Site {
     zone: usize,
     host: usize,
-    /// It has no capacity while others have some, so it comes last.
+    /// Whether the member has no capacity while others have some, which puts it last in every preference list.
     is_idle: bool,
 }
 
-/// A member on one list.
+/// A member's entry in one preference list.
 #[derive(Clone, Copy)]
 struct Entry {
     member: u16,
-    /// New members have random ranks after all others.
+    /// The member's rank before the change. New members get random ranks after all others.
     old_rank: u32,
 }
 
@@ -76,13 +75,13 @@ impl Entry {
     }
 }
 
-/// One link of a chain: a home and a member after the homes change places.
+/// One link of a chain of moves: a home of a partition swaps ranks with a member that is not a home.
 #[derive(Clone, Copy)]
 struct Swap {
     partition: usize,
     home_rank: usize,
     other_rank: usize,
-    /// The index of the link that gave the home another partition.
+    /// The index of the chain's previous swap, which made this swap's home a home of another partition.
     previous: Option<usize>,
 }
 
@@ -93,16 +92,16 @@ struct Plan<'a> {
     random: SeededRandom,
 }
 
-/// The work on one n.
+/// The state of balancing the first n ranks of all preference lists, for one n.
 struct Stage {
     n: usize,
-    /// The ranks that may change without undoing an earlier stage.
+    /// The ranks that may change without undoing the balance that was reached for another n.
     open: Range<usize>,
-    /// By member: partitions beyond its quota (negative: too few).
+    /// For each member, of how many partitions beyond its quota it is a home (negative: too few).
     excess: Vec<i32>,
-    /// By member: the partitions and open ranks at which it is a home.
+    /// For each member, the partitions of which it is a home at a rank that may still change, with that rank.
     held: Vec<Vec<(usize, usize)>>,
-    /// By member: the largest budget with which no chain was found from it.
+    /// For each member, the largest cost budget within which no chain of swaps was found from it.
     tried: Vec<Option<u32>>,
 }
 
@@ -142,8 +141,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Orders the open ranks so that zones take turns, and the hosts within a zone. Apart from that
-    /// they get their old order.
+    /// Orders the `open` ranks of each preference list so that zones take turns, and the hosts within a zone. Apart
+    /// from that, the members keep their old order.
     fn spread(&mut self, open: Range<usize>) {
         let mut used = vec![0_u16; self.sites.len()];
         let mut keys = vec![0_u64; self.sites.len()];
@@ -153,7 +152,7 @@ impl<'a> Plan<'a> {
                 keys[entry.member()] = u64::from(is_idle) << 63 | u64::from(entry.old_rank);
             }
             list[open.clone()].sort_by_key(|entry| keys[entry.member()]);
-            // Each member's turn on its host joins its key, and then, above it, its turn in its zone.
+            // The sort key gains the member's position within its host, and above that its position within its zone.
             for (by_zone, shift) in [(false, 32), (true, 47)] {
                 used.fill(0);
                 for entry in &list[..open.end] {
@@ -167,11 +166,11 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Chooses the first `n` members of every list, and changes only the open ranks.
+    /// Balances the first `n` ranks of all preference lists to match `founded`, changing only the `open` ranks.
     fn balance(&mut self, n: usize, open: Range<usize>, founded: &[Vec<u16>]) {
         self.spread(open.clone());
         let excess = self.excess(n, founded);
-        // Founded lists are rounded, and miss a little more for large n. That is not worth a move.
+        // Tolerates a small excess as not worth a move: a new cluster's lists are rounded too, more so for large n.
         let mean = (n * self.lists.len() / open.end) as i32;
         let slack = if n > USUAL_N { 1 + mean / 50 } else { 1 };
         if excess.iter().all(|excess| excess.abs() <= slack) {
@@ -183,7 +182,7 @@ impl<'a> Plan<'a> {
                 held[list[rank].member()].push((partition, rank));
             }
         }
-        // The partitions that move must be scattered, or all index shards of a bucket move at once.
+        // Shuffles the partitions so that moves are scattered, or all index shards of a bucket would move at once.
         for held in &mut held {
             held.sort_by_cached_key(|_| self.random.next());
         }
@@ -197,7 +196,7 @@ impl<'a> Plan<'a> {
         };
         for budget in [0, COPY, FURTHER_COPY, 2 * FURTHER_COPY, 8 * FURTHER_COPY] {
             stage.tried.fill(None);
-            // Members take turns, so that they share any excess that cannot be passed on.
+            // Members give up partitions in turn, so that they share any excess that cannot be passed on.
             let mut givers: Vec<usize> = (0..self.members.len()).collect();
             while !givers.is_empty() {
                 givers.retain(|giver| stage.excess[*giver] > 0 && self.pass_one(&mut stage, *giver, budget));
@@ -205,7 +204,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// By member: of how many more partitions it is a home than in the founded lists.
+    /// For each member, of how many more partitions it is a home than in `founded`, the lists of a new cluster.
     fn excess(&self, n: usize, founded: &[Vec<u16>]) -> Vec<i32> {
         let count = self.members.len();
         let (mut loads, mut quotas) = (vec![0; count], vec![0; count]);
@@ -215,7 +214,7 @@ impl<'a> Plan<'a> {
                 quotas[usize::from(*member)] += 1;
             }
         }
-        // Among equal members, the quotas that were rounded up go to those that hold the most.
+        // Among equal members, the quotas that were rounded up go to the members that already hold the most partitions.
         let mut kept = vec![0; count];
         for entry in self.lists.iter().flatten() {
             kept[entry.member()] += i32::from((entry.old_rank as usize) < n);
@@ -234,8 +233,8 @@ impl<'a> Plan<'a> {
         loads.iter().zip(quotas).map(|(load, quota)| load - quota).collect()
     }
 
-    /// Searches breadth first for a chain from `giver` to a member below its quota, and carries it
-    /// out. Returns whether there is one within the budget.
+    /// Searches breadth first for a chain of swaps that moves one partition from `giver` to a member below its quota,
+    /// and applies it. Returns whether there is such a chain within the cost `budget`.
     fn pass_one(&mut self, stage: &mut Stage, giver: usize, budget: u32) -> bool {
         let mut tried = stage.tried.clone();
         tried[giver] = Some(budget);
@@ -245,7 +244,7 @@ impl<'a> Plan<'a> {
             let held = &stage.held[member];
             let (last, first) = held.split_at(self.random.below(held.len() as u32 + 1) as usize);
             for &(partition, home_rank) in first.iter().chain(last) {
-                // Two swaps in one list could break the spread although each keeps it.
+                // A chain uses each list once: two swaps could break its spread over zones and hosts, where one cannot.
                 if chain(&swaps, previous).any(|swap| swap.partition == partition) {
                     continue;
                 }
@@ -310,7 +309,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The links of a chain, from the last to the first.
+/// The swaps of a chain, from the last to the first.
 fn chain(swaps: &[Swap], last: Option<usize>) -> impl Iterator<Item = Swap> {
     let link = |index: Option<usize>| index.map(|index| swaps[index]);
     core::iter::successors(link(last), move |swap| link(swap.previous))

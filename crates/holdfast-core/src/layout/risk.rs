@@ -14,8 +14,8 @@ use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::majority;
 
-/// The fewest lost members that can take a write of this code along. The quorums do not name their buckets, so the
-/// lowest W counts among those that could have the code.
+/// The fewest lost members that can destroy a write under this erasure code. `quorums` do not name their buckets, so
+/// the lowest W counts among the quorums that fit the code.
 fn fatal_losses(code: Code, quorums: &QuorumsInUse) -> usize {
     let fitting = quorums.iter().filter(|(n, _)| *n != N_ALL && *n > code.m());
     let acknowledged = fitting.map(|(n, w)| usize::from(*w).clamp(1, majority(usize::from(*n))));
@@ -29,7 +29,7 @@ impl Layout {
         self.at_risk_with(gone, quorums, &CodeFacts::default())
     }
 
-    /// As [`Layout::at_risk`], and counts refilling and damaged members and the holders of strays as well.
+    /// Like [`Layout::at_risk`], but also counts refilling and damaged members and the holders of strays.
     #[must_use]
     pub fn at_risk_with(&self, gone: &[NodeId], quorums: &QuorumsInUse, facts: &CodeFacts) -> Vec<Partition> {
         let lost = self.unsound_members(&gone.iter().copied().collect(), facts);
@@ -60,7 +60,8 @@ impl Layout {
             .any(self.loses_copies(gone, &[], &[(N_ALL, N_ALL)].into()))
     }
 
-    /// Incomplete members count only where a gone member holds copies, because elsewhere the removal loses nothing more.
+    /// Returns a test of whether removing the `gone` members may lose all copies of a write in a partition. Refilling
+    /// or damaged members count only where a gone member holds copies, as elsewhere the removal loses nothing more.
     fn loses_copies(
         &self,
         gone: &[NodeId],
@@ -77,7 +78,7 @@ impl Layout {
                 0
             }
         };
-        // While chunks move, each of these may hold chunks of any partition, as did those removed before.
+        // While chunks move, any chunk holder may have chunks of any partition, as did the members removed earlier.
         let holders = lost_among(&Vec::from_iter(self.chunk_holders()));
         let moving = self.moving.filter(|_| holders > 0);
         let lost_anywhere = moving.map(|moving| holders + usize::from(moving.removed));
@@ -90,15 +91,15 @@ impl Layout {
         }
     }
 
-    /// Whether a conversion may have fragments of a code in a partition.
+    /// Whether a partition may have fragments of `code` because of a running conversion.
     fn is_converting_with(&self, partition: Partition, code: Code) -> bool {
         let mut recodings = self.codes.iter().flat_map(|codes| codes.recodings.values());
         self.is_converting_in(partition)
             || recodings.any(|recoding| recoding.choice_in(partition.0.into()).code() == Some(code))
     }
 
-    /// How many pieces a chunk of this code may lack without the gone members. It is 0 if they hold none, because
-    /// their removal then loses nothing more.
+    /// How many pieces a chunk of this code may lack once the `gone` members are removed. The result is 0 if they hold
+    /// no piece, because their removal then loses nothing more.
     fn lost_fragments(&self, partition: Partition, code: Code, gone: &[NodeId], facts: &CodeFacts) -> usize {
         let slots = self.slots(partition, code);
         let may_hold = |node: &NodeId| {
@@ -111,7 +112,7 @@ impl Layout {
             return 0;
         }
         lost.extend(facts.refilling.union(&facts.damaged).filter(|node| may_hold(node)));
-        // Every empty slot was left by a removed member. Adding the two counts would count that member twice.
+        // Takes the larger of removed members and empty slots, not their sum: a removed member left each empty slot.
         let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
         lost.len() + removed.max(self.empty_slots_count(code))
     }

@@ -16,12 +16,12 @@ use crate::types::ids::{NodeId, Partition};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Slots {
     pub(super) width: usize,
-    /// Partition after partition.
+    /// The members in the slots, `width` entries for each partition.
     pub(super) homes: Vec<Option<NodeId>>,
 }
 
 impl Slots {
-    /// The slots of a new code: fragment i lies on the member of rank i.
+    /// The slots of a newly used code: fragment i lies on the member of rank i in the preference list.
     pub(super) fn by_rank(code: Code, lists: &[Vec<NodeId>]) -> Self {
         let width = usize::from(code.width());
         let homes = lists
@@ -33,7 +33,7 @@ impl Slots {
         }
     }
 
-    /// Gives the vacated slots to the newcomers among the first k + m of these lists.
+    /// Gives the vacated slots to the newcomers among the first k + m members of each preference list.
     pub(super) fn follow(&mut self, lists: &[Vec<NodeId>]) {
         for (slots, list) in self.homes.chunks_mut(self.width).zip(lists) {
             let first = &list[..self.width.min(list.len())];
@@ -67,8 +67,8 @@ impl Slots {
 }
 
 impl Layout {
-    /// The homes of a code's fragments, by fragment number. A joint layout has the old ones. The slice is empty if
-    /// the code is not in use.
+    /// The homes of a code's fragments in a partition, by fragment number. A joint layout returns the old homes. The
+    /// slice is empty if the code is not in use.
     #[must_use]
     pub fn slots(&self, partition: Partition, code: Code) -> &[Option<NodeId>] {
         self.stored_slots(code).map_or(&[], |slots| slots.of(partition))
@@ -78,7 +78,7 @@ impl Layout {
         self.codes.as_ref()?.slots.get(&code)
     }
 
-    /// The slots once this layout is settled. A code that is not in use gets those that it would begin with.
+    /// A code's slots once this layout is settled. For a code that is not in use, the slots that it would begin with.
     #[must_use]
     pub fn planned_slots(&self, code: Code) -> Slots {
         let Some(mut slots) = self.stored_slots(code).cloned() else {
@@ -88,7 +88,7 @@ impl Layout {
         slots
     }
 
-    /// How many slots of a code get another member when this layout settles. Each stands for one k-th of a
+    /// How many slots of a code get another member when this layout settles. Each such slot moves one k-th of a
     /// partition's bytes in that code.
     #[must_use]
     pub fn moving_slots_count(&self, code: Code) -> usize {

@@ -7,9 +7,9 @@ use crate::layout::{Layout, Member};
 use crate::types::ids::NodeId;
 
 impl Layout {
-    /// Gives the serving members among `old` a spare each, as long as there are some. The best pair comes first.
+    /// Pairs each serving member among `old` with a spare to replace it, while spares last. The best pair comes first.
     ///
-    /// A spare of a member's host, or else of its zone, can take its places without moving other data. Among equals, a
+    /// A spare of a member's host, or else of its zone, can take its ranks without moving other data. Among equals, a
     /// zone or host that serves nothing yet keeps the copies spread. The largest spare goes to the largest member.
     #[must_use]
     pub fn pair_with_spares(&self, old: &[NodeId], spares: &[NodeId]) -> Vec<(NodeId, NodeId)> {

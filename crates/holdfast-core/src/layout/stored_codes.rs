@@ -1,4 +1,4 @@
-//! What the formats 4 and 5 of a layout say of codes (rules E1, E10). docs/internals/format.md draws it.
+//! Encodes the erasure codes of a layout in formats 4 and 5 (rules E1, E10). docs/internals/format.md shows the bytes.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,10 +10,10 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
 
-/// The bytes of the choices that are no codes. A code has k in the high half of its byte, and k is at least 2.
+/// The tags of the choices "default" and "off". No code has them: a code's byte has k in its high half, and k ≥ 2.
 const FOLLOWS_DEFAULT: u8 = 0;
 const OFF: u8 = 1;
-/// No list is long enough for this rank.
+/// Marks an empty slot in an encoded layout. Real ranks are below 255.
 const EMPTY_SLOT: u8 = u8::MAX;
 
 const BAD_CODES: DecodeError = DecodeError::NotCanonical { what: "list of codes" };
@@ -45,7 +45,7 @@ fn read_choice(from: &mut Decoder<'_>, scope: Scope) -> Result<CodeChoice, Decod
     }
 }
 
-/// The system bucket has no code, so its id stands for the default.
+/// Encodes a bucket's id, or for the default code the id of the system bucket, which never has a code.
 fn write_scope(to: &mut Encoder, scope: Scope) {
     to.u64(scope.unwrap_or(SYSTEM_BUCKET).0);
 }
@@ -54,7 +54,7 @@ fn read_scope(from: &mut Decoder<'_>) -> Result<Scope, DecodeError> {
     Ok(Some(BucketId(from.u64()?)).filter(|bucket| *bucket != SYSTEM_BUCKET))
 }
 
-/// Reads a count and so many entries, whose keys must ascend.
+/// Decodes a map as a count and that many entries, whose keys must ascend.
 fn read_map<K: Ord, V>(
     from: &mut Decoder<'_>,
     mut read_entry: impl FnMut(&mut Decoder<'_>) -> Result<(K, V), DecodeError>,
@@ -107,7 +107,7 @@ impl Layout {
         }
     }
 
-    /// The lists must have been read before.
+    /// Decodes the layout's erasure codes. The preference lists must have been decoded first.
     pub(super) fn read_codes(&self, from: &mut Decoder<'_>) -> Result<Codes, DecodeError> {
         let targets = read_map(from, |from| {
             let scope = read_scope(from)?;
@@ -151,7 +151,7 @@ impl Layout {
         is_canonical.then_some((scope, recoding)).ok_or(BAD_CODES)
     }
 
-    /// In each partition, each of the first k + m members must have exactly one slot.
+    /// Decodes a code and its slots. In each partition, each of the first k + m members must have exactly one slot.
     fn read_slots(&self, from: &mut Decoder<'_>) -> Result<(Code, Slots), DecodeError> {
         let code = read_code(from)?;
         let (width, mut homes) = (usize::from(code.width()), Vec::new());

@@ -1,7 +1,7 @@
-//! What format 2 of a layout has after its members (rules L1, L8). docs/internals/format.md draws it.
+//! Encodes the fields that follow the members in format 2 of a layout (rules L1, L8, docs/internals/format.md).
 //!
-//! The lists of a changed layout depend on its history, so they are stored. Only the node that
-//! proposes a layout computes them.
+//! The preference lists of a changed layout depend on its history, so they are stored. Only the node that proposes a
+//! layout computes them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -18,16 +18,16 @@ const ROLES: [MemberRole; 4] = [
     MemberRole::Gone,
 ];
 
-/// The bits of the layout's state. The last two are of format level 5.
+/// The flags in an encoded layout's state byte. `MEMBERS_ARE_DISKS` and `THROTTLE_PER_MEMBER` need format level 5.
 const JOINT: u8 = 1;
 const MOVING_CHUNKS: u8 = 2;
 const MEMBERS_ARE_DISKS: u8 = 4;
 const THROTTLE_PER_MEMBER: u8 = 8;
-/// The joint layout lists recalled members, which is of format level 8.
+/// Flags a joint layout that lists recalled members: drained ones that were added again. It needs format level 8.
 const LISTS_RECALLED: u8 = 128;
-/// Of format level 7. It makes older programs refuse the default's N, which they would take for a bucket's.
+/// Flags a layout with a default N (format level 7), so that older programs refuse it and do not misread that N.
 const NAMES_DEFAULT_N: u8 = 32;
-/// The layout lists its earlier eras, which is of format level 7.
+/// Flags a layout that lists its earlier eras. It needs format level 7.
 const LISTS_ERAS: u8 = 64;
 
 const BAD_LISTS: DecodeError = DecodeError::NotCanonical {
@@ -142,7 +142,7 @@ impl Layout {
         Ok(nodes.into_iter().collect())
     }
 
-    /// Each list must name each of these members once.
+    /// Decodes the preference lists of all partitions. Each list must name each of `members` exactly once.
     fn read_lists(&self, from: &mut Decoder<'_>, members: &[Member]) -> Result<Vec<Vec<NodeId>>, DecodeError> {
         if members.is_empty() || members.iter().any(|member| self.role(member.id).is_none()) {
             return Err(BAD_LISTS);
@@ -167,7 +167,7 @@ fn write_lists(to: &mut Encoder, lists: &[Vec<NodeId>], members: &[Member]) {
     }
 }
 
-/// A flag before each bucket says that one follows.
+/// Encodes the N of each bucket. A flag before each entry says that one follows, and a cleared flag ends the list.
 fn write_copies<const COUNT: usize>(to: &mut Encoder, copies: impl Iterator<Item = (BucketId, [u8; COUNT])>) {
     for (bucket, numbers) in copies {
         to.flag(true);

@@ -1,4 +1,4 @@
-//! How many lost members, hosts and zones a chunk survives, and the code that `auto` chooses from that.
+//! Computes how many lost members, hosts and zones a chunk survives, and from that the erasure code for `auto`.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,12 +8,12 @@ use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::majority;
 
-/// The k of the codes that `auto` tries. Only the first eight ranks of a list are balanced.
+/// The numbers of data fragments (k) that `auto` tries. Only the first eight ranks of a preference list are balanced.
 const AUTO_DATA_COUNTS: [u8; 4] = [6, 4, 3, 2];
-/// Their m, with which they survive two lost disks as three copies do.
+/// The number of parity fragments (m) that `auto` uses, so that a chunk survives two lost disks as three copies do.
 const AUTO_PARITY_COUNT: u8 = 2;
 
-/// How many members, or else hosts, or else zones may be lost, whichever they are.
+/// How many arbitrary members, or else hosts, or else zones can be lost without losing a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Survival {
     pub members: usize,
@@ -22,14 +22,14 @@ pub struct Survival {
 }
 
 impl Survival {
-    /// Whether this is at least as good as `other` for members, hosts and zones alike.
+    /// Whether `self` survives at least as many lost members, hosts and zones as `other`.
     #[must_use]
     pub const fn covers(self, other: Self) -> bool {
         self.members >= other.members && self.hosts >= other.hosts && self.zones >= other.zones
     }
 }
 
-/// How many sites may be lost, the largest first, so that `needed` of these members are left.
+/// How many hosts or zones may be lost, the largest first, so that `needed` of `homes` are left.
 fn sites_to_spare(homes: &[&Member], needed: usize, site: fn(&Member) -> &str) -> usize {
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     for home in homes {
@@ -46,19 +46,19 @@ fn sites_to_spare(homes: &[&Member], needed: usize, site: fn(&Member) -> &str) -
 }
 
 impl Layout {
-    /// What a complete stripe of any code survives in the worst partition, once this layout is settled.
+    /// The losses that a complete stripe of `code` survives in the worst partition, once this layout is settled.
     #[must_use]
     pub fn survival_of(&self, code: Code) -> Survival {
         self.survival(code.width(), code.k().into())
     }
 
-    /// What the last of `n` copies survives in the worst partition, once this layout is settled.
+    /// The losses that at least one of `n` copies survives in the worst partition, once this layout is settled.
     #[must_use]
     pub fn survival_of_copies(&self, n: u8) -> Survival {
         self.survival(n, 1)
     }
 
-    /// The losses after which `needed` of the first `count` members of every list are left.
+    /// The losses after which `needed` of the first `count` members of every preference list are left.
     fn survival(&self, count: u8, needed: usize) -> Survival {
         let members = |partition: Partition| -> Vec<&Member> {
             let homes: &[NodeId] = self.new_homes(partition, count);
@@ -75,12 +75,12 @@ impl Layout {
         }
     }
 
-    /// Of 2+2, 3+2, 4+2 and 6+2, the code with the most room that survives what the copies of a bucket survive. `None`:
-    /// no code does, or copies have more room.
+    /// Of 2+2, 3+2, 4+2 and 6+2, the code with the most usable capacity that survives the same losses as a bucket's
+    /// copies. `None` if no code does, or if copies give more capacity.
     ///
-    /// The code must survive the losses after which the copies still have a majority. If one copy always survives
-    /// the loss of a host or a zone, the code must survive that, too. It need not match the last copy: on three
-    /// hosts, no code that saves space survives the loss of two.
+    /// The code must survive the losses after which the copies still have a majority. If one copy always survives the
+    /// loss of a host or a zone, the code must survive that, too. It need not match the last copy: on three hosts, no
+    /// code that saves space survives the loss of two.
     #[must_use]
     pub fn auto_code(&self, n: u8, w: u8) -> Option<Code> {
         let (serves, lasts) = (
@@ -104,14 +104,14 @@ impl Layout {
         (room >= self.room(n, 1)).then_some(code)
     }
 
-    /// Whether `auto` raises the default beside its code (rule T2). Where each host has one disk, that would end the
-    /// writes of two hosts, so the operator decides.
+    /// Whether `auto` also raises the default N to 5 when it sets a code (rule T2). Where each host has one disk, two
+    /// hosts alone could then no longer accept writes, so the operator decides.
     #[must_use]
     pub fn auto_raises_default(&self) -> bool {
         self.codes_allow_raised_default() && self.serving().any(|member| self.is_one_of_several_disks(member.id))
     }
 
-    /// The capacity that is left on the other members when the first one is full, if chunks have `width` pieces.
+    /// The capacity that stays unused on all members when the first member is full, if chunks have `width` pieces.
     #[must_use]
     pub fn unusable_bytes(&self, width: u8) -> u64 {
         let capacity: u128 = self.serving().map(|member| u128::from(member.capacity_bytes)).sum();

@@ -1,4 +1,4 @@
-//! What a layout says about the links between its zones, and whether it can lose a whole zone (rules Z2, Z4).
+//! A layout's settings for the links between zones, and whether it can lose a whole zone (rules Z2, Z4).
 
 use alloc::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use crate::layout::{Layout, LayoutSettings, Member};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::quorum::ZoneRule;
 
-/// Both need format level 8, unless they are the default.
+/// How writes must span zones, and the bandwidth limit between zones. Non-default values need format level 8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ZoneSettings {
     pub rule: ZoneRule,
@@ -35,7 +35,7 @@ impl ZoneSettings {
 }
 
 impl Layout {
-    /// This founding layout, in which zones count if that makes a difference.
+    /// This founding layout with `ZoneRule::Counted`, if one zone could otherwise form a quorum with stand-ins alone.
     #[must_use]
     pub fn counting_zones(mut self) -> Self {
         if self.has_stand_ins_within_zones() {

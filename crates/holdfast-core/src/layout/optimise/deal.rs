@@ -1,69 +1,66 @@
-//! Deals columns (zones, hosts or members) to the ranks of many lists, like cards: no list gets a
-//! column twice, and each rank gets each column exactly as often as its quota says.
+//! Deals *columns* (zones, hosts or members) to the ranks of many preference lists, like cards: no list gets a column
+//! twice, and each rank gets each column exactly as often as its quota says.
 //!
-//! This always succeeds if all lists fill the same ranks. Read the quotas as a bipartite multigraph
-//! of ranks and columns, in which no degree exceeds the number of lists left. By König's theorem it
-//! has a matching that covers every rank and every column of full degree. Dealing that matching to
-//! the next list leaves such a graph again. Among the columns that a rank could get, one is drawn
-//! at random, in proportion to the quotas left. So lists differ, and the work of a failed member
-//! falls on many others.
+//! This always succeeds if all lists fill the same ranks. Read the quotas as a bipartite multigraph of ranks and
+//! columns, in which no degree exceeds the number of lists left. By König's theorem it has a matching that covers every
+//! rank and every column of full degree. Dealing that matching to the next list leaves such a graph again. Among the
+//! columns that a rank could get, one is drawn at random, in proportion to the quotas left. So lists differ, and the
+//! work of a failed member falls on many others.
 //!
-//! **Weak**: the theorem does not apply if lists fill different ranks, as they do when zones are
-//! visited a second time in different orders. Then a rank may find only columns that its list
-//! already has. It gets another column beyond that one's quota, and [`refine`] corrects what it
-//! can.
+//! **Weak**: the theorem does not apply if lists fill different ranks, as they do when zones are visited a second time
+//! in different orders. Then a rank may find only columns that its list already has. It gets another column beyond that
+//! column's quota, and [`refine`] corrects what it can.
 
 use alloc::vec::Vec;
 
 use crate::layout::optimise::refine::refine;
 use crate::types::random::SeededRandom;
 
-/// Ranks that are dealt. A set of ranks is a `u8`.
+/// How many leading ranks of a preference list are assigned by quota. A set of ranks must fit into a `u8`.
 pub(crate) const RANKS_MAX: usize = 8;
 
-/// The ranks of one list that are to be filled, as bits.
+/// The ranks of one preference list that are to be filled, as a bit set.
 #[derive(Clone, Copy)]
 pub(crate) struct Vacancy {
     pub(super) partition: u32,
     pub(super) ranks: u8,
 }
 
-/// The column at each rank of a list. [`NONE`]: nothing was dealt.
+/// The zone, host or member that was dealt to each rank of one preference list, or [`NONE`].
 pub(crate) type Hand = [u16; RANKS_MAX];
 
 pub(crate) const NONE: u16 = u16::MAX;
 
-/// What is left to deal, and the list that is being dealt to.
+/// The state of dealing zones, hosts or members (*columns*) to preference lists: remaining quotas and the current list.
 struct Table {
-    /// Quotas left, by column, then rank.
+    /// How often each column (zone, host or member) must still be dealt to each rank.
     left: Vec<[u32; RANKS_MAX]>,
-    /// Quotas left, by column.
+    /// How often each column (zone, host or member) must still be dealt, over all ranks.
     left_sum: Vec<u32>,
-    /// By column, then rank: how often the column was dealt beyond its quota (negative: too
-    /// rarely).
+    /// How often each column (zone, host or member) was dealt to each rank beyond its quota (negative: too rarely).
     excess: Vec<[i32; RANKS_MAX]>,
-    /// Lists left, the current one included.
+    /// The number of preference lists that are still to be filled, the current one included.
     lists_left: u32,
-    /// The ranks of the current list.
+    /// The ranks to fill in the current preference list, as a bit set.
     ranks: u8,
-    /// The columns of the current list.
+    /// The columns (zones, hosts or members) that were dealt to the current preference list, by rank.
     hand: Hand,
-    /// For each column, whether the current list has it.
+    /// For each column (zone, host or member), whether the current preference list has it.
     held: Vec<bool>,
-    /// Columns that the current search has visited.
+    /// The columns (zones, hosts or members) that the current search for an augmenting path has visited.
     seen: Vec<bool>,
 }
 
-/// Deals to every vacancy. `quotas` are by column, then rank. Those of a rank add up to the number of
-/// vacancies with that rank.
+/// Fills every vacancy with columns (zones, hosts or members). `quotas` are by column, then rank. The quotas of a rank
+/// add up to the number of vacancies with that rank.
 pub(crate) fn deal(vacancies: &[Vacancy], quotas: Vec<[u32; RANKS_MAX]>, random: &mut SeededRandom) -> Vec<Hand> {
     let (mut hands, mut excess) = deal_in_turn(vacancies, quotas, random);
     refine(&mut hands, &mut excess);
     hands
 }
 
-/// The hands, and by column, then rank, how often the column was dealt beyond its quota (negative:
-/// too rarely).
+/// Fills the vacancies one after another. Also returns how often each column (zone, host or member) was dealt to each
+/// rank beyond its quota (negative: too rarely).
 fn deal_in_turn(
     vacancies: &[Vacancy],
     quotas: Vec<[u32; RANKS_MAX]>,
@@ -98,13 +95,13 @@ fn deal_in_turn(
     (hands, table.excess)
 }
 
-/// The ranks in a set, ascending.
+/// The ranks in a bit set, ascending.
 pub(crate) fn ranks_of(set: u8) -> impl Iterator<Item = usize> + Clone {
     (0..RANKS_MAX).filter(move |rank| set >> rank & 1 == 1)
 }
 
 impl Table {
-    /// Begins with the next list.
+    /// Resets the table for the next preference list, whose `ranks` are to be filled.
     fn begin_hand(&mut self, ranks: u8) {
         for column in self.hand {
             if column != NONE {
@@ -120,14 +117,14 @@ impl Table {
         self.held[column] = true;
     }
 
-    /// Takes one from a quota.
+    /// Decrements the remaining quota of a column (zone, host or member) at a rank.
     fn spend(&mut self, column: u16, rank: usize) {
         let column = usize::from(column);
         self.left[column][rank] -= 1;
         self.left_sum[column] -= 1;
     }
 
-    /// Draws a column for each rank, in proportion to the quotas left. A rank may get none.
+    /// Draws a zone, host or member for each rank, in proportion to the remaining quotas. A rank may get none.
     fn draw(&mut self, random: &mut SeededRandom) {
         for rank in ranks_of(self.ranks) {
             let weight = |column: usize| if self.held[column] { 0 } else { self.left[column][rank] };
@@ -147,7 +144,7 @@ impl Table {
         }
     }
 
-    /// Finds columns for empty ranks, by giving other ranks another column (augmenting paths).
+    /// Fills the current list's empty ranks by reassigning its other ranks (augmenting paths).
     fn fill_empty_ranks(&mut self) {
         for rank in ranks_of(self.ranks) {
             if self.hand[rank] == NONE {
@@ -157,7 +154,7 @@ impl Table {
         }
     }
 
-    /// Finds a column for a rank. Returns whether there is one.
+    /// Searches an augmenting path that gives `rank` a zone, host or member. Returns whether there is one.
     fn find_column(&mut self, rank: usize) -> bool {
         for column in 0..self.left.len() {
             if self.left[column][rank] == 0 || self.seen[column] {
@@ -173,7 +170,7 @@ impl Table {
         false
     }
 
-    /// Makes sure that the current list has every column that all remaining lists need.
+    /// Gives the current list each zone, host or member that must be in all remaining lists to meet its quota.
     fn include_full_columns(&mut self) {
         for column in 0..self.left.len() {
             if self.is_full(column) && !self.held[column] {
@@ -182,13 +179,13 @@ impl Table {
         }
     }
 
-    /// Whether all remaining lists need a column.
+    /// Whether a column (zone, host or member) must be in all remaining lists to meet its quota.
     fn is_full(&self, column: usize) -> bool {
         self.left_sum[column] >= self.lists_left
     }
 
-    /// Finds a rank for a column, in place of a column that not all lists need. Ranks in `tried`
-    /// are left out. Returns all ranks tried, or `None` on success.
+    /// Finds a rank for a column (zone, host or member), displacing a column that not all remaining lists need. Skips
+    /// the ranks in `tried`. Returns all ranks tried, or `None` on success.
     fn find_rank(&mut self, column: usize, mut tried: u8) -> Option<u8> {
         for rank in ranks_of(self.ranks) {
             if tried >> rank & 1 == 1 || self.left[column][rank] == 0 {
@@ -210,8 +207,8 @@ impl Table {
         Some(tried)
     }
 
-    /// Fills a rank for which only columns are left that the list already has. It gets a column
-    /// beyond that one's quota, and another column misses one.
+    /// Fills a rank whose remaining quotas name only columns (zones, hosts or members) that the list already has. One
+    /// column then exceeds its quota, and another falls short.
     fn overdraw(&mut self, rank: usize) {
         let columns = 0..self.left.len();
         let free = columns.clone().filter(|column| !self.held[*column]);

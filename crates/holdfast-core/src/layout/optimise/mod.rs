@@ -40,7 +40,7 @@ use crate::types::random::SeededRandom;
 /// Version of the optimiser. Raise it when any list changes.
 pub(super) const VERSION: u8 = 1;
 
-/// Ranks that are balanced. No bucket has reason to ask for more homes.
+/// How many leading ranks of the preference lists are balanced by capacity. No bucket has reason to have more homes.
 const BALANCED_RANKS: usize = RANKS_MAX;
 
 /// For each partition, the indexes of all members, best first.
@@ -77,7 +77,7 @@ pub(crate) fn preference_lists(members: &[Member], partition_bits: u8) -> Vec<Ve
     lists.collect()
 }
 
-/// The members at the first ranks of each partition, by their numbers in the topology.
+/// The members at the first ranks of each partition's preference list, as indexes into the topology.
 fn first_ranks(topology: &Topology, partitions_count: u32, random: &mut SeededRandom) -> Vec<Hand> {
     let cycles = topology.cycles(topology.members.len().min(BALANCED_RANKS));
     let counts = Counts::new(topology, &cycles, partitions_count);
@@ -112,8 +112,8 @@ fn first_ranks(topology: &Topology, partitions_count: u32, random: &mut SeededRa
     members
 }
 
-/// The ranks of a zone's cycles, grouped by how often its hosts have been used before. Within such a
-/// tier no host is used twice.
+/// Groups the ranks of a zone's cycles into *tiers*, by how often the zone's hosts were used at earlier ranks. No host
+/// is used twice within a tier.
 fn host_tiers(topology: &Topology, cycles: &[ZoneCycle], zone: usize) -> Vec<(usize, u8)> {
     let mut tiers: Vec<(usize, u8)> = Vec::new();
     for cycle in cycles.iter().filter(|cycle| cycle.zones.contains(&zone)) {
@@ -127,7 +127,7 @@ fn host_tiers(topology: &Topology, cycles: &[ZoneCycle], zone: usize) -> Vec<(us
     tiers
 }
 
-/// The lists that have this owner at some of the given ranks, and at which.
+/// The preference lists that have the zone or host `owner` at some of `ranks`, each with those ranks.
 fn vacancies_of(owners: &[Hand], owner: usize, ranks: u8) -> Vec<Vacancy> {
     let owned = |hand: &Hand| {
         let at = (0..RANKS_MAX).filter(|rank| usize::from(hand[*rank]) == owner);
@@ -140,8 +140,8 @@ fn vacancies_of(owners: &[Hand], owner: usize, ranks: u8) -> Vec<Vacancy> {
     vacancies.filter(|vacancy| vacancy.ranks != 0).collect()
 }
 
-/// Deals candidates to vacancies, and writes them into the lists. `counts` (by n, then candidate) gives
-/// the quotas.
+/// Deals `candidates` (zones, hosts or members) to the vacancies, and writes them into the lists `to`. The quotas
+/// follow from `counts`, which is indexed by n, then candidate.
 fn hand_out(
     vacancies: &[Vacancy],
     candidates: &[usize],

@@ -1,14 +1,12 @@
-//! Corrects quotas that [`deal`](super::deal) missed, by changing a few lists and keeping every
-//! other quota.
+//! Corrects quotas that [`deal`](super::deal) missed, by changing a few preference lists and keeping every other quota.
 //!
-//! A *miss* is a rank at which one column is in one list too many, and another column in one too
-//! few. If a list has the first column there and lacks the second, it takes the second, and the
-//! miss is gone. Otherwise a list can move the miss. It takes a third column there, which is then
-//! the one in excess. Or it swaps the two columns between two of its ranks, and the miss is at the
-//! other rank. The shortest path of such changes is searched that ends the miss, or leads it to
-//! where another miss cancels part of it.
+//! A *miss* is a rank at which one column (zone, host or member) is in one list too many, and another column in one too
+//! few. If a list has the first column there and lacks the second, it takes the second, and the miss is gone. Otherwise
+//! a list can move the miss. It takes a third column there, which is then the one in excess. Or it swaps the two
+//! columns between two of its ranks, and the miss is at the other rank. We search the shortest path of such changes
+//! that ends the miss, or leads it to where another miss cancels part of it.
 //!
-//! Each path lowers the sum of the excess, so this ends.
+//! Each path lowers the sum of the excess, so the refinement terminates.
 //!
 //! **Weak**: the search is bounded. A quota without a path within the bound stays missed.
 
@@ -16,11 +14,11 @@ use alloc::vec::Vec;
 
 use crate::layout::optimise::deal::{Hand, RANKS_MAX};
 
-/// Lists that the search may visit in one deal. That is a few thousand times all of 1,024 lists.
-/// With 65,536 lists, where one more or less does not matter, it limits the search to milliseconds.
+/// The most preference lists that the search for corrections visits in one deal: a few thousand times all of 1,024.
+/// With 65,536 lists, where one more or less does not matter, this limits the search to milliseconds.
 const VISITS_MAX: usize = 1 << 22;
 
-/// At a rank, `over` was dealt once too often and `under` once too rarely.
+/// A missed quota: at `rank`, the zone, host or member `over` was dealt once too often, and `under` once too rarely.
 #[derive(Clone, Copy)]
 struct Miss {
     rank: usize,
@@ -28,25 +26,25 @@ struct Miss {
     under: u16,
 }
 
-/// A miss to which the one being corrected can be moved.
+/// A node of the breadth-first search: a missed quota to which the one being corrected can be shifted.
 #[derive(Clone, Copy)]
 struct Reached {
     miss: Miss,
-    /// The number of the miss before it, and the list that must change.
+    /// The index of the preceding search node, and the preference list that must change to get from there to here.
     from: Option<(usize, usize)>,
 }
 
-/// A change of one list.
+/// A change of one preference list that corrects or shifts a missed quota.
 #[derive(Clone, Copy)]
 struct Change {
     list: usize,
     miss: Miss,
-    /// The miss afterwards. `None`: this change ends it.
+    /// The quota that is missed after this change, or `None` if the change leaves none.
     next: Option<Miss>,
 }
 
-/// Corrects what it can. `excess` says by column, then rank, how often the column was dealt beyond
-/// its quota (negative: too rarely).
+/// Corrects as many missed quotas as possible. `excess` says how often each zone, host or member was dealt to each rank
+/// beyond its quota (negative: too rarely).
 pub(crate) fn refine(hands: &mut [Hand], excess: &mut [[i32; RANKS_MAX]]) {
     let mut visits_left = VISITS_MAX;
     while misses(excess)
@@ -55,7 +53,7 @@ pub(crate) fn refine(hands: &mut [Hand], excess: &mut [[i32; RANKS_MAX]]) {
     {}
 }
 
-/// All pairs of columns that have opposite errors at the same rank.
+/// All pairs of zones, hosts or members of which one is above its quota at a rank, and the other below.
 fn misses(excess: &[[i32; RANKS_MAX]]) -> Vec<Miss> {
     let mut misses = Vec::new();
     for rank in 0..RANKS_MAX {
@@ -67,13 +65,13 @@ fn misses(excess: &[[i32; RANKS_MAX]]) -> Vec<Miss> {
     misses
 }
 
-/// Adds a miss to the excess, or removes it with a negative amount.
+/// Adds a missed quota to `excess`, or subtracts it if `amount` is negative.
 fn count(excess: &mut [[i32; RANKS_MAX]], miss: Miss, amount: i32) {
     excess[usize::from(miss.over)][miss.rank] += amount;
     excess[usize::from(miss.under)][miss.rank] -= amount;
 }
 
-/// Returns whether a miss could be corrected, at least in part.
+/// Tries to correct one missed quota. Returns whether that succeeded, at least in part.
 fn refine_one(hands: &mut [Hand], excess: &mut [[i32; RANKS_MAX]], miss: Miss, visits_left: &mut usize) -> bool {
     count(excess, miss, -1);
     let path = find_path(hands, excess, miss, visits_left);
@@ -88,7 +86,7 @@ fn refine_one(hands: &mut [Hand], excess: &mut [[i32; RANKS_MAX]], miss: Miss, v
     is_done
 }
 
-/// Finds the changes by which a miss ends or meets another one.
+/// Finds the shortest chain of list changes that corrects a missed quota, or cancels it against another one.
 fn find_path(hands: &[Hand], excess: &[[i32; RANKS_MAX]], miss: Miss, visits_left: &mut usize) -> Option<Vec<Change>> {
     let meets_another =
         |miss: Miss| excess[usize::from(miss.over)][miss.rank] < 0 || excess[usize::from(miss.under)][miss.rank] > 0;
@@ -123,7 +121,7 @@ fn find_path(hands: &[Hand], excess: &[[i32; RANKS_MAX]], miss: Miss, visits_lef
     None
 }
 
-/// The changes that lead to a miss, and the one that ends it, if any.
+/// The list changes on the search path to node `at`, followed by the final correction in the list `end`, if any.
 fn path_to(reached: &[Reached], mut at: usize, end: Option<usize>) -> Vec<Change> {
     let mut path = Vec::new();
     if let Some(list) = end {
@@ -140,8 +138,7 @@ fn path_to(reached: &[Reached], mut at: usize, end: Option<usize>) -> Vec<Change
     path
 }
 
-/// Makes all changes of a path or none. If a list occurs twice, its first change may rule out the
-/// second.
+/// Applies all list changes of a path, or none. If a list occurs twice, its first change may rule out the second.
 fn apply_path(hands: &mut [Hand], path: &[Change]) -> bool {
     let before: Vec<Hand> = path.iter().map(|change| hands[change.list]).collect();
     for (done, change) in path.iter().enumerate() {
@@ -156,7 +153,7 @@ fn apply_path(hands: &mut [Hand], path: &[Change]) -> bool {
 }
 
 impl Change {
-    /// Changes a list. Returns false if that is not possible.
+    /// Applies this change to a preference list. Returns false if the list no longer allows it.
     fn make(&self, hand: &mut Hand) -> bool {
         let Miss { rank, over, under } = self.miss;
         if hand[rank] != over {

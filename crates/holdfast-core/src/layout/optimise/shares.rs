@@ -1,12 +1,10 @@
-//! Computes how many of all lists should have each zone, host and member among their first n, for
-//! each n.
+//! Computes how many preference lists should have each zone, host and member among their first n, for each n.
 //!
-//! A member's fair share is proportional to its capacity, as far as the spread allows. No list has
-//! it twice, and each list has its zone and host as often as [`Topology::cycles`] says, give or take
-//! one cycle that is not complete. What exceeds such a bound goes to the other members in proportion
-//! (water-filling). These ideal shares are fractions. The counts are whole numbers with the exact
-//! sum, and differ from the ideal by less than one. Counts grow with n, because the first n members
-//! of a list stay when n grows.
+//! A member's fair share is proportional to its capacity, as far as the spread allows. No list has it twice, and each
+//! list has its zone and host as often as [`Topology::cycles`] says, give or take one cycle that is not complete. What
+//! exceeds such a bound goes to the other members in proportion (water-filling). These ideal shares are fractions. The
+//! counts are whole numbers with the exact sum, and differ from the ideal by less than one. Counts grow with n, because
+//! the first n members of a list stay when n grows.
 //!
 //! **Invariant**: integers only, so that every machine computes the same.
 
@@ -14,27 +12,27 @@ use alloc::vec::Vec;
 
 use crate::layout::optimise::topology::{Topology, ZoneCycle};
 
-/// The share of a member that is in every list.
+/// The fixed-point unit of shares: the share of a member that is in every preference list.
 const WHOLE: u64 = 1 << 32;
 
-/// For each n from 0: how many lists have each zone, host or member among their first n.
+/// For each n from 0: how many preference lists have each zone, host or member among their first n.
 pub(crate) struct Counts {
     pub(super) zones: Vec<Vec<u32>>,
     pub(super) hosts: Vec<Vec<u32>>,
     pub(super) members: Vec<Vec<u32>>,
 }
 
-/// The share of a zone, host or member.
+/// The share of the preference lists that a zone, host or member should be in.
 #[derive(Clone)]
 struct Share {
-    /// In units of 1 / [`WHOLE`] of all lists.
+    /// The fair share, in units of 1 / [`WHOLE`] of all preference lists.
     ideal: u64,
-    /// How often one list can have it.
+    /// How often one preference list can contain this zone, host or member.
     most: u64,
 }
 
 impl Counts {
-    /// Counts for `partitions_count` lists.
+    /// Computes the counts of each zone, host and member for `partitions_count` preference lists.
     pub(super) fn new(topology: &Topology, cycles: &[ZoneCycle], partitions_count: u32) -> Self {
         let mut counts = Self {
             zones: [alloc::vec![0; topology.zones.len()]].into(),
@@ -59,7 +57,7 @@ impl Counts {
         counts
     }
 
-    /// Adds the counts for the next n.
+    /// Rounds the fair shares for the next number of homes to whole counts of lists, and appends them.
     fn push(&mut self, topology: &Topology, shares: &Shares, partitions_count: u32) {
         let n = self.zones.len() as u32;
         let before = self.zones.last().expect("n = 0 always exists");
@@ -89,17 +87,16 @@ impl Counts {
     }
 }
 
-/// Ideal shares among the first n.
+/// The fair shares of all zones, hosts and members among the first n ranks of the preference lists.
 struct Shares {
     zones: Vec<Share>,
     hosts: Vec<Share>,
     members: Vec<Share>,
 }
 
-/// Fair shares of n ranks, if every list has each zone from `least` to `most` times among them.
+/// Computes the fair shares of the first n ranks, where every preference list has each zone `least` to `most` times.
 fn fair_shares(topology: &Topology, least: &[usize], most: &[usize], n: u64) -> Shares {
-    // `level` is the height of the water: the share of a member of weight 1 without any bound,
-    // times 2³².
+    // `level` is the water-filling level: the share of an unbounded member of weight 1, times 2³².
     let member_at = |member: usize, level: u128| {
         u64::try_from((u128::from(topology.weights[member]) * level) >> 32).map_or(WHOLE, |share| share.min(WHOLE))
     };
@@ -157,9 +154,9 @@ fn fair_shares(topology: &Topology, least: &[usize], most: &[usize], n: u64) -> 
     shares
 }
 
-/// The lowest level at which at least `wanted` is filled.
+/// The lowest water-filling level at which `filled` reaches `wanted`, found by binary search.
 fn lowest_level(wanted: u64, filled: impl Fn(u128) -> u64) -> u128 {
-    // At the highest level, even a weight of 1 gets everything.
+    // The upper bound is the level at which even a member of weight 1 is in every preference list.
     let (mut low, mut high) = (0_u128, u128::from(WHOLE) << 32);
     while low < high {
         let middle = u128::midpoint(low, high);
@@ -172,8 +169,8 @@ fn lowest_level(wanted: u64, filled: impl Fn(u128) -> u64) -> u128 {
     low
 }
 
-/// Whole numbers that add up to `total` and are nowhere below `before`. Apart from that they are as
-/// near to the ideal as possible (largest remainders).
+/// Rounds fair shares to counts of lists that add up to `total` and are nowhere below `before`. Within those limits,
+/// the counts are as near to the shares as possible (largest remainders).
 fn apportion(total: u32, before: &[u32], shares: &[Share], partitions_count: u32) -> Vec<u32> {
     let ideal = |at: usize| i128::from(shares[at].ideal) * i128::from(partitions_count);
     let excess = |at: usize, count: u32| i128::from(count) * i128::from(WHOLE) - ideal(at);

@@ -1,44 +1,43 @@
-//! Appends the later ranks of the lists: members that take over only when all before them are down.
-//! They are spread like the first ranks, but not balanced. Equal members are ordered at random,
-//! which is good enough for stand-ins. Members without capacity come last, because they should
-//! store nothing unless they must.
+//! Appends the later ranks of the preference lists: members that take over only when all before them are down. They are
+//! spread like the first ranks, but not balanced. Equal members are ordered at random, which is good enough for
+//! stand-ins. Members without capacity come last, because they should store nothing unless they must.
 
 use alloc::vec::Vec;
 
 use crate::layout::optimise::topology::Topology;
 use crate::types::random::SeededRandom;
 
-/// Completes one list after another.
+/// Appends the unbalanced later ranks to one preference list after another.
 pub(crate) struct Tail {
-    /// By number of the member in the topology.
+    /// Each member's zone and host, by the member's index in the topology.
     members: Vec<MemberPlace>,
     hosts: Vec<Usage>,
     zones: Vec<Usage>,
-    /// The members to append, each with its sort key in the upper bits.
+    /// The members to append to the current preference list, each with its sort key in the upper bits.
     rest: Vec<u64>,
 }
 
-/// What this needs to know of a member.
+/// The properties of a member that decide its rank in the tail of a preference list.
 #[derive(Clone, Copy, Default)]
 struct MemberPlace {
     zone: u16,
     host: u16,
     has_no_capacity: bool,
-    /// Whether the current list has it.
+    /// Whether the current preference list already has the member.
     listed: bool,
 }
 
-/// How often the current list uses a host or zone.
+/// How often the current preference list uses a host or zone.
 #[derive(Clone, Copy, Default)]
 struct Usage {
-    /// Members in the list.
+    /// How many members of this host or zone are in the current preference list.
     listed: u16,
-    /// A random number that orders equal ones.
+    /// A random number that orders equally used hosts or zones.
     tie_break: u16,
 }
 
 impl Tail {
-    /// Completes lists of the topology's members, which are named by their numbers there.
+    /// Prepares to complete preference lists that name members by their indexes in `topology`.
     pub(super) fn new(topology: &Topology, has_no_capacity: impl Fn(u16) -> bool) -> Self {
         let mut members = Vec::with_capacity(topology.members.len());
         for (zone, hosts) in topology.zones.iter().enumerate() {
@@ -63,7 +62,7 @@ impl Tail {
         }
     }
 
-    /// Appends all members that the list does not have yet.
+    /// Appends all members that the preference list does not have yet.
     pub(super) fn complete(&mut self, list: &mut Vec<u16>, random: &mut SeededRandom) {
         if list.len() == self.members.len() {
             return;
@@ -91,7 +90,7 @@ impl Tail {
         }
     }
 
-    /// Notes that the list has a member.
+    /// Records that the current preference list has a member, and counts the use of its host and zone.
     fn mark_listed(&mut self, member: u16) {
         let place = &mut self.members[usize::from(member)];
         place.listed = true;
@@ -99,8 +98,8 @@ impl Tail {
         self.zones[usize::from(place.zone)].listed += 1;
     }
 
-    /// Fills `rest` with the missing members in their order. Zones take turns, and so do the hosts
-    /// within a zone. Those with fewer turns so far come first.
+    /// Fills `rest` with the members that the preference list lacks, in order. Zones take turns, and so do the hosts
+    /// within a zone. Zones and hosts with fewer turns so far come first.
     fn order(&mut self, has_no_capacity: bool, random: &mut SeededRandom) {
         self.rest.clear();
         for (at, member) in self.members.iter().enumerate() {
@@ -108,7 +107,7 @@ impl Tail {
                 self.rest.push(key(member.host, random.next() as u16, 0, at as u16));
             }
         }
-        // First each member is numbered on its host, then in its zone, and that gives its turn.
+        // Numbers each member within its host, and then within its zone. Sorting by these numbers interleaves both.
         let (members, hosts, zones) = (&self.members, &self.hosts, &self.zones);
         number(&mut self.rest, |member, on_host, _| {
             let MemberPlace { zone, host, .. } = members[usize::from(member)];
@@ -123,13 +122,13 @@ impl Tail {
     }
 }
 
-/// A sort key, most significant part first.
+/// Packs three sort criteria and a member's index into one sort key, most significant part first.
 const fn key(first: u16, second: u16, third: u16, member: u16) -> u64 {
     (first as u64) << 48 | (second as u64) << 32 | (third as u64) << 16 | member as u64
 }
 
-/// Sorts the members, and gives each a new key. `key` gets the member, how many with the same first
-/// part come before it, and its second part.
+/// Sorts the members by their sort keys, and gives each a new one. The closure `key` gets the member, its position
+/// among those whose keys have the same first part, and the second part of its key.
 fn number(rest: &mut [u64], key: impl Fn(u16, u16, u16) -> u64) {
     rest.sort_unstable();
     let mut group = None;

@@ -1,41 +1,40 @@
-//! Arranges members as a tree of zones and hosts, and computes the order in which zones take turns.
+//! Arranges members as a tree of zones and hosts, and computes the order in which zones take turns in preference lists.
 //!
-//! **Invariant**: all this follows from zones, hosts and capacities. Ids only order members that
-//! are otherwise equal, so no member gains or loses by its id.
+//! **Invariant**: the tree and the order follow from zones, hosts and capacities. Ids only order members that are
+//! otherwise equal, so no member gains or loses by its id.
 //!
-//! **Weak**: a host belongs to one zone. If two members name the same host in different zones, it
-//! counts as two hosts.
+//! **Weak**: a host belongs to one zone. If two members name the same host in different zones, it counts as two hosts.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::layout::Member;
 
-/// The members that compete for the first ranks, as a tree.
+/// The members that compete for the first ranks of the preference lists, as a tree of zones and hosts.
 pub(crate) struct Topology {
     /// Each zone's hosts, as indexes into `hosts`.
     pub(super) zones: Vec<Range<usize>>,
     /// Each host's members, as indexes into `members`.
     pub(super) hosts: Vec<Range<usize>>,
-    /// The index of each member in the list that was given.
+    /// Each member's index in the caller's slice of all members.
     pub(super) members: Vec<u16>,
-    /// Each member's capacity relative to the others, from 1 to 2³².
+    /// Each member's relative capacity, from 1 to 2³².
     pub(super) weights: Vec<u64>,
 }
 
-/// A run of ranks in which each of some zones gets one more member. All lists use the same ranks,
-/// in different orders.
+/// A run of ranks in which each of some zones gets one more member. All preference lists use the same ranks for a
+/// cycle, but order its zones differently.
 pub(crate) struct ZoneCycle {
-    /// The ranks, from 0. There are fewer than zones if the last rank of interest comes first.
+    /// The cycle's ranks, from 0. The last cycle may be cut short, and then has fewer ranks than zones.
     pub(super) ranks: Range<usize>,
-    /// The zones, ascending.
+    /// The zones that take part in the cycle, ascending.
     pub(super) zones: Vec<usize>,
-    /// How many members each of these zones has before these ranks.
+    /// How many members each of the cycle's zones has at earlier ranks.
     pub(super) visit: usize,
 }
 
 impl Topology {
-    /// The tree of some members, given as indexes into `all`.
+    /// Builds the tree of zones and hosts for `members`, which are indexes into `all`.
     pub(super) fn new(all: &[Member], mut members: Vec<u16>) -> Self {
         let member = |index: u16| &all[usize::from(index)];
         members.sort_by(|a, b| {
@@ -68,14 +67,13 @@ impl Topology {
         }
     }
 
-    /// How many members a zone has.
     pub(super) fn zone_size(&self, zone: usize) -> usize {
         let hosts = &self.hosts[self.zones[zone].clone()];
         hosts.iter().map(ExactSizeIterator::len).sum()
     }
 
-    /// The tier in which a zone gives its member number `visit` (from 0). In each tier, every
-    /// host that has members left gives one.
+    /// The *tier* of a zone's member number `visit` (from 0) in a preference list. In each tier, every host of the zone
+    /// that has unused members contributes one.
     pub(super) fn host_tier(&self, zone: usize, visit: usize) -> usize {
         let hosts = &self.hosts[self.zones[zone].clone()];
         let mut chosen = 0;
@@ -90,12 +88,11 @@ impl Topology {
         }
     }
 
-    /// Which zones take which of the first `ranks_count` ranks.
+    /// Assigns the first `ranks_count` ranks of the preference lists to cycles of zones.
     ///
-    /// No zone gets another member before all other zones that have members left got as many. Among
-    /// the zones whose turn it is, those that can offer an unused host come first. So each prefix
-    /// spans as many zones as possible, has an equal number of members of each as far as possible,
-    /// and then spans as many hosts as possible.
+    /// No zone gets another member before all other zones that have members left got as many. Among the zones whose
+    /// turn it is, those that can offer an unused host come first. So each prefix spans as many zones as possible, has
+    /// an equal number of members of each as far as possible, and then spans as many hosts as possible.
     pub(super) fn cycles(&self, ranks_count: usize) -> Vec<ZoneCycle> {
         let mut cycles = Vec::new();
         let mut rank = 0;
