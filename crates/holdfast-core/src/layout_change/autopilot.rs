@@ -1,11 +1,12 @@
-//! Replaces members that have been dead for an hour (rules L2, T4). `duties.rs` does it at once for swapped disks.
+//! The autopilot replaces members that have been dead for an hour (rules L2, T4). `duties.rs` replaces swapped disks.
 //!
-//! The autopilot acts only if the budget covers all members that are away or damaged. A larger group may be behind a network
-//! partition, and be acknowledging writes that no other member has. Or it may hold the last intact copy of something (rule R5).
+//! The autopilot acts only if the budget covers all members that are away or damaged. A larger group may be behind a
+//! network partition, and be acknowledging writes that no other member has. Or it may hold the last intact copy of
+//! something (rule R5).
 //!
-//! It leaves alone a node that was stopped in order or is in
-//! maintenance, and the disks of a silent host. It never lowers the number of copies, or of their zones or hosts.
-//! The autopilot never leaves a slot empty, or reduces the failures that a stripe survives (rule E8).
+//! It leaves alone a node that was stopped cleanly or is in maintenance, and the disks of a silent host. It never
+//! lowers the number of copies, or of their zones or hosts. Nor does it leave a slot empty, or reduce the failures that
+//! a stripe survives (rule E8).
 //!
 //! **Weak**: the timer restarts whenever a member goes down or returns.
 
@@ -23,10 +24,10 @@ use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Hinted;
 use crate::types::member::state::MemberState;
 
-/// Choices of spares that are tried for one outage. Each costs a new set of lists, computed under the core's lock.
+/// How many sets of spares the autopilot tries for one outage. Each costs a rebalancing under the core's lock.
 const SPARES_TRIED_MAX: usize = 3;
 
-/// Why the autopilot does not replace a member whose time is up.
+/// Why the autopilot does not replace a member that has been dead for long enough.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AutopilotObstacle {
     FewerCopies {
@@ -41,15 +42,15 @@ pub enum AutopilotObstacle {
         now: usize,
         then: usize,
     },
-    /// Fewer members would serve than this code has fragments.
+    /// After the replacement, fewer members would serve than this code has fragments.
     EmptySlot {
         code: Code,
     },
-    /// The fragments of this code would survive the loss of fewer hosts or zones.
+    /// After the replacement, the stripes of this code would survive the loss of fewer hosts or zones.
     WeakerStripes {
         code: Code,
     },
-    /// The file system of this member would be too full.
+    /// The replacement would make this member's file system too full.
     NoRoom {
         member: NodeId,
         used_bytes: u64,
@@ -66,28 +67,28 @@ pub enum AutopilotObstacle {
     },
     /// The members that are away may hold the only copies of some writes (rule T1).
     OnlyCopies,
-    /// An operator's removal would be refused as well, or a member's disk is not known yet.
+    /// An operator's removal would be refused as well, or gossip has not reported some member's disk usage yet.
     Refused,
-    /// The layout that would end a take-over is refused (rule T6). A notice has the reason.
+    /// The layout that would end a take-over is refused (rule T6). `Notice::TakeOverRefused` has the reason.
     TakeOverRefused,
 }
 
 impl AutopilotObstacle {
-    /// No disk may be fuller than this after a replacement.
+    /// The highest usage, in percent, that any disk may reach through an automatic replacement.
     pub const USED_PERCENT_MAX: u64 = 80;
 }
 
-/// The members with data that are down.
+/// The members that hold data and are down.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Outage {
     down: BTreeSet<NodeId>,
-    /// Those of `down` that have failed, as opposed to being stopped on purpose. There is at least one.
+    /// The down members that have failed, as opposed to being stopped on purpose. There is at least one.
     dead: Vec<NodeId>,
 }
 
 impl LayoutStep<'_> {
-    /// The present outage, if it has lasted for the autopilot's wait. It has one timer, which a restart of this node
-    /// resets. With a timer for each member, the last one to reconnect after a long partition would be removed at once.
+    /// The present outage, if it has lasted for `replace_after_ms`. All its members share one timer, which a restart of
+    /// this node resets. With a timer for each, the last to reconnect after a long partition would be removed at once.
     pub(super) fn overdue_members(&mut self) -> Option<Outage> {
         let (outage, now_us) = (self.outage(), self.now().mono_us);
         let known = self
@@ -101,13 +102,13 @@ impl LayoutStep<'_> {
         if known.is_none() || wait_ms == 0 {
             self.work.stats.autopilot_blocked = None;
         }
-        // Nothing can be proposed during a survey or a vote, so the outage stays due until that has ended.
+        // No layout can be proposed during a survey or a vote, so the outage stays due until those have ended.
         if !is_due || self.work.steering > 0 || self.waits_while_joint() {
             self.work.outage = outage.map(|outage| (outage, since_us));
             return None;
         }
-        // Planning is costly, so a replacement that is not possible is retried only after a tenth of the
-        // wait. The other nine tenths count as served.
+        // Planning is costly, so a replacement that is not possible is retried only after a tenth of the autopilot's
+        // wait. For that, the outage's timer is set to nine tenths.
         let served_us = wait_ms.saturating_mul(1_000) / 10 * 9;
         self.work.outage = outage.clone().map(|outage| (outage, now_us - served_us));
         self.work.stats.autopilot_blocked = None;
@@ -126,7 +127,7 @@ impl LayoutStep<'_> {
         let (layout, gossip) = (self.layout(), &self.membership().gossip);
         let state = gossip.state_of(self.now(), node, false);
         let has_failed = if layout.is_one_of_several_disks(node) {
-            // A stopped disk counts if its host has started again without it, as when it dies during a reboot.
+            // A stopped disk counts as failed if its host has restarted without it, as when it dies during a reboot.
             let host = layout.member(node).map(|member| &member.host);
             let mut on_host = layout.members().iter().filter(|other| Some(&other.host) == host);
             state.is_down() && on_host.any(|other| self.is_up(other.id))
@@ -136,13 +137,13 @@ impl LayoutStep<'_> {
         has_failed && !layout.is_spare_or_drained_spare(node) && !gossip.is_in_maintenance(node)
     }
 
-    /// A spare may still hold hints from a change that was cancelled, in which it was a stand-in.
+    /// Whether a member is a spare without hints. A spare can have hints from being a stand-in in a cancelled change.
     fn holds_nothing(&self, node: NodeId) -> bool {
         let facts = self.membership().gossip.facts_of(node);
         self.layout().is_spare_or_drained_spare(node) && facts.is_none_or(|facts| facts.hinted == Hinted::of(&[]))
     }
 
-    /// The layout to propose. Reports the members that it removes, or else the obstacle.
+    /// Plans the layout that replaces the dead members. Reports the members that it removes, or else the obstacle.
     pub(super) fn plan_replacement(&mut self, outage: &Outage) -> Option<Layout> {
         let next = self.layout_without(outage);
         self.work.stats.autopilot_blocked = next.as_ref().err().map(|obstacle| (outage.dead[0], *obstacle));
@@ -155,8 +156,8 @@ impl LayoutStep<'_> {
         Some(next)
     }
 
-    /// A layout in which spares have the places of dead members, and the others share the rest. If none is possible,
-    /// the obstacle is that of the best spares.
+    /// A layout without the dead members: spares replace some, and the remaining members share the rest of the data. If
+    /// no such layout is possible, the error is the obstacle for the first choice of spares.
     fn layout_without(&self, Outage { down, dead }: &Outage) -> Result<Layout, AutopilotObstacle> {
         let cover = self.cover_of_removal(down).map_err(|damaged| match damaged {
             Some(member) => AutopilotObstacle::MemberDamaged { member },
@@ -194,10 +195,10 @@ impl LayoutStep<'_> {
             .map_err(|obstacle| first_obstacle.unwrap_or(obstacle))
     }
 
-    /// Removes the dead members. `pairs` names the spares that take the places of some.
+    /// A layout that removes the `dead` members, checked for safety. `pairs` names the spares that replace some.
     fn layout_with(&self, dead: &[NodeId], pairs: &[(NodeId, NodeId)]) -> Result<Layout, AutopilotObstacle> {
         let layout = self.layout();
-        // A drained spare that is down goes as well. The next layout would wait for it to hand over its chunks.
+        // Also removes drained spares that are down, or the next layout would wait for them to hand over their chunks.
         let mut removed = layout.with_role(MemberRole::Leaving);
         removed.retain(|node| !self.is_up(*node) && self.holds_nothing(*node));
         removed.extend(dead);
@@ -231,7 +232,7 @@ impl LayoutStep<'_> {
             return Err(AutopilotObstacle::FewerHosts { now, then });
         }
         require_slots(layout, &next)?;
-        // A joint layout that cannot settle would only make requests need more members.
+        // Refuses a joint layout that cannot settle without a down member: requests would only need more members.
         let is_awaited = |member: &NodeId| !self.is_up(*member) && !next.may_settle(n, |node| node != *member);
         if let Some(member) = next.serving().map(|member| member.id).find(is_awaited) {
             return Err(AutopilotObstacle::MemberAway { member });
@@ -240,9 +241,9 @@ impl LayoutStep<'_> {
         Ok(next)
     }
 
-    /// The members that get more partitions must have room for them.
+    /// Checks that the members that gain partitions in `next` have disk space for them.
     fn require_room(&self, next: &Layout) -> Result<(), AutopilotObstacle> {
-        // Nobody knows how much of a store has which code. So each form is assumed to fill it, and the worst counts.
+        // How much data has which code is unknown. So we assume all data in each code in turn, and take the worst case.
         let widths = self.layout().codes_in_use().map(Code::width).chain([N_DEFAULT]);
         let forms: Vec<(u8, u64)> = widths.map(|width| (width, self.place_bytes(width))).collect();
         for member in next.serving().map(|member| member.id) {
@@ -269,9 +270,8 @@ impl LayoutStep<'_> {
         Ok(())
     }
 
-    /// The size of one of a partition's `width` copies or slots, estimated from this node's store. Gossip has only the
-    /// usage of whole file systems, which includes other programs' data. That is the fallback, because
-    /// it errs on the safe side.
+    /// Estimates the bytes of one of a partition's `width` copies or slots from this node's store. The fallback is the
+    /// gossiped usage of whole file systems, which includes other programs' data and so errs on the safe side.
     fn place_bytes(&self, width: u8) -> u64 {
         let per_place = |bytes: u64, node| bytes.checked_div(places(self.layout(), node, width));
         let by_file_system = |member: &Member| {
@@ -285,7 +285,7 @@ impl LayoutStep<'_> {
     }
 }
 
-/// Every code must have a member in each slot, and survive as much as before.
+/// Checks that in `next` every erasure code has a member in each slot, and survives as many failures as before.
 fn require_slots(layout: &Layout, next: &Layout) -> Result<(), AutopilotObstacle> {
     for code in layout.needed_codes() {
         if next.serving().count() < usize::from(code.width()) {
@@ -308,7 +308,7 @@ fn least_spread(layout: &Layout, n: u8, site: fn(&Member) -> &str) -> usize {
     layout.partitions().map(spread).min().unwrap_or(0)
 }
 
-/// The number of partitions in which a member is among the first `width`.
+/// The number of partitions in which a member is among the first `width` of the preference list.
 fn places(layout: &Layout, node: NodeId, width: u8) -> u64 {
     let is_home = |at: &Partition| layout.new_homes(*at, width).contains(&node);
     layout.partitions().filter(is_home).count() as u64

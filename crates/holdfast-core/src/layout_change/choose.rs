@@ -1,7 +1,7 @@
-//! Chooses the next layout by one run of Paxos among the voters of this one (rule L2).
+//! Chooses the next layout by one run of Paxos among the voters of the present layout (rule L2).
 //!
-//! **Invariant**: a ballot's votes count for the life of a vote, which a member with a lost disk
-//! waits out.
+//! **Invariant**: a ballot's votes expire after `vote_life_ms`. A member that has lost its disk waits that long before
+//! it votes again.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -23,20 +23,20 @@ use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
-/// How long a choice is tried, in microseconds.
+/// The timeout for choosing the next layout by Paxos, in microseconds.
 const CHOOSE_US: u64 = 15_000_000;
-/// A voter finishes a choice by itself after this long, in microseconds.
+/// A voter that has accepted a layout finishes the vote itself after this many microseconds, in case the proposer died.
 const FINISH_AFTER_US: u64 = 3_000_000;
-/// How long a choice waits for a spare that is starting, in microseconds. Its own wait is shorter (rule S1).
+/// How long a vote that adds a spare waits for it to start, in microseconds. Its start-up wait is shorter (rule S1).
 const STARTING_WAIT_US: u64 = 7_000_000;
-/// Between two looks at such a spare, in milliseconds.
+/// The interval for polling whether a spare that is to be added has finished starting, in milliseconds.
 const STARTING_LOOK_MS: u64 = 50;
-/// The longest pause after a higher ballot was met, in microseconds.
+/// The longest random backoff after a proposal has met a higher ballot, in microseconds.
 const BACKOFF_US_MAX: u32 = 500_000;
 
 enum ChoicePhase {
     Paused,
-    /// With the accepted proposal of the highest ballot so far.
+    /// The prepare phase of Paxos, with the highest-ballot proposal that a voter has reported as accepted so far.
     Preparing(Option<(Ballot, Arc<Layout>)>),
     Accepting(Arc<Layout>),
     /// This node is storing the chosen layout.
@@ -46,7 +46,7 @@ enum ChoicePhase {
 pub(crate) struct ChooseOp {
     id: OpId,
     operator: Option<(ClientToken, LayoutChange)>,
-    /// What is proposed unless a voter has accepted another layout.
+    /// The layout that this node proposes, unless a voter has accepted another one.
     own: Arc<Layout>,
     is_own_proposed: bool,
     phase: ChoicePhase,
@@ -58,7 +58,7 @@ pub(crate) struct ChooseOp {
 }
 
 impl ChooseOp {
-    /// Begins an operator's change.
+    /// Checks an operator's change of the layout, and begins the vote on it.
     pub(crate) fn request(step: &mut LayoutStep<'_>, token: ClientToken, change: LayoutChange) {
         match step.plan(&change) {
             Ok(layout) => Self::spawn(step, layout, Some((token, change))),
@@ -70,7 +70,7 @@ impl ChooseOp {
         Self::spawn(step, layout, None);
     }
 
-    /// An accepted layout may be chosen although its proposer has died.
+    /// Finishes the vote on a layout that this node accepted a while ago, because its proposer may have died.
     pub(super) fn finish_if_overdue(step: &mut LayoutStep<'_>) {
         let (now_us, accepted) = (step.now().mono_us, step.layouts().vote().accepted.clone());
         let since_us = step.work.accepted_us.take().unwrap_or(now_us);
@@ -101,8 +101,8 @@ impl ChooseOp {
         step.begun.push(Box::new(op));
     }
 
-    /// A node answers no read until the others have confirmed its disk. As one of two homes, it would
-    /// make reads fail.
+    /// Whether the proposal adds a spare that is still starting. Such a node answers no read until the other members
+    /// have confirmed its disk, so as one of two homes it would make reads fail.
     fn adds_starting_spare(&self, step: &LayoutStep<'_>) -> bool {
         let is_starting = |node| {
             let facts = step.membership().gossip.facts_of(node);
@@ -143,7 +143,7 @@ impl ChooseOp {
         Progress::Until(self.wake_us)
     }
 
-    /// Members that miss this learn of the layout by the stamp of a later message.
+    /// Sends the chosen layout to all members. Those that miss it learn of it from the layout stamp of a later message.
     fn publish(&mut self, step: &mut LayoutStep<'_>, layout: &Arc<Layout>) -> Progress {
         for member in step.layout().members() {
             ask_about_layout(
@@ -180,7 +180,7 @@ impl Operation<LayoutLayer> for ChooseOp {
         if self.own.era() == step.layout().era() {
             return self.prepare(step);
         }
-        // A forced layout has no vote.
+        // A forced layout, which has a new era, is published without a vote.
         self.is_own_proposed = true;
         self.publish(step, &self.own.clone())
     }

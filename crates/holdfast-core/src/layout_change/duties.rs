@@ -1,10 +1,10 @@
-//! The part of the autopilot that acts for a launcher, on the disk that the change concerns.
+//! Carries out *duties*: the layout changes that a machine's launcher requests, on the disk that the change concerns.
 //!
-//! An empty disk at the path of a failed one takes its place without the hour's wait (rule L2), because the operator
+//! An empty disk at the path of a failed one replaces it without the autopilot's hour (rule L2), because the operator
 //! has shown that the old disk is gone. Both have the same host and zone, so the copies stay as spread as they were.
 //! Other members may be away or damaged meanwhile, as far as the budget covers them (rules T4, R5).
 //!
-//! **Invariant**: no change is forced or gives up writes.
+//! **Invariant**: no duty forces a layout or gives up writes.
 
 use alloc::collections::BTreeSet;
 use alloc::vec;
@@ -19,23 +19,24 @@ use crate::types::ids::NodeId;
 use crate::types::member::state::MemberState;
 use crate::wire::effect::{Effect, Notice};
 
-/// The pause between two plans doubles up to this, in milliseconds. Planning is costly, and a refusal may last for days.
+/// The longest backoff before a launcher's request is planned again, in milliseconds. Planning is costly, and a refusal
+/// may last for days.
 const PAUSE_MS_MAX: u64 = 8_000;
 
 #[derive(Default)]
 pub(super) struct DutyProgress {
-    /// When the next plan may be made, in monotonic microseconds.
+    /// When the requested layout change may be planned again, in monotonic microseconds.
     plan_us: u64,
     pause_ms: u64,
     has_proposed: bool,
-    /// The vote on its last proposal is under way.
+    /// Whether the vote on the last layout that was proposed for this duty is under way.
     is_voting: bool,
-    /// Why that vote failed, until this is reported.
+    /// Why the last vote on this duty's layout failed. Cleared once it is reported.
     failed_vote: Option<LayoutRefusal>,
     reported: Option<DutyObstacle>,
 }
 
-/// What a duty demands now.
+/// What must happen next for a layout change that the launcher has requested.
 #[derive(PartialEq, Eq, Debug)]
 enum DutyStep {
     Done,
@@ -49,14 +50,14 @@ impl LayoutStep<'_> {
         self.check_layout_soon();
     }
 
-    /// Notes the end of a vote that no operator has asked for.
+    /// Records the outcome of a layout vote that no operator has requested, for the duties that wait for it.
     pub(super) fn note_vote_ended(&mut self, refusal: Option<&LayoutRefusal>) {
         for progress in self.work.duties.values_mut().filter(|progress| progress.is_voting) {
             (progress.is_voting, progress.failed_vote) = (false, refusal.cloned());
         }
     }
 
-    /// Proposes what the duties demand, and reports each new obstacle.
+    /// Proposes the layout changes that the launcher has requested, and reports each new obstacle.
     pub(super) fn pursue_duties(&mut self) {
         for (duty, mut progress) in core::mem::take(&mut self.work.duties) {
             let failed_vote = progress.failed_vote.take().map(DutyObstacle::Refused);
@@ -96,7 +97,7 @@ impl LayoutStep<'_> {
         let (lost, cover) = self.judge_losses(&away);
         match succession(layout, &views, (&lost, cover), self.me(), predecessor) {
             DutyStep::Propose(_) if self.waits_while_joint() => DutyStep::Wait(DutyObstacle::ChangeUnderWay),
-            // Adding this disk after its predecessor has left removes nothing.
+            // Damage matters only for a removal, and adding this disk after its predecessor has left removes nothing.
             DutyStep::Propose(change) if layout.member(predecessor).is_some() => match self.cover_of_removal(&away) {
                 Err(Some(damaged)) => DutyStep::Wait(DutyObstacle::OtherMemberDamaged(damaged)),
                 _ => DutyStep::Propose(change),
@@ -122,7 +123,7 @@ impl LayoutStep<'_> {
     }
 }
 
-/// How the spare `me` gets the place of its predecessor.
+/// Decides the next step by which the spare `me` replaces `predecessor`, the disk that was at its path.
 fn succession(
     layout: &Layout,
     members: &[MemberView],
@@ -131,7 +132,7 @@ fn succession(
     predecessor: NodeId,
 ) -> DutyStep {
     let is_spare = |node| layout.role(node) == Some(MemberRole::Spare);
-    // The successor of a spare is a spare.
+    // A disk that replaces a spare stays a spare, so nothing needs to change.
     let Some(own) = layout.member(me).filter(|_| is_spare(me) && !is_spare(predecessor)) else {
         return DutyStep::Done;
     };
@@ -145,7 +146,7 @@ fn succession(
         (None, Some(other)) => Err(DutyObstacle::OtherMemberAway(other)),
         _ if layout.role(predecessor) == Some(MemberRole::Gone) => Err(DutyObstacle::ChangeUnderWay),
         (_, Some(other)) if cover.is_none() => Err(DutyObstacle::OtherMemberAway(other)),
-        // A layout that has given up would accept any further removal.
+        // Waits here, because a layout that has given up writes would accept any further removal unchecked.
         _ if cover.is_none() && layout.gives_up() => Err(DutyObstacle::ChangeUnderWay),
         (Some(old), _) => match obstacle_to_replacing(layout, members, old, own) {
             Some(obstacle) => Err(obstacle),
@@ -164,13 +165,13 @@ fn succession(
     })
 }
 
-/// What keeps `own` from replacing `old`.
+/// What keeps the new disk `own` from replacing the member `old`, if anything.
 fn obstacle_to_replacing(layout: &Layout, members: &[MemberView], old: &Member, own: &Member) -> Option<DutyObstacle> {
     let Some(view) = members.iter().find(|view| view.node == old.id) else {
         return Some(DutyObstacle::PredecessorNotDown);
     };
     let usable_bytes = own.capacity_bytes / 100 * AutopilotObstacle::USED_PERCENT_MAX;
-    // Disks of one nominal size differ a little.
+    // A disk up to 5 % smaller counts as equally large, because disks of one nominal size differ a little.
     let is_as_large = own.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20;
     let has_room = is_as_large || (view.facts.as_ref()).is_some_and(|facts| facts.disk_used_bytes <= usable_bytes);
     match view.state {
@@ -178,7 +179,7 @@ fn obstacle_to_replacing(layout: &Layout, members: &[MemberView], old: &Member, 
         MemberState::Up | MemberState::Suspect | MemberState::Unheard => Some(DutyObstacle::PredecessorNotDown),
         _ if !layout.is_serving(old.id) => Some(DutyObstacle::PredecessorDraining),
         _ if (&old.host, &old.zone) != (&own.host, &own.zone) => Some(DutyObstacle::PredecessorElsewhere),
-        // A disk that was swapped while its machine was off has said goodbye.
+        // A cleanly stopped disk is replaced too, because it may have been swapped while its machine was off.
         MemberState::Down | MemberState::Stopped => (!has_room).then_some(DutyObstacle::PredecessorLarger),
     }
 }

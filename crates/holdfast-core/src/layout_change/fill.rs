@@ -1,8 +1,8 @@
-//! Copies to a new home the rows and acceptor states that one old home holds for it (rule L5).
+//! Fills a new home: copies the rows and acceptor states that one old home, the *source*, holds for it (rule L5).
 //!
-//! One pass is enough. The source answers only in the joint layout, so it takes no more writes of
-//! earlier ones, and later writes reach the new homes by themselves. Sources follow each other, and
-//! only rows that differ are fetched, so each row travels once.
+//! One pass is enough. The source answers only in the joint layout, so it accepts no more writes of earlier layouts,
+//! and later writes reach the new homes directly. Sources are copied one after another, and only rows that differ are
+//! fetched, so each row travels once.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -24,19 +24,19 @@ use crate::wire::message::{Message, OpId, RangeRows, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::round_message::{AcceptorCursor, AcceptorPage, RoundReply, RoundRequest};
 
-/// Questions without a useful answer after which the next source is tried.
+/// After this many requests without a useful answer, a new home tries to fill from the next old home.
 const ATTEMPTS_MAX: u32 = 10;
 
 enum FillStage {
-    /// After a lost disk: whether the source is choosing a next layout (rule S2).
+    /// After this node has lost its disk: asking whether the source is voting on a next layout (rule S2).
     Vote,
-    /// The number of a space, and the key at which its digests go on.
+    /// Fetching the digests of rows: the index into `COMPARED_SPACES`, and the key at which the next page begins.
     Digests(usize, Vec<u8>),
-    /// The rows of a page that differ.
+    /// Fetching the rows of a page whose digests differ from this node's.
     Rows(usize, RangeRows),
     AcceptorStates(AcceptorCursor),
-    /// Acceptor states with commits that happened after their rows were copied, and the row keys of the versions that
-    /// their receipts name. No context shows whether our copies of those versions are stale, so all are fetched.
+    /// Fetching what acceptor states have committed after their rows were copied, and the versions that their receipts
+    /// name, by row key. No context shows whether our copies of those versions are stale, so all are fetched.
     Commits(Box<AcceptorPage>, Vec<Vec<u8>>),
     Done,
 }
@@ -81,7 +81,7 @@ impl FillOp {
         step.begun.push(Box::new(op));
     }
 
-    /// The next stage, and the bytes that were moved. `None`: the question is repeated later.
+    /// Handles a reply of the source. Returns the next stage and the bytes moved, or `None` to retry the request later.
     fn take(&self, step: &mut LayoutStep<'_>, reply: LayoutReply) -> Option<(FillStage, u64)> {
         match (&self.stage, reply) {
             (FillStage::Vote, LayoutReply::Report(report)) => {
@@ -143,8 +143,8 @@ impl FillOp {
         }
     }
 
-    /// `None`: the source must first repair an acceptor state. On a majority of the new homes, the damage
-    /// would end the rounds of its key for ever.
+    /// Handles a page of the source's acceptor states, and returns the next stage. `None` if the source must first
+    /// repair a damaged state: on a majority of the new homes, the damage would block its key's rounds for ever.
     fn take_acceptor_page(&self, step: &mut LayoutStep<'_>, mut page: AcceptorPage) -> Option<FillStage> {
         page.states.retain(|(place, _)| {
             is_filled_by(
@@ -182,8 +182,8 @@ impl FillOp {
     }
 }
 
-/// Whether so many homes of a key were given up that this node copies all the others. It then gets every vote that is
-/// left, and can skip a damaged acceptor state instead of inheriting the damage.
+/// Whether so many homes of a key were given up that this node copies all remaining ones. If so, it gets every vote
+/// that is left, and can skip a damaged acceptor state instead of inheriting the damage.
 fn copies_all_remaining_homes(step: &LayoutStep<'_>, place: &Place) -> bool {
     let layout = step.layout();
     step.buckets().known_n(place.bucket).is_some_and(|n| {
@@ -192,7 +192,7 @@ fn copies_all_remaining_homes(step: &LayoutStep<'_>, place: &Place) -> bool {
     })
 }
 
-/// The rows without which these acceptor states would look damaged here.
+/// The rows whose commits this node has missed, and without which the page's acceptor states would look damaged.
 fn missed_commits(step: &LayoutStep<'_>, page: &AcceptorPage) -> RangeRows {
     let missed = page.states.iter().filter(|(place, copy)| {
         copy.as_ref()
@@ -218,7 +218,7 @@ fn merge_acceptor_page(step: &mut LayoutStep<'_>, mut page: AcceptorPage) -> Fil
     next.map_or(FillStage::Done, FillStage::AcceptorStates)
 }
 
-/// What follows when these rows of a page are still to be fetched.
+/// The next stage of filling a new home, given the rows of a page that are still to be fetched.
 fn stage_for(at: usize, page: RangeRows) -> FillStage {
     if !page.rows.is_empty() {
         FillStage::Rows(at, page)

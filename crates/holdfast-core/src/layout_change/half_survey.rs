@@ -20,9 +20,9 @@ use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
-/// The pause between two surveys while reads wait for an agreement, in milliseconds.
+/// The pause between two polls of a machine's surviving disks while reads wait for them to agree, in milliseconds.
 const RETRY_MS: u64 = 200;
-/// The pause between two surveys of a half that serves, and the timeout of each, in milliseconds.
+/// The pause between two polls of a half that serves reads, and the timeout of each poll, in milliseconds.
 const SURVEY_MS: u64 = 1_000;
 
 pub(crate) struct HalfSurveyOp {
@@ -107,7 +107,7 @@ impl Operation<LayoutLayer> for HalfSurveyOp {
         end_survey(step, SURVEY_MS)
     }
 
-    /// A slow disk does not end an agreement, because each read waits for that disk anyway.
+    /// Retries a poll that has timed out. The half keeps serving, because each read waits for the slow disk anyway.
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         end_survey(step, RETRY_MS)
     }

@@ -3,7 +3,7 @@
 //! 1. `plan.rs` checks the change, and `choose.rs` has the members choose a joint layout.
 //! 2. `fill.rs` copies rows and acceptor states to the new homes. Requests need both sets of homes meanwhile.
 //! 3. `survey.rs` finds the new homes filled, and proposes the settled layout.
-//! 4. `handover.rs` moves the chunks. Former homes drop what all present homes have confirmed.
+//! 4. `handover/` moves the chunks. Former homes drop what all present homes have confirmed.
 //! 5. `survey.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
 //!
 //! A conversion to another code repeats the last two steps for one range of partitions after another (rule E9).
@@ -43,7 +43,7 @@ pub(crate) use choose::ChooseOp;
 pub(crate) use half_survey::HalfSurveyOp;
 pub(crate) use plan::plan;
 
-/// Time between two checks of what a change needs next, in milliseconds.
+/// The interval for checking what a change of the layout needs next, in milliseconds.
 const CHECK_MS: u64 = 500;
 
 pub(crate) struct LayoutLayer;
@@ -52,26 +52,26 @@ impl Layer for LayoutLayer {
     type Step<'a> = LayoutStep<'a>;
 }
 
-/// What this node has moved since its start, and what it still has to.
+/// The data that this node has moved for layout changes since its start, and what it still has to move.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct MoveStats {
-    /// Rows that it has fetched as a new home, or sent as a former one.
+    /// Rows that this node has fetched as a new home, or sent as a former home.
     pub rows_moved: u64,
-    /// Bytes of those rows, and of the chunks that it has sent.
+    /// Bytes of the rows and chunks that this node has moved for layout changes.
     pub bytes_moved: u64,
-    /// Bytes of chunks that it must still send. They are counted once the layout is settled.
+    /// Bytes of chunks that this node must still hand over. They are counted once the layout is settled.
     pub bytes_left: u64,
-    /// Members of which it must still copy some, as a new home.
+    /// The number of old homes that this node, as a new home, may still have to copy rows from.
     pub sources_left: usize,
-    /// The member that it is copying, and the partition that it has reached there.
+    /// The member from which this node is copying rows, and the partition that the copy has reached.
     pub filling_from: Option<(NodeId, u16)>,
-    /// A member that is down or refuses, and so holds up this node's part.
+    /// A member that is down or refuses requests, and so holds up this node's part of the layout change.
     pub waits_for: Option<NodeId>,
     /// The first dead member that the autopilot on this node cannot replace, and the reason.
     pub autopilot_blocked: Option<(NodeId, AutopilotObstacle)>,
 }
 
-/// The work on the layout that is running on this node.
+/// The state of this node's running work on layout changes.
 #[derive(Default)]
 pub(crate) struct LayoutWork {
     check_us: u64,
@@ -79,9 +79,9 @@ pub(crate) struct LayoutWork {
     is_handing_over: bool,
     /// The number of running `SurveyOp`s and `ChooseOp`s.
     steering: usize,
-    /// Since when this node has had an accepted proposal, in monotonic microseconds.
+    /// Since when this node has held an accepted proposal for the next layout, in monotonic microseconds.
     accepted_us: Option<u64>,
-    /// The present outage, and since when it has been the same.
+    /// The members that are down, and since when that set has been unchanged, in monotonic microseconds.
     outage: Option<(autopilot::Outage, u64)>,
     duties: BTreeMap<DiskDuty, duties::DutyProgress>,
     /// The size of this node's store, as last measured by the runtime.
@@ -90,7 +90,7 @@ pub(crate) struct LayoutWork {
 }
 
 impl LayoutWork {
-    /// When the next check is due. The autopilot needs no timer, because gossip wakes the node.
+    /// When the layout change is checked next, if at all. The autopilot needs no timer, because gossip wakes the node.
     pub(crate) fn next_us(&self, layout: &Layout, state: &LayoutState, is_filling: bool) -> Option<u64> {
         let is_busy = layout.is_changing()
             || layout.is_moving_chunks()
@@ -101,11 +101,11 @@ impl LayoutWork {
     }
 }
 
-/// What the operations of this part may read and change while they handle one event.
+/// What the operations of a layout change may read and modify while they handle one event.
 pub(crate) struct LayoutStep<'a> {
     below: CoordinatorStep<'a>,
     work: &'a mut LayoutWork,
-    /// Operations of this part that begin at the end of the input.
+    /// New operations of the layout change, which start once the present input has been handled.
     pub(crate) begun: Vec<Box<dyn Operation<LayoutLayer>>>,
 }
 
@@ -118,7 +118,6 @@ impl<'a> LayoutStep<'a> {
         }
     }
 
-    /// The coordinators' part of this context.
     pub(crate) const fn coordinators(&self) -> &CoordinatorStep<'a> {
         &self.below
     }
@@ -131,12 +130,12 @@ impl<'a> LayoutStep<'a> {
         self.below.anti_entropy_mut()
     }
 
-    /// Checks the progress of a change right after this input.
+    /// Schedules a check of the layout change's progress right after the present input.
     pub(crate) const fn check_layout_soon(&mut self) {
         self.work.check_us = 0;
     }
 
-    /// Begins what the layout needs next.
+    /// Starts the next work of a layout change, if a check is due: filling, handover, a survey or a vote.
     pub(crate) fn check_layout_if_due(&mut self) {
         if self.now().mono_us < self.work.check_us {
             return;
@@ -156,7 +155,7 @@ impl<'a> LayoutStep<'a> {
         if self.work.steering > 0 || !self.is_first_voter() {
             return;
         }
-        // This waits for no running change, which could not finish without the dead members.
+        // The autopilot does not wait for a running change, which could not finish without the dead members.
         if let Some(overdue) = overdue
             && let Some(next) = self.plan_replacement(&overdue)
         {
@@ -167,7 +166,7 @@ impl<'a> LayoutStep<'a> {
         }
     }
 
-    /// Chunks may move for days, so the members are asked only when all of them could say yes.
+    /// Whether all members could have finished their handover. Chunks may move for days, so only then are they polled.
     fn may_chunks_have_moved(&self) -> bool {
         let could_all_agree = self.layouts().handover() == HandoverStage::Done
             && self.layout().chunk_holders().all(|node| self.is_up(node));
@@ -188,7 +187,7 @@ impl<'a> LayoutStep<'a> {
         )
     }
 
-    /// The members that count as lost while these are down, and how the budget covers them (rule T1).
+    /// The members that count as lost while the members in `down` are down, and how the budget covers them (rule T1).
     fn judge_losses(&self, down: &BTreeSet<NodeId>) -> (BTreeSet<NodeId>, Option<Cover>) {
         let (layout, facts) = (self.layout(), self.code_facts());
         let lost = layout.lost_members(down, &facts);
@@ -210,19 +209,20 @@ impl<'a> LayoutStep<'a> {
         })
     }
 
-    /// The planted fault `AutopilotWaitsWhileJoint`.
+    /// Whether the planted fault `AutopilotWaitsWhileJoint` stops the autopilot now.
     fn waits_while_joint(&self) -> bool {
         self.is_planted(Planted::AutopilotWaitsWhileJoint) && self.layout().is_joint()
     }
 
-    /// The size of this node's store. Until the runtime has measured it, the usage of the whole file system stands
-    /// in, which errs on the safe side.
+    /// The size of this node's store. Until the runtime has measured it, the usage of the whole file system is used,
+    /// which errs on the safe side.
     fn stored_bytes(&self) -> u64 {
         let by_file_system = || Some(self.membership().gossip.facts_of(self.me())?.disk_used_bytes);
         self.work.stored_bytes.or_else(by_file_system).unwrap_or(0)
     }
 
-    /// One member proposes the next step, so that proposals seldom compete. Safety never depends on it.
+    /// Whether this node is the first healthy voter, which proposes the next layout so that proposals seldom compete.
+    /// Safety never depends on there being only one proposer.
     fn is_first_voter(&self) -> bool {
         let is_sound = |node| {
             self.membership()
@@ -234,7 +234,7 @@ impl<'a> LayoutStep<'a> {
         self.layout().voters().find(can) == Some(self.me())
     }
 
-    /// Counts moved bytes, and returns when the throttle allows the next ones.
+    /// Counts moved bytes, and returns the time at which the throttle allows moving more.
     fn throttle(&mut self, bytes: u64) -> u64 {
         self.work.stats.bytes_moved += bytes;
         self.now().after_us(self.layout().move_us(self.me(), bytes))

@@ -1,4 +1,4 @@
-//! Checks a change against what this node knows of the members now. A preview ends here.
+//! Checks a layout change against what this node knows of the members now. A preview does only this check.
 
 use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use crate::layout_change::take_over::plan_forced;
@@ -11,7 +11,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 use crate::wire::LEVEL_OF_0_5;
 
-/// The layout that a change would give.
+/// The layout that a change would produce, or the reason why the change is refused.
 pub(crate) fn plan(
     layout: &Layout,
     membership: &Membership,
@@ -49,16 +49,16 @@ pub(crate) fn plan(
         None => layout.changed_with(change, &registry.quorums(layout), &facts)?,
     };
     let level = next.format_level();
-    // A take-over has already checked the levels of the surviving disks, and the lost ones would run the same program.
+    // Take-overs skip the check of format levels: the survivors were checked, and lost disks run the same program.
     if level > layout.format_level() && !change.is_take_over() {
-        // A member that is down counts too, because an older release could not rejoin under the new layout.
+        // A member that is down must have the format level too, as an older release could not rejoin under the layout.
         let mut staying =
             (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));
         if let Some(older) = staying.find(|node| !membership.is_known_to_have(*node, level)) {
             return Err(LayoutRefusal::NeedsUpgrade(older));
         }
     }
-    // A newcomer must be able to read the layout, too. One that gossip does not know yet is checked when it connects.
+    // A newcomer must be able to read the layout, too. If gossip does not know it yet, it is checked when it connects.
     let is_older = |node: &NodeId| {
         let facts = membership.gossip.facts_of(*node);
         facts.is_some_and(|facts| facts.format_level < level)

@@ -1,4 +1,4 @@
-//! Asks all members how far they have come, and proposes the next layout if they are ready (rule L3).
+//! Polls all members for their progress in a layout change, and proposes the next layout if they are ready (rule L3).
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
-/// How long a report may take, in milliseconds. It waits for a sync.
+/// The timeout for a member's progress report, in milliseconds. The member syncs its disk before it reports.
 const SURVEY_MS: u64 = 3_000;
 
 pub(super) struct SurveyOp {
@@ -39,7 +39,7 @@ impl SurveyOp {
         step.begun.push(Box::new(op));
     }
 
-    /// A member has answered, or never will. The survey ends with the last one.
+    /// Stops waiting for a member that has answered or is down. Concludes the survey if that was the last member.
     fn stop_awaiting(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
         self.awaited.remove(&node);
         if self.awaited.is_empty() {
@@ -64,7 +64,7 @@ impl SurveyOp {
             let partitions_count = layout.step_partitions_count(step.me(), step.stored_bytes());
             return layout.after_reports(has_handed_over, partitions_count);
         }
-        // A majority of the voters knows every bucket, and so every N for which homes must be filled.
+        // Needs reports from a majority of the voters, which knows every bucket, and so every N that must be filled.
         let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();
         let copies: BTreeSet<u8> = self
             .reports
@@ -77,7 +77,7 @@ impl SurveyOp {
                 .get(&node)
                 .is_some_and(|report| report.is_filled && report.copies.contains(&n))
         };
-        // Every member knows from the layout which buckets change their N.
+        // For buckets whose N changes, any filled member counts, because all members know them from the layout.
         let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
         let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_handed_over))
             && heard >= majority(layout.voters().count())

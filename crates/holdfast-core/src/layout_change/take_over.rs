@@ -29,7 +29,8 @@ pub(super) fn plan_forced(
         let can_read_eras = |member: &Member| {
             next.role(member.id) == Some(MemberRole::Gone) || membership.is_known_to_have(member.id, LEVEL_OF_0_4)
         };
-        // Only a launcher compares eras, so other clusters keep a format that their removed members can read.
+        // Only single machines begin to list eras, because only a launcher compares them. Other clusters keep a format
+        // that their removed members can read.
         if layout.lists_eras() || layout.is_single_machine() && next.members().iter().all(can_read_eras) {
             next.list_era_of(layout);
         }
@@ -45,11 +46,11 @@ pub(super) fn plan_forced(
         ..Losses::default()
     };
     if layout.budget(facts, &losses).is_exceeded && !change.gives_up {
-        // Any disk may have been a stand-in, so every partition may lose writes.
+        // Reports all partitions as at risk, because any lost disk may have been a stand-in for any of them.
         return Err(LayoutRefusal::WouldLoseData(layout.partitions().collect()));
     }
-    // The old homes hold every write, so a running change is cancelled. Its new disks become spares, and are used again.
-    // A recalled disk goes on leaving.
+    // A take-over cancels a running change, because the old homes hold every write. The change's new disks become
+    // spares, and are used again. A recalled disk resumes leaving.
     let cancel = LayoutChange {
         edits: alloc::vec![LayoutEdit::Cancel],
         ..LayoutChange::default()
@@ -90,7 +91,7 @@ impl LayoutStep<'_> {
         }
         let change = LayoutChange {
             edits,
-            // Otherwise the old homes would have no quorum. `plan_forced` has checked the loss against the budget.
+            // Without giving up, the old homes would have no quorum. `plan_forced` checked the loss against the budget.
             gives_up: true,
             ..LayoutChange::default()
         };
@@ -117,9 +118,9 @@ impl LayoutStep<'_> {
             .collect()
     }
 
-    /// The lost disk is assumed to have held as much as this one.
+    /// The obstacle if `new` is too small to replace `old`, which is assumed to have held as much as this node's disk.
     fn lack_of_room(&self, old: &Member, new: &Member) -> Option<AutopilotObstacle> {
-        // Disks of the same nominal size differ by up to 5 %.
+        // A disk up to 5 % smaller counts as equally large, because disks of one nominal size differ that much.
         let has_room = new.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20
             || self.stored_bytes() <= new.capacity_bytes / 100 * AutopilotObstacle::USED_PERCENT_MAX;
         (!has_room).then(|| AutopilotObstacle::NoRoom {

@@ -1,9 +1,9 @@
-//! Brings what this node holds to the homes of a new layout (rules H2, L5): first hints, and once the
-//! layout is settled, rows and chunks. It walks the disk again and again until nothing is left.
+//! The handover: moves this node's data to the homes of a new layout (rules H2, L5): first hints, and once the layout
+//! is settled, rows and chunks. It repeats a *walk*, one scan of the disk, until nothing is left.
 //!
-//! Each page of the walk is offered to its homes, which say what they lack. `bodies/handover.rs` says
-//! where each chunk belongs and who sends it. The sender first asks the receiver for a turn, so that
-//! many senders together keep to the receiver's throttle.
+//! Each page of the walk is offered to its homes, which say what they lack. `bodies/handover.rs` says where each chunk
+//! belongs and who sends it. The sender first asks the receiver for a turn, so that many senders together keep to the
+//! receiver's throttle.
 //!
 //! `page.rs` reads the pages. Their coded chunks go to `bodies/piece_handover` first (rule E8).
 //!
@@ -42,7 +42,7 @@ use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal}
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::request::WantedBodies;
 
-/// What a walk looks through, in this order. Acceptor states go before their rows, because an acceptor state
+/// What a handover scans, in this order. Acceptor states are dropped before their rows, because an acceptor state
 /// without its row looks damaged.
 const WALK: [(HandoverStage, ComparisonSubject); 9] = [
     (HandoverStage::Hints, ComparisonSubject::Rows(Space::Hints)),
@@ -56,20 +56,20 @@ const WALK: [(HandoverStage, ComparisonSubject); 9] = [
     (HandoverStage::Chunks, ComparisonSubject::Chunks),
 ];
 
-/// A question is asked this often in one walk.
+/// How often a handover sends one request before it leaves that home's part of the page to the next scan.
 const ATTEMPTS_MAX: u32 = 4;
-/// How long a chunk may take to be read, sent or removed, in milliseconds.
+/// The timeout for reading, sending or removing a chunk during a handover, in milliseconds.
 const CHUNK_WAIT_MS: u64 = 5_000;
-/// After so many walks without progress, this node also sends the chunks that another home should.
+/// After this many handover scans without progress, this node also sends the chunks that another home should send.
 const STALLED_WALKS_MAX: u32 = 4;
 
-/// A row or chunk of the present page.
+/// A row or chunk that the handover offers to its homes.
 struct Offer {
     key: Vec<u8>,
     digest: Digest,
-    /// Of a chunk.
+    /// The size of the chunk, or 0 for a row.
     bytes: u64,
-    /// Each home, and whether it holds this. `None`: it has not answered.
+    /// Each home, and whether it holds the offered row or chunk. `None` until the home has answered.
     homes: Vec<(NodeId, Option<bool>)>,
 }
 
@@ -78,7 +78,7 @@ impl Offer {
         self.homes.iter().any(|(home, _)| *home == node)
     }
 
-    /// The last check before this node drops its own copy.
+    /// Whether this node may drop its own copy: the final check that all present homes hold the row or chunk.
     fn permits_drop(&self, step: &mut LayoutStep<'_>) -> bool {
         let layout = step.layout();
         let is_held = |(home, holds): &(NodeId, Option<bool>)| {
@@ -96,10 +96,10 @@ impl Offer {
     }
 }
 
-/// Drops a row of which this node is no home by its present layout and registry. Returns whether it is gone.
+/// Drops a row if this node is not its home by the present layout and registry. Returns whether the row is gone.
 fn drop_row(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> bool {
     let is_former_home = bucket_of_row(key).is_some_and(|(partition, bucket)| {
-        // A node that has just lost the bucket's row to damage knows only that its keys have a first home.
+        // Assumes N=1 if damage has just cost this node the bucket's registry row: only the first home is certain.
         let copies = step.buckets().known_n(bucket).unwrap_or_else(|| 1.into());
         !step.layout().is_joint() && !step.layout().is_home(step.me(), partition, copies)
     });
@@ -111,22 +111,22 @@ fn drop_row(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> bool {
 enum PageTask {
     Offer(NodeId),
     PlanSends,
-    /// The bytes of the chunk that is sent next.
+    /// Asking a home for a turn under its throttle, with the size of the chunk that is sent next.
     AskForTurn(NodeId, u64),
-    /// The number of an offer.
+    /// Sending a home the row or chunk with this index in `offers`.
     Send(NodeId, usize),
     Drop,
 }
 
-/// One walk through the disk.
+/// The state of one scan of the disk during a handover.
 #[derive(Default)]
 struct Walk {
-    /// The position in [`WALK`], and the next key there. `None`: that space is finished.
+    /// The scan's index into [`WALK`], and the next key in that space, which is `None` once the space is finished.
     at: usize,
     from: Option<Vec<u8>>,
-    /// Chunks have a position in each partition instead of that key.
+    /// The scan's cursor for chunks, which has a position in each partition instead of one key.
     chunks: ChunkWalk,
-    /// Rows and chunks that this walk could not finish, so that another walk must follow.
+    /// The number of rows and chunks that this scan could not hand over, so that another scan must follow.
     left: u64,
     unsent_bytes: u64,
     has_sent: bool,
@@ -139,15 +139,15 @@ struct Walk {
 pub(super) struct HandoverOp {
     id: OpId,
     walk: Walk,
-    /// What the walk before has left. The first walk sends no chunks and only counts their bytes.
+    /// How many rows and chunks the previous scan has left. `None` in the first, which only counts the chunks' bytes.
     left_before: Option<u64>,
     stalled_walks: u32,
-    /// Walks in a row that have sent nothing.
+    /// The number of consecutive handover scans that have sent nothing.
     idle_walks: u32,
     offers: Vec<Offer>,
     tasks: VecDeque<PageTask>,
     chunk: Option<PushChunk>,
-    /// The coded chunks of the present page, until they are finished.
+    /// The handover of the present page's erasure-coded chunks, while it runs.
     coded: Option<PieceHandover>,
     attempts: u32,
     wake_us: u64,
@@ -223,7 +223,7 @@ impl HandoverOp {
         } else {
             0
         };
-        // Walks that only wait for other members take half of the time at most, and less when stalled.
+        // A scan that sent nothing is followed by a sleep of its own duration, or a multiple of it when stalled.
         let (waiting_us, idle_walks) = if walk.has_sent || left_before.is_none() {
             (0, 0)
         } else {
@@ -281,8 +281,8 @@ impl HandoverOp {
         for offer in core::mem::take(&mut self.offers) {
             let is_joint = step.layout().is_joint();
             let is_own = is_joint || offer.is_for(step.me());
-            // A home that is down gets the chunks of other homes by comparisons when it returns. But the end of the
-            // handover restores the budget, so the homes that are up must hold enough copies (rule T1).
+            // Chunks that we keep need not wait for a down home, which gets them by comparisons when it returns. But
+            // the end of the handover restores the budget, so the homes that are up must hold enough copies (rule T1).
             let copies = offer.homes.iter().filter(|(_, holds)| *holds == Some(true)).count();
             let lacks_copies =
                 step.layout().is_moving_chunks() && copies < step.layout().copies_for_budget(offer.homes.len());
@@ -292,7 +292,7 @@ impl HandoverOp {
             if offer.homes.iter().any(is_awaited) && (is_own || !step.is_planted(Planted::DroppedUnconfirmed)) {
                 self.walk.left += 1;
             } else if let ComparisonSubject::Rows(space) = self.what() {
-                // A row that has changed since its offer is offered again by the next walk.
+                // A row that has changed since it was offered is not dropped. The next scan offers it again.
                 let is_unchanged = step.rows().digest_of_row(space, &offer.key) == Some(offer.digest);
                 if !is_unchanged || !offer.permits_drop(step) || !drop_row(step, space, &offer.key) {
                     self.walk.left += 1;
@@ -316,7 +316,7 @@ impl HandoverOp {
         self.wait_until(step.now().mono_us)
     }
 
-    /// Leaves the rest of this page for a home to the next walk.
+    /// Skips the remaining sends of this page to `home`, and leaves them to the next scan.
     fn pass_over(&mut self, step: &mut LayoutStep<'_>, home: NodeId) -> Progress {
         self.walk.waits_for = Some(home);
         let progress = self.next_task(step);
@@ -374,7 +374,7 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        // What an old copy of a disk holds must not reach the other homes (rule S1).
+        // No handover until this disk is confirmed: data of a stale disk image must not reach the homes (rule S1).
         if !step.disk().trust().is_confirmed() {
             return Self::finish(step);
         }
@@ -467,8 +467,8 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        // There may be no other copy to repair this chunk from, and the change must end all the same. A member with an
-        // intact copy still waits for the homes. Only a former home must not skip one, because it drops its copy next.
+        // Skips a corrupt chunk: there may be no copy to repair it from, and the change must still end. A member with
+        // an intact copy still waits for the homes. A former home must not skip a chunk, as it drops its copy next.
         if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at))) = (&result, self.tasks.front())
             && (step.layout().is_joint() || self.offers[*at].is_for(step.me()))
         {

@@ -1,4 +1,4 @@
-//! Reads the next page of a handover's walk, and plans what is offered to whom.
+//! Reads the next page of a handover's scan of the disk, and plans which rows and chunks are offered to which homes.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -24,7 +24,7 @@ use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::ComparisonSubject;
 use crate::wire::operation::{OperationEvent, Progress};
 
-/// Which buckets a walk looks at in which partitions. A joint layout drops no rows, because it may be cancelled.
+/// Returns the filter of a handover's scan, by partition and bucket. A joint layout drops no rows: it may be cancelled.
 fn wanted_rows(homes: BucketHomes, me: NodeId, is_hint: bool) -> impl Fn(Partition, BucketId) -> bool {
     move |partition, id| {
         let layout = &homes.layout;
@@ -55,7 +55,7 @@ impl HandoverOp {
         self.wait_until(step.now().after_ms(1))
     }
 
-    /// What [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
+    /// The rows that [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
     pub(super) fn load_for_page(&self, step: &LayoutStep<'_>, from: &[u8]) -> Load {
         let ComparisonSubject::Rows(space) = self.what() else {
             return self.walk.chunks.load(step.replica());
@@ -82,7 +82,7 @@ impl HandoverOp {
     fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
         let is_wanted = wanted_rows(step.buckets().homes(), step.me(), is_hint);
-        // Rows that damage hides can neither be handed over nor bring anything back.
+        // Ignores rows that damage hides from the scan: they can neither be handed over nor resurrect deleted data.
         let Ok((page, _)) = step.rows().page_of_rows(space, from, is_wanted) else {
             self.walk.left += 1;
             return;
@@ -103,7 +103,7 @@ impl HandoverOp {
             let is_finished = if is_hint {
                 digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
             } else {
-                // The new homes have copied the acceptor states, and an unreadable row has nothing to give.
+                // Drops without an offer: the new homes copied the acceptor states, and unreadable rows are useless.
                 step.buckets().known_n(bucket).is_some() && drop_row(step, space, &key)
             };
             if !is_finished {
@@ -112,7 +112,7 @@ impl HandoverOp {
         }
     }
 
-    /// Owes a hint to the homes of the present layout (rule H2). `None`: that is not possible yet.
+    /// Readdresses a hint to the homes of the present layout (rule H2). Returns `None` if that is not possible yet.
     fn redirect_hint(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> Option<()> {
         match space {
             _ if step.is_planted(Planted::HintsNotRedirected) => Some(()),
@@ -139,7 +139,7 @@ impl HandoverOp {
         }
     }
 
-    /// Passes an event to the coded chunks of the page. When they are finished, its tasks follow.
+    /// Passes an event to the handover of the page's coded chunks. When that is finished, the page's other tasks run.
     pub(super) fn advance_coded(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
         if let Some(coded) = &mut self.coded {
             let Some(outcome) = coded.handle(step.replica_mut(), event) else {
@@ -155,7 +155,7 @@ impl HandoverOp {
         self.wait_until(step.now().mono_us)
     }
 
-    /// Adds a row or chunk to the page. Without `homes` its bucket is unknown, and it waits for the next walk.
+    /// Adds a row or chunk to the page's offers. Without `homes` its bucket is unknown, and it waits for the next scan.
     fn offer(&mut self, step: &LayoutStep<'_>, homes: Option<&[NodeId]>, (key, digest): (Vec<u8>, Digest), bytes: u64) {
         let Some(homes) = homes else {
             self.walk.left += 1;
