@@ -1,6 +1,6 @@
-//! Decides whom a pass does without, and which bodies it may offer to the other members then (rule X1).
+//! Decides which absent members a collector's pass skips, and which bodies it may collect without them (rule X1).
 //!
-//! The members judge each body again (`replica/serve/replaced.rs`). Only the count of the homes is the collector's alone.
+//! The members judge each body again (`replica/serve/replaced.rs`). Only the collector checks that enough homes are up.
 
 use alloc::vec::Vec;
 
@@ -20,30 +20,30 @@ use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 use crate::wire::LEVEL_OF_0_5;
 
-/// Whether all members know rule X1, and most of them are up. A member of release 0.4.0 does not say which siblings it
-/// holds outside its records.
+/// Whether garbage can be collected without absent members: all members implement rule X1, and a majority is up. A
+/// member of release 0.4.0 does not report which siblings it holds outside its records.
 pub(crate) fn can_free_without_all(layout: &Layout, membership: &Membership) -> bool {
     let up = layout.voters().filter(|voter| membership.is_up(*voter));
     (layout.members().iter()).all(|member| membership.is_known_to_have(member.id, LEVEL_OF_0_5))
         && up.count() >= majority(layout.voters().count())
 }
 
-/// The sibling whose body is collected.
+/// An overwritten or deleted sibling whose body is being collected.
 #[derive(Clone, Copy)]
 pub(super) struct ReplacedSibling {
     pub(super) dot: Dot,
-    /// See [`crate::types::garbage::ReplacedBody::is_new`].
+    /// Whether the body was written after all absent members left: [`crate::types::garbage::ReplacedBody::is_new`].
     pub(super) is_new: bool,
 }
 
-/// The members that a pass does without. There may be none, because the rule also spares the wait for hints.
+/// The down members that a collector's pass skips. There may be none, because rule X1 also spares the wait for hints.
 pub(super) struct Absent {
     contacts: Vec<(NodeId, Contact)>,
     may_write_alone: bool,
 }
 
 impl Absent {
-    /// `None`: the rule does not apply.
+    /// The members that are absent now, or `None` if garbage cannot be collected without them (rule X1).
     pub(super) fn now(step: &GcStep<'_>) -> Option<Self> {
         if !can_free_without_all(step.layout(), step.membership()) {
             return None;
@@ -74,8 +74,8 @@ impl Absent {
         self.contacts.iter().map(member).collect()
     }
 
-    /// The sibling that has left this note, if the other members need only agree to the removal of its body. That must be old
-    /// for all absent members or new for all, because they may have passed a sibling among themselves.
+    /// The replaced sibling of a garbage note, if its body may be removed once the present members agree. The body must
+    /// be old for all absent members or new for all (rule X1), because they may have passed a sibling among themselves.
     pub(super) fn replaced_sibling(&self, step: &GcStep<'_>, key: &[u8], place: &Place) -> Option<ReplacedSibling> {
         let (dot, span_ms, planted) = (dropped_dot(key)?, step.config().commit_span_ms(), step.config().planted);
         let contacts = || self.contacts.iter().map(|(_, contact)| *contact);
@@ -84,7 +84,8 @@ impl Absent {
         ((is_old || is_new) && self.are_outvoted(step, place)).then_some(ReplacedSibling { dot, is_new: !is_old })
     }
 
-    /// Whether a home that is not absent is in every read quorum, every majority, and every set from which a lost disk is refilled (rule S2).
+    /// Whether a present home of the key is in every read quorum, every majority, and every set of homes from which a
+    /// lost disk is refilled (rule S2).
     fn are_outvoted(&self, step: &GcStep<'_>, place: &Place) -> bool {
         let Some(row) = step.buckets().registry().settings_of(place.bucket) else {
             return false;

@@ -1,8 +1,8 @@
-//! Shortens the time for which replaced bodies stay for their readers, as the disks run out of room (rule X2).
-//! Also estimates when space is freed next, which depends on that time.
+//! Shortens the grace period in which replaced bodies stay for their readers, as the disks fill up (rule X2). Also
+//! estimates when space is freed next, which depends on that period.
 //!
-//! Room is compared with the garbage, and not with the size of the disk. A nearly full file system that is shared with other
-//! programs would otherwise break downloads for the sake of a few bytes.
+//! Free space is compared with the garbage, and not with the size of the disk. A nearly full file system that is shared
+//! with other programs would otherwise break downloads for the sake of a few bytes.
 
 use crate::config::NodeConfig;
 use crate::gc::{GarbageCollection, GcStep, body_wait_ms, pass_every_ms};
@@ -11,17 +11,18 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::storage::default_reserve_bytes;
 
-/// The wait is whole while the fullest disk has room for this multiple of the garbage. It is gone once the room is no larger than the garbage.
+/// Replaced bodies keep their whole grace period while the fullest disk's free space is this multiple of the garbage.
+/// The period shrinks to zero as the free space falls to the size of the garbage.
 const ROOM_PER_GARBAGE: u64 = 4;
 
-/// The room on the disks is checked at most this often, in milliseconds.
+/// The shortest interval between two checks of the disks' free space, in milliseconds.
 const ROOM_CHECK_MS: u64 = 1_000;
 
-/// A pass that a full disk brings forward waits for this part of a gate, so that it takes all deletions of one command. The
-/// others would otherwise wait for two gates.
+/// A pass that a full disk triggers is delayed by a gate's wait divided by this number, so that it includes all
+/// deletions of one command. The later deletions would otherwise wait for two gates.
 const GATHERINGS_PER_GATE: u64 = 30;
 
-/// The part of the usual waits that the disks can afford, in thousandths.
+/// The fraction of garbage collection's usual delays that the disks' free space allows, in thousandths.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Grace(u64);
 
@@ -29,7 +30,7 @@ impl Grace {
     pub(super) const WHOLE: Self = Self(1_000);
 
     fn now(step: &GcStep<'_>) -> Self {
-        // Garbage that waits for an absent member would go no sooner.
+        // Ignores garbage that waits for an absent member, because shorter delays would not free it sooner.
         let garbage_bytes = step.garbage().index().bytes().saturating_sub(step.gc.held_bytes);
         if garbage_bytes == 0 {
             return Self::WHOLE;
@@ -63,7 +64,7 @@ impl Default for Grace {
 }
 
 impl GcStep<'_> {
-    /// Brings the next pass forward if the disks run out of room. This needs no timer, because a write or a deletion is an input.
+    /// Starts the next pass earlier if the disks are filling up. Needs no timer, as writes and deletions wake the node.
     pub(super) fn check_room(&mut self) {
         let (now, config) = (self.now(), self.config());
         if self.garbage().index().bytes() == 0 {
@@ -93,7 +94,7 @@ impl GcStep<'_> {
 }
 
 impl GarbageCollection {
-    /// The estimated time until garbage collection next frees space, if no member blocks it. `None`: no body can be freed.
+    /// The estimated time until garbage collection next frees space, unless it is blocked. `None` if it can free none.
     pub(super) fn freed_in_ms(&self, config: &NodeConfig, garbage: &GarbageIndex) -> Option<u64> {
         if garbage.bytes() <= self.held_bytes {
             return None;
@@ -107,7 +108,7 @@ impl GarbageCollection {
         } else {
             body_wait_ms(config, self.grace)
         };
-        // Held bodies are older than the wait, and say nothing about the others.
+        // Skips bodies that are past their delay: absent members or hints block them, so they predict nothing.
         let from_ms = if self.held_bytes > 0 {
             self.wall_ms.saturating_sub(wait_ms)
         } else {

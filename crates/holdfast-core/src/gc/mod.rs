@@ -1,10 +1,10 @@
-//! Garbage collection: deletes chunks that no sibling names any more, and tombstones that no home
-//! needs (rules D10, G1 to G3).
+//! Garbage collection: deletes chunks that no sibling references any more, and tombstones that no home needs (rules
+//! D10, G1 to G3).
 //!
-//! The replica notes garbage as it writes (`replica/garbage`), and [`sweep`] finds what no
-//! note covers. A `pass` through the notes is cut into collections, and [`collect`] deletes the garbage
-//! of each, once every member agrees. Replaced bodies need not wait for the members that are [`absent`], which later make
-//! the removals that are [`owed`]. `grace` shortens the wait on full disks.
+//! The replica stores a *note* for each piece of garbage as it writes (`replica/garbage`), and [`sweep`] finds what no
+//! note covers. A `pass` through the notes is cut into *collections*, and [`collect`] deletes the garbage of each, once
+//! every member agrees. Replaced bodies need not wait for the members that are [`absent`], which later make the
+//! removals that are [`owed`]. `grace` shortens the wait on full disks.
 
 pub(crate) mod absent;
 pub(crate) mod collect;
@@ -36,14 +36,14 @@ use crate::types::ids::{NodeId, Partition, UploadId};
 use crate::types::place::Place;
 use crate::wire::operation::{Layer, Operation};
 
-/// Pause after a pass that had to leave due garbage, in milliseconds.
+/// The delay before the collector retries after a pass that had to leave due garbage, in milliseconds.
 const RETRY_MS: u64 = 60_000;
 
-/// Passes during the time for which garbage waits for its readers. Each reads all notes, so this bounds
-/// how often one note is read, however long that time is.
+/// How many passes the collector makes within the time for which garbage is kept for its readers. Each pass reads all
+/// garbage notes, so this bounds how often one note is read, however long that time is.
 const PASSES_PER_WAIT: u64 = 6;
 
-/// Garbage is overdue this many gates after the pass that should have taken it. The last home of a key
+/// Garbage counts as overdue this many gate waits after the pass that should have collected it. The last home of a key
 /// needs five.
 const OVERDUE_GATES: u64 = 10;
 
@@ -52,7 +52,7 @@ fn body_wait_ms(config: &NodeConfig, grace: Grace) -> u64 {
     grace.shorten(config.dead_wait_ms).max(config.dead_wait_min_ms)
 }
 
-/// Time from the beginning of one pass to that of the next, in milliseconds.
+/// The time between the beginnings of two passes of the garbage collector, in milliseconds.
 fn pass_every_ms(config: &NodeConfig, grace: Grace) -> u64 {
     (body_wait_ms(config, grace) / PASSES_PER_WAIT).max(config.message_life_ms)
 }
@@ -63,49 +63,49 @@ impl Layer for GcLayer {
     type Step<'a> = GcStep<'a>;
 }
 
-/// When this node collects garbage, and what blocks it.
+/// The schedule of this node's garbage collection, and what blocks it.
 #[derive(Default)]
 pub(crate) struct GarbageCollection {
-    /// The present or the last pass.
+    /// The garbage collector's present or last pass.
     pass: CollectorPass,
-    /// When the next pass begins, in monotonic microseconds.
+    /// When the garbage collector's next pass begins, in monotonic microseconds.
     next_pass_us: u64,
-    /// The time of the last input, in Unix milliseconds.
+    /// The time of the node's last input, in Unix milliseconds.
     wall_ms: u64,
-    /// When the next sweep begins, in monotonic microseconds. `None` while one is running, and
-    /// before the first input.
+    /// When the next sweep for unreferenced chunks begins, in monotonic microseconds. `None` while a sweep is running,
+    /// and before the node's first input.
     next_sweep_us: Option<u64>,
-    /// The first sweep since the start has been planned.
+    /// Whether the first sweep for unreferenced chunks since this node's start has been scheduled.
     has_planned_sweep: bool,
-    /// A sweep has begun since the start.
+    /// Whether a sweep for unreferenced chunks has begun since this node's start.
     has_swept: bool,
-    /// A partition without an entry has not been written to or swept since the start.
+    /// The unswept chunks of each partition that has been written to or swept since this node's start.
     unswept: BTreeMap<Partition, Unswept>,
     /// The member that keeps garbage from being collected, and the reason.
     blocked_by: Option<(NodeId, GcBlocker)>,
-    /// When an operator last asked to free space, in monotonic microseconds. A time of the wall
-    /// clock could lie in the future once that clock is corrected, and cover later deletions.
+    /// When an operator last asked to free space, in monotonic microseconds. A wall-clock time could lie in the future
+    /// once that clock is corrected, and so cover later deletions.
     free_asked_us: Option<u64>,
-    /// An operator has asked since the last pass began, so that pass may have left some garbage.
+    /// Whether an operator has asked to free space since the last pass began, so that another pass must follow.
     must_pass_again: bool,
     grace: Grace,
-    /// When `grace` is computed again, in monotonic microseconds.
+    /// When `grace` is next computed from the disks' free space, in monotonic microseconds.
     room_check_us: u64,
-    /// The time of the last input, in monotonic microseconds.
+    /// The time of the node's last input, in monotonic microseconds.
     mono_us: u64,
-    /// The bytes that the last complete pass has left for absent members or hints.
+    /// The bytes of garbage that the last complete pass had to leave because of absent members or undelivered hints.
     held_bytes: u64,
     owed: OwedRemovals,
 }
 
 impl GarbageCollection {
-    /// Collections that have begun and not ended. Most of them only wait at their gate.
+    /// The number of running collections of garbage. Most of them only wait at their gate.
     pub(crate) const fn collections(&self) -> usize {
         self.pass.collections
     }
 
-    /// When the next collection is due, in monotonic microseconds. `None` while it must wait for a running
-    /// one, or when there is no garbage.
+    /// When the next collection is due, in monotonic microseconds. `None` while it must wait for a running collection,
+    /// or when there is no garbage.
     pub(crate) const fn next_collection_us(&self, garbage: &GarbageIndex) -> Option<u64> {
         if self.pass.wants_collection() {
             Some(self.pass.began_us)
@@ -132,8 +132,8 @@ impl GarbageCollection {
         }
     }
 
-    /// Makes the bodies due that are garbage by now. Returns how many gates it takes until they are gone:
-    /// a running pass comes first.
+    /// Makes all bodies that are garbage by now due at once, for an operator. Returns how many gate waits it takes
+    /// until they are gone, which is two if a running pass must end first.
     pub(crate) fn free_space(&mut self, now_us: u64) -> u64 {
         self.free_asked_us = Some(now_us);
         self.must_pass_again = true;
@@ -141,7 +141,7 @@ impl GarbageCollection {
         1 + u64::from(self.pass.is_running())
     }
 
-    /// Whether a sweep begins now. The first input after a start plans the first sweep.
+    /// Whether a sweep for unreferenced chunks begins now. The first call after a start schedules the first sweep.
     fn begin_sweep(&mut self, now_us: u64, first_us: u64) -> bool {
         if !self.has_planned_sweep {
             self.has_planned_sweep = true;
@@ -155,7 +155,7 @@ impl GarbageCollection {
 pub(crate) struct GcStep<'a> {
     below: ReplicaStep<'a>,
     gc: &'a mut GarbageCollection,
-    /// Operations of this part that begin at the end of the input.
+    /// New operations of garbage collection, which start once the present input has been handled.
     pub(crate) spawned: Vec<Box<dyn Operation<GcLayer>>>,
     /// Uploads whose deadline has passed. Coordinators abort them.
     pub(crate) expired_uploads: Vec<(BucketSettings, Place, UploadId)>,
@@ -179,10 +179,10 @@ impl<'a> GcStep<'a> {
         self.member_heard(member);
     }
 
-    /// A member that was absent gets the removals that it has missed, and the garbage that has waited for it gets a pass.
+    /// Handles an absent member's return: schedules the removals that it has missed, and a pass for blocked garbage.
     pub(crate) fn member_heard(&mut self, member: NodeId) {
         if let Some(left_ms) = self.garbage_mut().member_heard(member) {
-            // A collection does without a member only if that is absent at both ends of the gate.
+            // A short absence misses no removals: collections skip only members absent at both ends of the gate.
             if self.now().wall_ms.abs_diff(left_ms) >= self.config().gate_ms() / 2 {
                 self.gc.owed.member_returned(member, self.now().mono_us);
             }
@@ -195,12 +195,12 @@ impl<'a> GcStep<'a> {
         self.now().after_ms(RETRY_MS.min(self.config().gate_ms()))
     }
 
-    /// The members that the present pass asks.
+    /// The members that the collector's present pass asks: all possible holders of chunks, except absent ones.
     fn present_members(&self) -> impl Iterator<Item = NodeId> {
         possible_holders(self.layout()).filter(|member| !self.gc.pass.is_absent(*member))
     }
 
-    /// Returns the key at which a collection begins now, if one is due.
+    /// Begins a collection if one is due, and returns the key of the garbage note at which it starts.
     fn begin_collection(&mut self) -> Option<Vec<u8>> {
         let now = self.now();
         (self.gc.wall_ms, self.gc.mono_us) = (now.wall_ms, now.mono_us);
@@ -218,7 +218,7 @@ impl<'a> GcStep<'a> {
         self.gc.pass.next_from.take()
     }
 
-    /// Plans the next pass if this was the last collection of the present one.
+    /// Records the end of a collection. If it was the last one of the collector's pass, schedules the next pass.
     fn end_collection(&mut self) {
         let (now, config, retry_us) = (self.now(), self.config(), self.retry_us());
         let gc = &mut *self.gc;
@@ -237,14 +237,14 @@ impl<'a> GcStep<'a> {
         };
     }
 
-    /// A member keeps some garbage from being collected. All collections of a pass may find that, so the
-    /// event is told only for the first.
+    /// Reports that a member blocks some garbage from being collected, and schedules an early retry. All collections of
+    /// a pass may be blocked, so the event is emitted only for the first.
     fn report_blocked(&mut self, by: NodeId, why: GcBlocker) {
         self.report_held(by, why);
         self.gc.pass.must_retry = true;
     }
 
-    /// The same for garbage that a retry in a moment would not collect.
+    /// Reports that a member blocks some garbage, without scheduling an early retry, which would not help.
     fn report_held(&mut self, by: NodeId, why: GcBlocker) {
         if self.gc.pass.blocked_by.replace((by, why)).is_none() {
             self.tell(ClusterEvent::GateHeld { by, why });

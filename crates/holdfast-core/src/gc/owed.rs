@@ -1,8 +1,8 @@
-//! Has members that were absent remove the chunks that were collected without them (rule X1).
+//! Has members that were absent remove the chunks that were collected without them: their *owed removals* (rule X1).
 //!
-//! This begins as soon as one returns, and needs no gate. Otherwise comparisons would copy its garbage back to the others,
-//! and it might have no room for the writes that it has missed. A copy may be in transit all the same, so the notes stay
-//! for one more removal, after nobody has been absent for as long as a gate takes.
+//! The removal begins as soon as a member returns, and needs no gate. Otherwise comparisons would copy its garbage back
+//! to the others, and it might have no room for the writes that it has missed. A copy may still be in transit, so the
+//! notes stay for one more removal, after nobody has been absent for as long as a gate takes.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -21,16 +21,16 @@ use crate::types::ids::NodeId;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 
-/// An unanswered request is repeated this often. The next pass tries again.
+/// How often an unanswered request for missed removals is resent. After that, the collector's next pass tries again.
 const RESENDS_MAX: u32 = 40;
 
-/// When the notes of owed removals are walked.
+/// The schedule for replaying the chunk removals that absent members have missed.
 #[derive(Default)]
 pub(super) struct OwedRemovals {
-    /// The last member that has returned since the last walk began.
+    /// The member that has most recently returned since the last replay of missed removals began.
     returned: Option<NodeId>,
     is_running: bool,
-    /// The last walk has not reached its end.
+    /// Whether the last replay of missed removals has failed before its end.
     has_failed: bool,
     /// When a member last returned, in monotonic microseconds.
     returned_us: u64,
@@ -44,26 +44,26 @@ impl OwedRemovals {
 
 pub(crate) struct OwedRemovalsOp {
     requests: GcRequests,
-    /// Where the next page begins. `None`: the last one has been read.
+    /// The key at which the next page of missed removals begins, or `None` after the last page.
     cursor: Option<Vec<u8>>,
-    /// The notes of the present page, and their chunks that the members have not been asked to remove yet.
+    /// The keys of the present page's notes, and their chunks that the members have not been asked to remove yet.
     keys: Vec<Vec<u8>>,
     unremoved: VecDeque<ChunkRange>,
-    /// All members take part, so the notes are deleted.
+    /// Whether all members take part in this replay of missed removals, so that its notes can be deleted afterwards.
     is_final: bool,
     wake_us: u64,
 }
 
 impl OwedRemovalsOp {
-    /// Begins a walk if a member has returned.
+    /// Begins to replay the missed removals if a member has returned.
     pub(crate) fn spawn_if_due(step: &mut GcStep<'_>) {
-        // The first datagram of a member arrives before its connection stands.
+        // Waits until the returned member is up, because its first datagram arrives before it is connected.
         if step.gc.owed.returned.is_some_and(|member| step.is_up(member)) {
             Self::spawn(step, false);
         }
     }
 
-    /// Begins the last walk if all members have been up for long enough, or repeats one that has failed.
+    /// Begins the final replay of missed removals once all members have been up long enough, or retries a failed one.
     pub(super) fn spawn_with_pass(step: &mut GcStep<'_>) {
         let up_for_ms = step.now().mono_us.saturating_sub(step.gc.owed.returned_us) / 1_000;
         let is_final =
@@ -93,7 +93,7 @@ impl OwedRemovalsOp {
         step.spawned.push(Box::new(op));
     }
 
-    /// Waits for the members, asks for the next removal, or ends the page.
+    /// Waits for the members' answers, requests the next removal of chunks, or ends the page of notes.
     fn advance(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         if !self.requests.is_waiting() && !self.unremoved.is_empty() {
             let holders = possible_holders(step.layout()).filter(|node| self.is_final || step.is_up(*node));
@@ -104,7 +104,7 @@ impl OwedRemovalsOp {
         }
         let keys = core::mem::take(&mut self.keys);
         if self.is_final {
-            // A collection that is running may have added notes behind this walk.
+            // While a collection is removing chunks, no page is the last: it may have added notes behind the cursor.
             let is_last_page = self.cursor.is_none() && step.gc.pass.removing == 0;
             step.garbage_mut().forget_owed(keys, is_last_page);
         }
@@ -127,7 +127,7 @@ impl OwedRemovalsOp {
         self.advance(step)
     }
 
-    /// Every event ends here.
+    /// Stores the next wake-up time after an event, or ends the replay of missed removals.
     fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
         if let Ok(Progress::Until(wake_us)) = outcome {
             self.wake_us = wake_us;
@@ -155,7 +155,7 @@ impl Operation<GcLayer> for OwedRemovalsOp {
         let Message::GcReply { result, .. } = message else {
             return Progress::Until(self.wake_us);
         };
-        // A member whose disk is busy is asked again, as after the loss of its reply.
+        // A member whose disk is overloaded is asked again later, as if its reply had been lost.
         if result == Err(Refusal::Overloaded) || self.requests.take_answered(from).is_none() {
             return Progress::Until(self.wake_us);
         }

@@ -1,7 +1,7 @@
-//! A pass: one walk through all notes of garbage on this node, in the order of their keys.
+//! The collector's pass: one scan of all garbage notes on this node, in the order of their keys.
 //!
-//! The pass is cut into collections. Each takes the notes from where the one before stopped, so many
-//! wait at the gate at once, and no note is in two of them. The next pass begins when all have ended.
+//! The pass is cut into collections. Each continues in the notes where the previous one stopped, so many wait at the
+//! gate at once, and no note is in two of them. The next pass begins when all have ended.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,37 +10,37 @@ use crate::gc::absent::Absent;
 use crate::types::garbage::GcBlocker;
 use crate::types::ids::{NodeId, Partition};
 
-/// Collections that run at once. With [`crate::config::COLLECTION_PARTS_MAX`] they keep 64 MiB at most,
-/// and take 8 million parts and tombstones through each gate: over 25,000 a second.
+/// The most collections that run at once. With [`crate::config::COLLECTION_PARTS_MAX`] they use 64 MiB at most, and
+/// take 8 million parts and tombstones through each gate: over 25,000 a second.
 const COLLECTIONS_MAX: usize = 512;
 
-/// Collections that remove garbage at once. Several, because each waits for one sync after the other.
-/// Few, because writes of chunks queue behind their removals.
+/// The most collections that remove garbage at once. There are several because each waits for one sync after another,
+/// and only a few because writes of chunks queue behind their removals.
 const REMOVING_MAX: usize = 8;
 
-/// What the collections of one pass share.
+/// The state that all collections of one pass of the garbage collector share.
 pub(super) struct CollectorPass {
-    /// In monotonic microseconds.
+    /// When the collector's pass began, in monotonic microseconds.
     pub(super) began_us: u64,
-    /// Where the next collection begins. `None` while one still selects its garbage, and at the end.
+    /// The key at which the next collection begins. `None` while one is still selecting its garbage, and at the end.
     pub(super) next_from: Option<Vec<u8>>,
-    /// Collections that have begun and not ended.
+    /// The number of running collections in this pass.
     pub(super) collections: usize,
-    /// Those of them that have left the gate.
+    /// The number of running collections that have passed the gate, and are removing garbage.
     pub(super) removing: usize,
-    /// Those of this node's partitions that had hints when the pass met its first due note, each with a holder. The
-    /// pass takes only replaced bodies from them, so that it does not ask about a whole backlog that could not pass the gate anyway.
+    /// This node's partitions that had hints when the pass met its first due note, each with a holder. The pass takes
+    /// only replaced bodies from them, so that it does not ask about a whole backlog that could not pass the gate.
     pub(super) hinted: Option<BTreeMap<Partition, NodeId>>,
-    /// The members that were down at that time. `None`: rule X1 does not apply, so all must answer.
+    /// The members that were down when the pass met its first due note. `None` if all must answer (no rule X1).
     pub(super) absent: Option<Absent>,
     /// The bytes of garbage that this pass has skipped because of absent members or undelivered hints.
     pub(super) held_bytes: u64,
     /// The member that has last kept garbage of this pass from being collected.
     pub(super) blocked_by: Option<(NodeId, GcBlocker)>,
-    /// Some garbage was left that may be collected in a moment.
+    /// Whether this pass has left garbage that an early retry may collect.
     pub(super) must_retry: bool,
-    /// When the gate opens for the first collection, in monotonic microseconds. It proves nothing about
-    /// what later ones have selected (rule G1).
+    /// When the gate opens for the pass's first collection, in monotonic microseconds. That proves nothing about the
+    /// garbage that later collections have selected (rule G1).
     pub(super) first_gate_us: Option<u64>,
 }
 
@@ -64,7 +64,7 @@ impl CollectorPass {
         self.absent.as_ref().is_some_and(|absent| absent.contains(member))
     }
 
-    /// The member because of which only replaced bodies of a partition can be collected, and the reason.
+    /// The absent member or hint holder that limits a partition's collection to replaced bodies, and the reason.
     pub(super) fn holder_of(&self, partition: Partition) -> Option<(NodeId, GcBlocker)> {
         let absent = self.absent.as_ref().and_then(Absent::first);
         let with_hints = || Some((*self.hinted.as_ref()?.get(&partition)?, GcBlocker::Hints));
@@ -85,7 +85,7 @@ impl CollectorPass {
 }
 
 impl Default for CollectorPass {
-    /// A pass that has ended.
+    /// A collector's pass that has already ended.
     fn default() -> Self {
         Self {
             next_from: None,

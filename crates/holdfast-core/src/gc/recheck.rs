@@ -1,7 +1,7 @@
-//! Chooses the chunks that a sweep asks about although an earlier one has found them in an object (rule D10).
+//! Chooses the chunks that a sweep rechecks although an earlier sweep has found them in an object (rule D10).
 //!
-//! The homes of an object note its chunks when they drop it, but notes can be lost. So each partition is rechecked every
-//! 30 days, and all are once a member has lost its disk or changed its role. Only one home of each chunk asks.
+//! The homes of an object note its chunks as garbage when they drop it, but notes can be lost. So each partition is
+//! rechecked every 30 days, and all are once a member loses its disk or changes its role. One home of each chunk asks.
 
 use crate::bodies::placement::Placement;
 use crate::gc::GcStep;
@@ -16,7 +16,7 @@ const LAP_DAYS: u64 = 30;
 const DAY_KEY: &[u8] = b"rechecked-day";
 const DISKS_KEY: &[u8] = b"rechecked-disks";
 
-/// What one sweep rechecks. Days are counted from 1970, so all members agree on whose turn it is.
+/// Which partitions one sweep rechecks. Days are counted from 1970, so all members agree on whose turn it is.
 pub(super) struct Recheck {
     today: u64,
     /// The number of days since this node last completed a sweep.
@@ -25,7 +25,7 @@ pub(super) struct Recheck {
     have_disks_changed: bool,
 }
 
-/// Changes whenever a disk with notes of garbage may have been lost, or has given up its records.
+/// A hash that changes whenever a member's disk with garbage notes may have been lost, or has handed over its records.
 fn disks_hash(step: &GcStep<'_>) -> u64 {
     let (layout, mut hasher) = (step.layout(), blake3::Hasher::new());
     hasher.update(&[layout.is_joint().into()]);
@@ -49,8 +49,8 @@ impl Recheck {
         }
     }
 
-    /// Which home rechecks the chunks of a partition. `None`: the partition is not due. The homes take turns from lap to
-    /// lap, because one of them may lack its piece.
+    /// The number that selects which home rechecks a partition's chunks, or `None` if the partition is not due. The
+    /// homes take turns every 30 days, because one of them may lack its piece.
     pub(super) fn turn_in(&self, partition: Partition) -> Option<u64> {
         if self.have_disks_changed {
             return Some(0);
@@ -59,7 +59,7 @@ impl Recheck {
         (day % LAP_DAYS < self.days_due).then_some(day / LAP_DAYS)
     }
 
-    /// Whether this node rechecks a chunk. A stray may be the only piece, so its holder always does.
+    /// Whether this node rechecks that a chunk is in use. The holder of a stray always does: it may be the only piece.
     pub(super) fn covers(&self, step: &GcStep<'_>, header: &ChunkHeader) -> bool {
         self.turn_in(header.partition).is_some_and(|turn| {
             Placement::of_header(step.buckets(), header).is_none_or(|placement| {

@@ -1,7 +1,7 @@
-//! Asks several members at once on behalf of a collection or a sweep, and repeats what is not answered.
+//! Sends the requests of a collection or a sweep to several members at once, and resends those that go unanswered.
 //!
-//! A reply names only the operation, so a member has one request at a time. Requests therefore go out in
-//! waves: one to each member, all under one id, and the next wave follows when all are answered.
+//! A reply names only the operation, so a member has one request at a time. Requests therefore go out in *waves*: one
+//! to each member, all under one id, and the next wave follows when all are answered.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -18,14 +18,13 @@ use crate::types::place::Place;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Progress, RESEND_MS};
 
-/// Parts, tombstones or notes in one request. The member reads a few rows for each, all in one step.
+/// The most parts, tombstones or garbage notes in one request. The member reads a few rows for each, all in one step.
 const NAMES_AT_ONCE: usize = 128;
 
-/// The member that keeps an operation from going on, and the reason.
+/// The member that blocks a collection or a sweep, and the reason.
 pub(super) type Blocked = (NodeId, GcBlocker);
 
-/// The homes of a key. If its bucket is unknown, so is the number of homes, and all members are
-/// asked.
+/// The homes to ask about a key's garbage. If the bucket, and so its N, is unknown, all members are asked.
 pub(super) fn homes_to_ask(step: &GcStep<'_>, place: &Place) -> Vec<NodeId> {
     let known = step.buckets().registry().bucket_by_id(place.bucket);
     let n = known.map_or(u8::MAX, |bucket| bucket.settings.n);
@@ -37,15 +36,15 @@ pub(super) fn homes_to_ask(step: &GcStep<'_>, place: &Place) -> Vec<NodeId> {
     step.layout().homes(place.partition, n).collect()
 }
 
-/// The requests of one operation that are not answered yet.
+/// The unanswered requests of one operation of garbage collection.
 pub(super) struct GcRequests {
     id: OpId,
-    /// Requests for later waves.
+    /// Each member's requests that wait until all outstanding requests are answered.
     queued: BTreeMap<NodeId, VecDeque<GcRequest>>,
-    /// Requests of the present wave.
+    /// The outstanding requests, at most one for each member.
     awaited: BTreeMap<NodeId, GcRequest>,
-    /// This node has yet to serve its own request of the wave. That gets a step of its own. Otherwise a
-    /// node that asks only itself would go through all its garbage within one input.
+    /// Whether this node has yet to serve its request to itself, which gets a step of its own. Otherwise a node that
+    /// asks only itself would go through all its garbage within one input.
     is_own_due: bool,
     resends: u32,
     resends_max: u32,
@@ -65,7 +64,7 @@ impl GcRequests {
         }
     }
 
-    /// The present id of the operation.
+    /// The operation's present id, which changes with each wave of requests.
     pub(super) const fn id(&self) -> OpId {
         self.id
     }
@@ -74,7 +73,7 @@ impl GcRequests {
         self.queued.entry(node).or_default().push_back(ask);
     }
 
-    /// Queues the names for each node, in requests of limited size.
+    /// Queues parts, tombstones or notes for their nodes, batched into requests of limited size.
     pub(super) fn queue_names<T>(
         &mut self,
         names: impl IntoIterator<Item = (NodeId, T)>,
@@ -93,7 +92,7 @@ impl GcRequests {
         }
     }
 
-    /// Queues the removal of the next chunks for these members.
+    /// Queues a request to each of `holders` to remove the next chunks of `unremoved`.
     pub(super) fn queue_removal(
         &mut self,
         unremoved: &mut VecDeque<ChunkRange>,
@@ -113,7 +112,7 @@ impl GcRequests {
         holders.for_each(|node| self.queue(node, GcRequest::Remove(ranges.clone())));
     }
 
-    /// Sends the next wave if the present one is answered. `None`: all requests are answered.
+    /// Sends each member its next request once all outstanding ones are answered. Returns `None` when none is left.
     pub(super) fn advance(&mut self, step: &mut GcStep<'_>) -> Result<Option<Progress>, Blocked> {
         if self.awaited.is_empty() {
             self.id = step.new_op();
@@ -136,29 +135,29 @@ impl GcRequests {
         Ok(Some(Progress::Until(wake_us)))
     }
 
-    /// Whether a wave is under way.
+    /// Whether any request is outstanding.
     pub(super) fn is_waiting(&self) -> bool {
         !self.awaited.is_empty()
     }
 
-    /// Whether this member has yet to answer the present wave.
+    /// Whether a request to `node` is outstanding.
     pub(super) fn awaits(&self, node: NodeId) -> bool {
         self.awaited.contains_key(&node)
     }
 
-    /// The request that a member's reply answers. `None`: the reply is a duplicate.
+    /// Removes and returns the request that a member's reply answers, or `None` if the reply is a duplicate.
     pub(super) fn take_answered(&mut self, from: NodeId) -> Option<GcRequest> {
         self.awaited.remove(&from)
     }
 
-    /// Sends this node its own request, or sends the unanswered ones again.
+    /// Sends this node its own request, or resends the unanswered requests.
     pub(super) fn timer(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let me = step.me();
         if core::mem::take(&mut self.is_own_due) {
             self.send_to(step, me);
         } else if self.resend_us <= step.now().mono_us {
             self.resends += 1;
-            // A removal takes seconds of a hard disk's time, of which it may get only the share of background work.
+            // Removals get more resends: they take seconds of a hard disk's time, and run at background priority.
             let is_removing = self.awaited.values().all(|ask| matches!(ask, GcRequest::Remove(_)));
             let slowdown = if is_removing { CLIENT_WEIGHT + 1 } else { 1 };
             if self.resends > self.resends_max * slowdown {
@@ -171,7 +170,7 @@ impl GcRequests {
         Ok(Progress::Until(self.resend_us))
     }
 
-    /// Drops all requests. Their replies will find no operation.
+    /// Drops all requests, and changes the operation's id so that late replies are ignored.
     pub(super) fn cancel(&mut self, step: &mut GcStep<'_>) {
         *self = Self::new(step, self.resends_max);
     }

@@ -1,13 +1,13 @@
-//! The daily sweep: finds chunks that no sibling names (rule D10). They belong to uploads that were
-//! never completed, to writes that failed, or to siblings that only stand-ins ever held.
+//! The daily sweep: finds chunks that no sibling references (rule D10). They belong to uploads that were never
+//! completed, to writes that failed, or to siblings that only stand-ins ever held.
 //!
 //! Each node asks about its unswept chunks (`unswept.rs`) once their commit deadline has passed, and about some others
-//! (`recheck.rs`). It asks one home of the key first: a chunk in an object is then swept, because that home notes it when
-//! the object goes. About the rest it asks all homes, daily until none names them. A sweep deletes nothing: it notes the
-//! chunks that no home names as garbage, and a collection deletes them after the gate.
+//! (`recheck.rs`). It asks one home of the key first: a chunk in an object is then swept, because that home notes it as
+//! garbage when the object goes. About the rest it asks all homes, daily until none references them. A sweep deletes
+//! nothing: it notes unreferenced chunks as garbage, and a collection deletes them after the gate.
 //!
-//! The sweep also aborts uploads that were not completed in time, so that their parts become
-//! garbage. And it adds strays to their worklist that are missing there (rule E6).
+//! The sweep also aborts uploads that were not completed in time, so that their parts become garbage. And it adds
+//! strays to their worklist that are missing there (rule E6).
 //!
 //! **Weak**: a partition with many new chunks has its whole index read, in order. So have all partitions after a start.
 
@@ -39,27 +39,26 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
-/// Headers read in one step.
+/// The most chunk headers that the sweep reads in one step.
 const HEADERS_AT_ONCE: usize = 128;
 
-/// Partitions or single chunks read in one step. Each may cost a seek.
+/// The most partitions or single chunks that the sweep reads in one step. Each may cost a seek.
 const SPANS_AT_ONCE: usize = 32;
 
-/// Homes are asked once this many parts have been found.
+/// The sweep batches this many parts before it asks their homes whether they are referenced.
 const ASK_FROM_PARTS: usize = 128;
 
-/// Uploads checked in one step. Each of them may have to be aborted.
+/// The most uploads that the sweep checks in one step. Each of them may have to be aborted.
 const UPLOADS_AT_ONCE: usize = 8;
 
-/// Pause between two steps, in milliseconds. For a million chunks they add up to 80 s.
+/// The pause between two steps of the sweep, in milliseconds. For a million chunks the pauses add up to 80 s.
 const STEP_MS: u64 = 10;
 
-/// An unanswered request is repeated this often. Then its parts wait for the next sweep. The rows for one
-/// request may take a second of a hard disk, and many times as long while it serves clients first.
+/// How often the sweep resends an unanswered request before it leaves those parts to the next sweep. Reading the rows
+/// for one request may take a hard disk a second, and many times as long while it serves clients first.
 const RESENDS_MAX: u32 = 40;
 
-/// Has coordinators abort uploads whose deadline has passed. Returns where to continue, if there
-/// are more to check.
+/// Has coordinators abort uploads whose deadline has passed. Returns the key at which to continue, if any is left.
 fn abort_expired(step: &mut GcStep<'_>, from: &[u8]) -> Option<Vec<u8>> {
     let (expired, next) = step.rows().expired_uploads(from, UPLOADS_AT_ONCE);
     for (place, upload) in expired {
@@ -70,14 +69,14 @@ fn abort_expired(step: &mut GcStep<'_>, from: &[u8]) -> Option<Vec<u8>> {
     next
 }
 
-/// Returns a test of whether a commit deadline has passed. Without a stored time the clock must do, which the gate
-/// compares with those of all members.
+/// Returns a test of whether a chunk's commit deadline has passed. Without a stored trusted time, the test relies on
+/// this node's clock, which the gate compares with the clocks of all members.
 fn has_passed(step: &GcStep<'_>) -> impl Fn(&GcStep<'_>, u64) -> bool + use<> {
     let trusted = step.buckets().trusted_time();
     move |step, deadline_ms| step.is_outlived(deadline_ms) && trusted.is_none_or(|time| time.allows_expiry(deadline_ms))
 }
 
-/// The home that is asked first. All holders of a chunk choose the same one, which then has the rows cached.
+/// The home that a sweep asks first. All holders of a chunk choose the same home, which then has the rows cached.
 fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
     let can_answer = |home: &NodeId| {
         let facts = step.membership().gossip.facts_of(*home);
@@ -94,31 +93,29 @@ enum Stage {
     Finding,
     AskingOneHome,
     AskingAllHomes,
-    /// All homes have answered, and none names the parts that are left.
+    /// Noting the remaining parts as garbage, because all homes have answered and none references them.
     Noting,
 }
 
 pub(crate) struct SweepOp {
-    /// What is left to read of the chunk index, in the order of the partitions.
+    /// The spans of the chunk index that the sweep has yet to read, in the order of the partitions.
     spans: VecDeque<ChunkSpan>,
-    /// The unswept chunks in these spans. The sweep gives back those that it does not find in an object.
+    /// The unswept chunks that this sweep checks. Those that it does not find in an object become unswept again.
     taken: BTreeMap<Partition, Unswept>,
     recheck: Recheck,
-    /// The partitions that had chunks to ask about, until their marks are advanced.
+    /// The partitions in which the sweep has found chunks to ask about, and whose watermarks are not advanced yet.
     asked_in: BTreeSet<Partition>,
     /// The chunks of the batch that have not been found in an object, with their commit deadlines.
     chunks: Vec<(Partition, ChunkId, u64)>,
-    /// Where the walk over uploads continues, which follows that over chunks. `None` when it is
-    /// done.
+    /// The key at which the scan for expired uploads continues, or `None` when it is done. It runs after the chunks.
     uploads_from: Option<Vec<u8>>,
-    /// Parts whose deadline has passed, and how much of each was found.
+    /// The batch of parts whose commit deadline has passed, and how much of each the sweep has found on this disk.
     parts: BTreeMap<(Place, PartId), PartSeen>,
-    /// Requests to the homes about these parts.
+    /// The requests that ask the homes whether the batch's parts are still referenced.
     requests: GcRequests,
     stage: Stage,
     wake_us: u64,
-    /// Ids of deleted buckets whose names are in use again. Computed when the first unknown bucket
-    /// is met.
+    /// The ids of deleted buckets whose names are in use again. Computed when the sweep first meets an unknown bucket.
     past_buckets: Option<BTreeMap<BucketId, Arc<Bucket>>>,
 }
 
@@ -145,8 +142,8 @@ impl SweepOp {
         step.spawned.push(Box::new(op));
     }
 
-    /// Chooses what to read. The first sweep of a run reads everything, because a power cut may have left strays that
-    /// are on no worklist.
+    /// Chooses the chunks that the sweep reads. The first sweep after a start reads all, because a power cut may have
+    /// left strays that are on no worklist.
     fn plan(&mut self, step: &mut GcStep<'_>) {
         let (is_first, has_passed) = (!core::mem::replace(&mut step.gc.has_swept, true), has_passed(step));
         for partition in step.layout().partitions() {
@@ -168,7 +165,7 @@ impl SweepOp {
         }
     }
 
-    /// Reads more headers, or asks homes once enough parts have been found.
+    /// Reads more chunk headers, or asks the homes once the sweep has found enough parts.
     fn walk(&mut self, step: &mut GcStep<'_>) -> Progress {
         let is_over = self.spans.is_empty();
         if self.parts.len() >= ASK_FROM_PARTS || is_over && !self.parts.is_empty() {
@@ -206,7 +203,7 @@ impl SweepOp {
             match walked.rest {
                 Ok(None) => {}
                 Ok(Some(rest)) => return self.spans.push_front(rest),
-                // Readers and scrubs deal with an index that cannot be read. The next sweep tries again.
+                // Readers and scrubs deal with an unreadable index, so the sweep just retries the partition next time.
                 Err(_) => step.unswept(span.partition).merge(&self.taken[&span.partition]),
             }
         }
@@ -216,7 +213,7 @@ impl SweepOp {
         let has_passed = has_passed(step);
         for StoredChunk { header, pieces } in chunks {
             let (partition, id, deadline_ms) = (header.partition, header.id, header.commit_deadline_ms);
-            // While pieces move, the handover takes care of them.
+            // While a partition's pieces are moving, the sweep leaves its strays to the handover.
             let is_moving = are_pieces_moving(step.layout(), partition);
             for stored in pieces.iter().filter(|_| !is_moving) {
                 note_if_stray(step.replica_mut(), &header, stored.piece);
@@ -238,8 +235,8 @@ impl SweepOp {
         }
     }
 
-    /// The place of the key that owns a chunk. The settings of a past bucket are forgotten, but all
-    /// buckets of one name have the same shards, and its orphans name their chunks there (rule B5).
+    /// The place of the key that owns a chunk. The settings of a deleted bucket are forgotten, but all buckets of one
+    /// name have the same shards, and its orphans reference their chunks there (rule B5).
     fn place_of(&mut self, step: &GcStep<'_>, owner: &ObjectKey) -> Option<Place> {
         step.buckets().place_of(owner).or_else(|| {
             let registry = &step.buckets().registry();
@@ -264,9 +261,9 @@ impl SweepOp {
         self.advance(step)
     }
 
-    /// Gives back the chunks that were not found in an object, and advances the marks of the finished partitions.
+    /// Returns the chunks not found in an object to the unswept ones, and advances finished partitions' watermarks.
     ///
-    /// Chunks that are noted as garbage get another look only if they can be listed. Among them are all that were deleted in
+    /// Chunks noted as garbage are swept again only if their partition's list has room. They include all deletions of
     /// the last hour, whose old deadlines would have the next sweep ask about every younger chunk, day after day.
     fn settle_batch(&mut self, step: &mut GcStep<'_>, noted: &BTreeSet<PartId>) {
         for (partition, id, deadline_ms) in self.chunks.drain(..) {
@@ -294,7 +291,7 @@ impl SweepOp {
         self.advance(step)
     }
 
-    /// Waits for the homes, or goes on in a later step once all have answered.
+    /// Waits for the homes' answers, or moves the sweep to its next stage once all have arrived.
     fn advance(&mut self, step: &mut GcStep<'_>) -> Progress {
         match self.requests.advance(step) {
             Ok(Some(progress)) => progress,
@@ -307,7 +304,7 @@ impl SweepOp {
         }
     }
 
-    /// A home cannot answer, so these parts wait for the next sweep.
+    /// Leaves the batch's parts to the next sweep, because a home cannot answer.
     fn skip_batch(&mut self, step: &mut GcStep<'_>) -> Progress {
         self.settle_batch(step, &BTreeSet::new());
         self.stage = Stage::Finding;
@@ -316,8 +313,7 @@ impl SweepOp {
         Progress::Until(step.now().mono_us)
     }
 
-    /// Notes the parts that no home names as garbage. A collection asks once more before it deletes
-    /// them.
+    /// Notes the parts that no home references as garbage. A collection asks once more before it deletes them.
     fn note_unreferenced(&mut self, step: &mut GcStep<'_>) -> Progress {
         let notes = self
             .parts
@@ -331,7 +327,7 @@ impl SweepOp {
         let mut noted: BTreeSet<PartId> = parts.keys().map(|(_, part)| *part).collect();
         if !step.is_planted(Planted::AbandonedKept) {
             let grown = step.garbage_mut().note_abandoned(parts);
-            // A collection that has read the shorter note may be about to delete the longer one.
+            // Parts whose note grew stay unswept: a collection that read the shorter note may soon delete it.
             if step.gc.pass.removing > 0 {
                 noted.retain(|part| !grown.contains(part));
             }
@@ -340,7 +336,7 @@ impl SweepOp {
         Progress::Until(step.now().mono_us)
     }
 
-    /// Remembers the time, so that an event that changes nothing can keep it.
+    /// Stores the wake-up time of `progress`, so that an event that changes nothing can return the same time.
     const fn keep(&mut self, progress: Progress) -> Progress {
         if let Progress::Until(wake_us) = progress {
             self.wake_us = wake_us;

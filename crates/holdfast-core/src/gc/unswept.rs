@@ -1,10 +1,10 @@
-//! Remembers which chunks of this disk no sweep has found in an object yet (rule D10).
+//! Tracks the *unswept* chunks: those on this disk that no sweep has found in an object yet (rule D10).
 //!
-//! **Invariant**: such a chunk is listed in memory, or its commit deadline is at or above the partition's bound. The
-//! disk has only a *mark* for each partition, which no such deadline is below. After a start the mark is the bound.
-//! A repair may write a chunk long after its deadline, and then lowers the mark.
+//! **Invariant**: an unswept chunk is listed in memory, or its commit deadline is at or above the partition's bound.
+//! The disk has only a watermark for each partition, which no such deadline is below. After a start the watermark is
+//! the bound. A repair may write a chunk long after its deadline, and then lowers the watermark.
 //!
-//! **Weak**: a crash right after such a write can lose the lower mark. That costs only space, until `recheck.rs`
+//! **Weak**: a crash right after such a write can lose the lower watermark. That costs only space, until `recheck.rs`
 //! finds the chunk.
 
 use alloc::vec::Vec;
@@ -16,14 +16,14 @@ use crate::types::ids::{ChunkId, Partition};
 use crate::types::storage::{Batch, Space};
 use crate::wire::format::rows::{decode, encode};
 
-/// Chunks that a partition lists. Each costs a seek, so for many more it is cheaper to read its index in order.
+/// The most unswept chunks listed for a partition. Each costs a seek, so for many more a scan of its index is cheaper.
 const LISTED_MAX: usize = 32;
 
-/// The unswept chunks of one partition.
+/// The chunks of one partition that no sweep has found in an object yet.
 pub(super) struct Unswept {
-    /// The bound: chunks with this commit deadline or a later one are not listed.
+    /// All chunks with this commit deadline or a later one count as unswept, without being listed.
     pub(super) from_ms: u64,
-    /// Sorted by commit deadline.
+    /// The unswept chunks that are listed individually, sorted by commit deadline.
     pub(super) listed: Vec<(u64, ChunkId)>,
 }
 
@@ -37,7 +37,8 @@ impl Unswept {
         deadline_ms >= self.from_ms || self.listed.binary_search(&(deadline_ms, id)).is_ok()
     }
 
-    /// A full list drops its latest chunk, so a few repairs of old chunks do not lower the bound.
+    /// Marks a chunk as unswept. A full list evicts its latest chunk, so that a few repairs of old chunks do not lower
+    /// `from_ms` to their old deadlines.
     pub(super) fn insert(&mut self, deadline_ms: u64, id: ChunkId) {
         if self.contains(deadline_ms, id) {
             return;
@@ -51,7 +52,7 @@ impl Unswept {
         }
     }
 
-    /// Whether one more chunk leaves room for late pieces.
+    /// Whether the list of unswept chunks can take another one, and still has room for pieces that repairs write late.
     pub(super) const fn has_room(&self) -> bool {
         self.listed.len() < LISTED_MAX / 2
     }
@@ -76,7 +77,7 @@ fn mark_key(partition: Partition) -> Vec<u8> {
 }
 
 impl GcStep<'_> {
-    /// A number in [`Space::Meta`]. `None`: its row is missing or damaged.
+    /// Reads a number from [`Space::Meta`]. Returns `None` if its row is missing or damaged.
     pub(super) fn stored_number(&self, key: &[u8]) -> Option<u64> {
         decode("state of the sweep", &self.disk().read_meta(key).ok()??).ok()
     }
@@ -102,7 +103,7 @@ impl GcStep<'_> {
         })
     }
 
-    /// A later sweep must ask about this chunk, because a piece of it was written or an answer was not final.
+    /// Marks a chunk for a later sweep, because a piece of it was written or the homes' answer was not final.
     pub(crate) fn sweep_later(&mut self, partition: Partition, id: ChunkId, deadline_ms: u64) {
         self.unswept(partition).insert(deadline_ms, id);
         if deadline_ms < self.mark_ms(partition) {
@@ -110,7 +111,7 @@ impl GcStep<'_> {
         }
     }
 
-    /// Raises the mark of a partition that a sweep has finished. It stays below the deadlines of new chunks.
+    /// Raises the sweep's watermark for a finished partition. The watermark stays below the deadlines of new chunks.
     pub(super) fn advance_mark(&mut self, partition: Partition) {
         let mark_ms = self.unswept(partition).earliest_ms().min(self.now().wall_ms);
         self.store_number(&mark_key(partition), mark_ms);

@@ -1,5 +1,5 @@
-//! The few hundred notes that a collection has in memory at a time, and what it asks which member about
-//! them (rules D10, G3).
+//! A collection's batch: the few hundred garbage notes that it has in memory at a time, and the requests that it sends
+//! to the members about them (rules D10, G3).
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -20,20 +20,20 @@ use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space};
 use crate::wire::load::Load;
 
-/// A note of garbage, with those of its parts that can go.
+/// A garbage note, with those parts of its body that may be deleted.
 pub(super) struct Candidate {
     pub(super) key: Vec<u8>,
     pub(super) place: Place,
     pub(super) parts: Vec<ManifestPart>,
-    /// The note has further parts, which a home has named.
+    /// Whether the note has further parts, which stay because a home still references them or they missed the gate.
     pub(super) is_partial: bool,
-    /// The tombstone that can go. `None` for a body, and until tombstones are read.
+    /// The tombstone that may be deleted. `None` for a body, and until the batch's tombstones are read.
     pub(super) tombstone: Option<Tombstone>,
     /// How many homes the key has.
     pub(super) n: u8,
-    /// Nodes to ask about it.
+    /// The nodes that must agree to the deletion of this garbage.
     pub(super) homes: Vec<NodeId>,
-    /// The replaced sibling, if its body is collected beside absent members or hints (rule X1).
+    /// The replaced sibling, if its body is collected although members are absent or hold hints (rule X1).
     pub(super) replaced: Option<ReplacedSibling>,
 }
 
@@ -50,8 +50,8 @@ impl Candidate {
         self.parts.is_empty() && self.tombstone.is_none()
     }
 
-    /// Begins the hashes by which a [`Gate`] recognises this garbage. They cover the note and the homes
-    /// that were asked. They are keyed, so that no client can choose object keys whose hashes collide.
+    /// Begins the hashes by which a [`Gate`] recognises this garbage. They cover the note and the homes that were
+    /// asked. They are keyed, so that no client can choose object keys whose hashes collide.
     fn hasher(&self, step: &GcStep<'_>) -> blake3::Hasher {
         let mut hasher = blake3::Hasher::new_keyed(&step.config().fingerprint_key.0);
         hasher.update(&[self.n, self.replaced.is_some().into()]);
@@ -74,7 +74,7 @@ fn part_hash(note: &blake3::Hasher, part: &ManifestPart) -> u64 {
     first_u64(&note.clone().update(&part.id.0.to_be_bytes()).finalize())
 }
 
-/// A key that is written and deleted again keeps its note, but its tombstone gets another hash.
+/// Hashes a tombstone for the gate. A key that is written and deleted again keeps its note, but gets another hash.
 fn tombstone_hash(note: &blake3::Hasher, tombstone: &Tombstone) -> u64 {
     let mut hasher = note.clone();
     hasher.update(&tombstone.digest.0);
@@ -89,9 +89,9 @@ fn tombstone_hash(note: &blake3::Hasher, tombstone: &Tombstone) -> u64 {
 
 #[derive(Default)]
 pub(super) struct GarbageBatch {
-    /// In the order of their keys.
+    /// The batch's garbage notes, in the order of their keys.
     candidates: Vec<Candidate>,
-    /// Parts and tombstones that were added.
+    /// The number of parts and tombstones that were added to the batch.
     size: usize,
     /// Chunks that the members have not been asked to remove yet.
     unremoved: VecDeque<ChunkRange>,
@@ -112,7 +112,7 @@ impl GarbageBatch {
         self.size
     }
 
-    /// What [`Self::read_tombstones`] and [`Self::ask_homes`] read.
+    /// The rows that [`Self::read_tombstones`] and [`Self::ask_homes`] read.
     pub(super) fn load(&self, step: &GcStep<'_>) -> Load {
         let of_note = |one: &Candidate| match one.replaced {
             Some(_) => Load::row(Space::Rows, &one.place.row_key()),
@@ -127,7 +127,7 @@ impl GarbageBatch {
         replaced.map(|one| &one.place)
     }
 
-    /// Reads the record or the upload of each note that has no parts.
+    /// Reads the tombstone, a record or a closed upload, of each garbage note that has no parts.
     pub(super) fn read_tombstones(&mut self, step: &GcStep<'_>) {
         self.candidates.retain_mut(|candidate| {
             let Candidate { key, place, n, .. } = &*candidate;
@@ -137,7 +137,7 @@ impl GarbageBatch {
         });
     }
 
-    /// Adds to the gate what all homes have confirmed.
+    /// Adds the batch's garbage, which all homes have confirmed, to what waits at the gate.
     pub(super) fn confirm(&self, step: &GcStep<'_>, gate: &mut Gate) {
         for candidate in &self.candidates {
             let note = candidate.hasher(step);
@@ -148,7 +148,7 @@ impl GarbageBatch {
         }
     }
 
-    /// Drops what has not waited at this gate. It waits for a later pass.
+    /// Drops from the batch all garbage that has not waited at this gate. A later pass collects it.
     pub(super) fn keep_confirmed(&mut self, step: &GcStep<'_>, gate: &Gate) {
         self.candidates.retain_mut(|candidate| {
             let note = candidate.hasher(step);
@@ -161,7 +161,7 @@ impl GarbageBatch {
         });
     }
 
-    /// Records what a home has agreed to, for [`Self::first_unagreed`].
+    /// Records which deletions a home has agreed to, for [`Self::first_unagreed`].
     pub(super) fn note_answer(&mut self, home: NodeId, ask: &GcRequest, reply: &GcReply) {
         match (ask, reply) {
             (GcRequest::Named(asked), GcReply::Named(named)) => {
@@ -177,14 +177,14 @@ impl GarbageBatch {
         }
     }
 
-    /// Records which replaced bodies a member lets go.
+    /// Records the replaced bodies to whose removal a member has not objected.
     pub(super) fn note_objections(&mut self, member: NodeId, asked: &[ReplacedBody], objections: &[u32]) {
         let agreed = (0..).zip(asked).filter(|(at, _)| !objections.contains(at));
         let parts = agreed.flat_map(|(_, body)| &body.parts);
         self.agreed_replaced.extend(parts.map(|part| (member, *part)));
     }
 
-    /// Drops the replaced bodies that some member has not let go, and returns the partition and the bytes of each.
+    /// Drops from the batch the replaced bodies that some member has not agreed to. Returns their partitions and bytes.
     pub(super) fn drop_objected(&mut self, step: &GcStep<'_>) -> Vec<(Partition, u64)> {
         let agreed = &self.agreed_replaced;
         let is_agreed = |part: &ManifestPart| step.present_members().all(|member| agreed.contains(&(member, part.id)));
@@ -195,8 +195,8 @@ impl GarbageBatch {
             .collect()
     }
 
-    /// The key of a note whose garbage lacks the consent of a home. The batch was reduced by objections, so this finds a
-    /// question that was never asked.
+    /// The key of a note whose deletion some home has not agreed to. Garbage with objections has already left the
+    /// batch, so this safety check finds a home that was never asked.
     pub(super) fn first_unagreed(&self) -> Option<&[u8]> {
         let has_agreed = |one: &Candidate, home: NodeId| {
             one.parts
@@ -211,8 +211,8 @@ impl GarbageBatch {
         self.candidates.iter().find(is_unagreed).map(|one| one.key.as_slice())
     }
 
-    /// Drops parts that a home still names. A part that is listed twice has a damaged row on that home, which may never
-    /// report it as garbage again. So its whole note is kept for a later pass.
+    /// Drops from the batch the parts that a home still references. A part that is listed twice has a damaged row on
+    /// that home, which may never report it as garbage again. So its whole note is kept for a later pass.
     pub(super) fn drop_referenced(&mut self, listed: Vec<PartId>) {
         let mut named = BTreeSet::new();
         let uncertain = BTreeSet::from_iter(listed.into_iter().filter(|part| !named.insert(*part)));
@@ -223,8 +223,8 @@ impl GarbageBatch {
         }
     }
 
-    /// Drops tombstones that some home does not hold in exactly this form: it has not heard of the
-    /// deletion, or has heard of a later write. They wait for a later pass.
+    /// Drops from the batch the tombstones that some home does not hold in exactly this form: the home has missed the
+    /// deletion, or has seen a later write. These tombstones wait for a later pass.
     pub(super) fn drop_differing(&mut self, asked: &[Tombstone], otherwise: &[u32]) {
         let differing: BTreeSet<_> = otherwise
             .iter()
@@ -236,13 +236,13 @@ impl GarbageBatch {
             .retain(|candidate| !candidate.tombstone.as_ref().is_some_and(differs));
     }
 
-    /// Drops a body of which a part could not be removed, so that its notes stay.
+    /// Drops from the batch a body of which a part could not be removed, so that its garbage notes stay on disk.
     pub(super) fn drop_body_of(&mut self, part: PartId) {
         self.candidates
             .retain(|candidate| candidate.parts.iter().all(|other| other.id != part));
     }
 
-    /// Takes out the notes that have nothing left to collect, and returns their keys.
+    /// Removes from the batch the garbage notes that have nothing left to collect, and returns their keys.
     pub(super) fn take_kept_whole(&mut self) -> Vec<Vec<u8>> {
         let kept = self.candidates.extract_if(.., |candidate| candidate.is_kept_whole());
         kept.map(|candidate| candidate.key).collect()
@@ -259,7 +259,7 @@ impl GarbageBatch {
         self.candidates.iter().flat_map(|candidate| &candidate.parts)
     }
 
-    /// Each tombstone with each of its homes.
+    /// Pairs each tombstone of the batch with each home of its key.
     fn tombstones(&self, step: &GcStep<'_>) -> Vec<(NodeId, Tombstone)> {
         let mut tombstones = Vec::new();
         for candidate in &self.candidates {
@@ -270,7 +270,7 @@ impl GarbageBatch {
         tombstones
     }
 
-    /// Asks the homes which parts they name, and whether they hold the tombstones.
+    /// Asks the homes which parts of the batch they still reference, and whether they hold its tombstones.
     pub(super) fn ask_homes(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
         let names = self.candidates.iter().flat_map(|candidate| {
             candidate.asked_homes(step).flat_map(move |home| {
@@ -303,7 +303,7 @@ impl GarbageBatch {
         requests.queue_names(names, |bodies| GcRequest::Replaced(absent.clone(), bodies));
     }
 
-    /// Lists the chunks of all parts for [`Self::ask_to_remove`], and notes them for the members that are absent.
+    /// Lists the batch's chunks for [`Self::ask_to_remove`], and stores that absent members must remove them later.
     pub(super) fn begin_removal(&mut self, step: &mut GcStep<'_>) {
         self.unremoved = self.parts().map(ChunkRange::of).collect();
         if step.gc.pass.absent.as_ref().and_then(Absent::first).is_some() {
@@ -319,13 +319,13 @@ impl GarbageBatch {
         !self.unremoved.is_empty()
     }
 
-    /// Asks all members that may hold them to remove the next chunks.
+    /// Asks all present members that may hold chunks to remove the batch's next chunks.
     pub(super) fn ask_to_remove(&mut self, step: &GcStep<'_>, requests: &mut GcRequests) {
         requests.queue_removal(&mut self.unremoved, step.present_members());
     }
 
-    /// Asks the other homes to erase the tombstones. This node erases its own last: if another home fails
-    /// before that, comparisons copy the tombstone back to all homes, and a later pass takes it.
+    /// Asks the other homes to erase the batch's tombstones. This node erases its own last: if another home fails
+    /// first, comparisons copy the tombstone back to all homes, and a later pass collects it.
     pub(super) fn ask_others_to_erase(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
         let others = self.tombstones(step).into_iter().filter(|(home, _)| *home != step.me());
         requests.queue_names(others, GcRequest::Erase);
@@ -339,10 +339,10 @@ impl GarbageBatch {
         requests.queue_names(own, GcRequest::Erase);
         let bodies = self.candidates.iter().filter(|candidate| candidate.tombstone.is_none());
         let keys = bodies.flat_map(|candidate| {
-            // A sweep finds bodies of keys that this node may not be a home of.
+            // This node deletes its note even if it is not a home of the key, because a sweep notes such bodies too.
             let own = (!candidate.homes.contains(&me)).then_some(me);
             let nodes = candidate.homes.iter().copied().chain(own);
-            // A home that has named a part may have dropped it since, and noted it under the same key.
+            // Other homes keep a partly collected note: they may have added a part to it that they dropped since.
             let nodes = nodes.filter(move |node| *node == me || !candidate.is_partial);
             nodes.map(|node| (node, candidate.key.clone()))
         });

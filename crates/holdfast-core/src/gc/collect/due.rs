@@ -1,4 +1,4 @@
-//! Which notes of garbage this node collects now, and whom it asks about them (rule D10).
+//! Decides which garbage notes this node collects now, and which nodes it asks about them (rule D10).
 
 use alloc::vec::Vec;
 
@@ -12,19 +12,18 @@ use crate::types::garbage::GarbageBody;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 
-/// A home lets at most this many earlier homes of the preference list begin before it. For each of
+/// A home delays collecting a key's garbage for at most this many homes before it in the preference list. For each of
 /// them it waits as long as two gates take.
 const EARLIER_HOMES_MAX: usize = 2;
 
-/// How many homes the key of this garbage has, and which nodes to ask. A node that did not know the
-/// bucket yet may have taken it to have the default number of homes, so at least that many are
-/// asked.
+/// How many homes the key of this garbage has, and which nodes to ask. At least the default number of homes is asked,
+/// because a node that did not know the bucket yet may have assumed that number.
 pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageBody) -> (u8, Vec<NodeId>) {
     if body.homes == 0 {
         return (u8::MAX, homes_to_ask(step, place));
     }
     let Some(bucket) = step.buckets().registry().bucket_by_id(place.bucket) else {
-        // If a release before 0.4.0 has used the bucket's name again, its rows may lie on more homes than the note says.
+        // Asks all members: if a release before 0.4.0 reused the bucket's name, rows may lie beyond the note's homes.
         return (body.homes, homes_to_ask(step, place));
     };
     let n = bucket.settings.n;
@@ -36,14 +35,14 @@ pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageB
     (n, step.layout().homes(place.partition, asked).collect())
 }
 
-/// The times, in Unix milliseconds, up to which one collection takes notes.
+/// The times, in Unix milliseconds, that decide which garbage notes are due for one collection.
 #[derive(Clone, Copy)]
 pub(super) struct DueTimes {
     /// When the collection began.
     now_ms: u64,
-    /// Shortens the delay before bodies are collected on full disks (rule X2). Tombstones keep the full delay, as they are small.
+    /// Shortens the delay before bodies are collected on full disks (rule X2). Tombstones are small, and keep it whole.
     grace: Grace,
-    /// When an operator asked to free space.
+    /// When an operator last asked to free space, in Unix milliseconds.
     asked_ms: Option<u64>,
 }
 
@@ -61,16 +60,16 @@ impl DueTimes {
         }
     }
 
-    /// No later note is due.
+    /// The latest time, in Unix milliseconds, at which a garbage note can have been written and be due now.
     pub(super) fn latest_ms(self, step: &GcStep<'_>) -> u64 {
         let waited_ms = self.now_ms.saturating_sub(body_wait_ms(step.config(), self.grace));
         waited_ms.max(self.asked_ms.unwrap_or(0))
     }
 
-    /// Whether it is this node's turn to collect a note whose key has these homes.
+    /// Whether it is this node's turn to collect a garbage note whose key has these homes.
     pub(super) fn is_due(self, step: &GcStep<'_>, body: &GarbageBody, homes: &[NodeId]) -> bool {
         let is_tombstone = body.manifest.parts.is_empty();
-        // The operator may not have asked an earlier home, so this one does not wait for it.
+        // After an operator's request to free space, we do not wait for earlier homes: they may not have been asked.
         if Some(body.since_ms) <= self.asked_ms && !is_tombstone {
             return true;
         }

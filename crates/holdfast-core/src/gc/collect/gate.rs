@@ -1,4 +1,4 @@
-//! What a collection keeps while it waits at the gate, and how it judges the members' hints (rule G1).
+//! The state that a collection keeps while it waits at the gate, and its check of the members' hints (rule G1).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,32 +8,32 @@ use crate::replica::step::Step;
 use crate::types::garbage::{GcBlocker, HintsHeld};
 use crate::types::ids::{NodeId, Partition};
 
-/// The garbage that all homes have confirmed before the wait. The notes stay on disk and are read
-/// again afterwards, so eight bytes for each part or tombstone are enough.
+/// The garbage that all homes have confirmed before the wait at the gate. The notes stay on disk and are read again
+/// afterwards, so a hash of eight bytes for each part or tombstone is enough.
 #[derive(Default)]
 pub(super) struct Gate {
-    /// A keyed hash of each confirmed part and tombstone. Sorted once the wait begins.
+    /// A keyed hash of each confirmed part and tombstone. Sorted once the wait at the gate begins.
     confirmed: Vec<u64>,
-    /// How many notes they are of.
+    /// The number of garbage notes to which the confirmed parts and tombstones belong.
     notes: u64,
-    /// The keys of the first and the last confirmed note.
+    /// The keys of the first and the last garbage note that the homes have confirmed.
     first_key: Vec<u8>,
     last_key: Vec<u8>,
-    /// The partitions of those notes, without the ones for which a member has reported hints.
+    /// The partitions of the confirmed garbage, except those for which a member has reported hints.
     partitions: BTreeSet<Partition>,
-    /// Some notes are of replaced bodies, which do not wait for the hints of their partitions (rule X1).
+    /// Whether some confirmed notes are of replaced bodies, which do not wait for their partitions' hints (rule X1).
     has_replaced: bool,
-    /// What each member answered before the wait.
+    /// The hints that each member reported before the wait at the gate.
     hints_before: BTreeMap<NodeId, HintsHeld>,
-    /// When the last of those answers came, in monotonic microseconds.
+    /// When the last member reported its hints before the wait at the gate, in monotonic microseconds.
     answered_us: u64,
-    /// The members that have answered again, a whole wait later.
+    /// The members that have reported their hints a second time, after the gate's whole wait.
     answered_after_wait: BTreeSet<NodeId>,
 }
 
 impl Gate {
-    /// Adds the parts or the tombstone of a note. Notes must come in the order of their keys. `partition` is `None` if hints do not
-    /// hold the note up.
+    /// Adds the hashes of a garbage note's confirmed parts or tombstone. Notes must come in the order of their keys.
+    /// `partition` is `None` if hints do not block the note.
     pub(super) fn confirm(&mut self, key: &[u8], partition: Option<Partition>, hashes: impl Iterator<Item = u64>) {
         if self.confirmed.is_empty() {
             self.first_key = key.to_vec();
@@ -53,7 +53,7 @@ impl Gate {
         self.notes
     }
 
-    /// Prepares for the wait. Returns the range of keys in which the confirmed notes lie.
+    /// Prepares for the wait at the gate. Returns the range of keys in which the confirmed garbage notes lie.
     pub(super) fn close(&mut self) -> (Vec<u8>, Vec<u8>) {
         self.confirmed.sort_unstable();
         self.confirmed.shrink_to_fit();
@@ -66,17 +66,17 @@ impl Gate {
         self.confirmed.binary_search(&hash).is_ok()
     }
 
-    /// The partitions whose garbage may still pass.
+    /// The partitions whose garbage may still pass the gate, because no member has reported hints for them.
     pub(super) const fn partitions(&self) -> &BTreeSet<Partition> {
         &self.partitions
     }
 
-    /// Whether hints hold up all its garbage.
+    /// Whether hints block all the garbage that waits at this gate.
     pub(super) fn is_shut(&self) -> bool {
         self.partitions.is_empty() && !self.has_replaced
     }
 
-    /// Records the time of a member's answer, for [`Self::has_held`]. Call this before the answer is judged.
+    /// Records when a member reported its hints, for [`Self::has_held`]. Call this before the report is evaluated.
     pub(super) fn time_answer(&mut self, step: &GcStep<'_>, node: NodeId) {
         if !self.hints_before.contains_key(&node) {
             self.answered_us = step.now().mono_us;
@@ -85,20 +85,20 @@ impl Gate {
         }
     }
 
-    /// Whether every member that is not absent has answered twice, with the whole wait in between.
+    /// Whether every present member has reported its hints twice, with the gate's whole wait in between.
     pub(super) fn has_held(&self, step: &GcStep<'_>) -> bool {
         step.present_members()
             .all(|member| self.answered_after_wait.contains(&member))
     }
 
-    /// Takes a member's answer before the wait. Returns whether it holds up some garbage.
+    /// Records a member's hints before the wait at the gate. Returns whether they block some garbage.
     pub(super) fn note_hints_before(&mut self, node: NodeId, held: HintsHeld) -> bool {
         let is_holder = self.keep_partitions(&hint_counters(&held), |_, _| true);
         self.hints_before.insert(node, held);
         is_holder
     }
 
-    /// The same after the wait. An error means that the answer proves nothing.
+    /// Records a member's hints after the wait, and returns whether they block garbage. Fails if it has restarted.
     pub(super) fn note_hints_after(&mut self, node: NodeId, held: &HintsHeld) -> Result<bool, GcBlocker> {
         let before = self.hints_before.get(&node).filter(|before| before.run == held.run);
         let before = hint_counters(before.ok_or(GcBlocker::Restarted)?);
@@ -126,7 +126,7 @@ fn hint_counters(held: &HintsHeld) -> BTreeMap<Partition, u64> {
         .collect()
 }
 
-/// Messages expire by wall clock (rule G2), so the wait proves nothing if a member's clock is far off.
+/// Fails if a member's clock is far off. Messages expire by wall clock (rule G2), so the gate would prove nothing.
 pub(super) fn check_clock(step: &GcStep<'_>, held: &HintsHeld) -> Result<(), GcBlocker> {
     if held.wall_ms.abs_diff(step.now().wall_ms) > step.config().message_life_ms {
         return Err(GcBlocker::ClockOff);

@@ -54,54 +54,54 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 
-/// Parts and tombstones in one batch. The parts of one note stay together, so a batch can have more.
+/// The most parts and tombstones in a collection's batch. The parts of one note stay together, and can exceed this.
 const BATCH_SIZE: usize = 256;
 
-/// A backlog is shared among at least this many collections. One alone waits for a sync after each batch,
-/// and would leave the disks idle.
+/// A backlog of garbage is shared among at least this many collections. A single collection waits for a sync after each
+/// batch, and would leave the disks idle.
 const SHARES_OF_BACKLOG: u64 = 16;
 
-/// An unanswered request is repeated this often before the collection ends.
+/// How often a collection resends an unanswered request before it gives up.
 const RESENDS_MAX: u32 = 40;
 
-/// Pause between two pages of notes, in milliseconds. It lets requests of clients run in between.
+/// The pause between two pages of garbage notes, in milliseconds. It lets requests of clients run in between.
 const PAGE_PAUSE_MS: u64 = 1;
 
-/// A collection whose gate has opened polls at this interval for its turn to remove, in milliseconds.
+/// A collection whose gate has opened polls at this interval for its turn to remove garbage, in milliseconds.
 const TURN_POLL_MS: u64 = 500;
 
 /// What a collection does next, or waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Reading a page of the notes that the start of the node has left uncounted.
+    /// Counting a page of the garbage notes that were left uncounted when the node started.
     Count,
-    /// Reading a page of notes from the cursor on, to fill the batch.
+    /// Reading a page of garbage notes from the cursor on, to fill the batch.
     Scan,
-    /// Asking all members which partitions the pass can skip.
+    /// Asking all members for which partitions they hold hints, so that the collector's pass can skip those.
     Probe,
     /// Reading the tombstones of the batch.
     ReadTombstones,
-    /// Asking homes which parts of the batch they still name, and whether they hold its tombstones.
+    /// Asking the homes which parts of the batch they still reference, and whether they hold its tombstones.
     References,
-    /// Deleting these notes, which have nothing left to collect. Only this node deletes its own: another
-    /// home may have dropped the sibling since, and its note is then about that.
+    /// Deleting these garbage notes, which have nothing left to collect. Only this node's notes are deleted: another
+    /// home may have dropped the sibling since, and then still needs its note.
     Dismiss(Vec<Vec<u8>>),
-    /// Asking all members for hints, before the wait.
+    /// Asking all members whether they hold hints, before the wait at the gate.
     HintsBefore,
-    /// Waiting until every message that was sent before has expired, in monotonic microseconds.
+    /// Waiting at the gate until every earlier message has expired. `opens_us` is in monotonic microseconds.
     Gate { opens_us: u64 },
-    /// Asking all members for hints, after the wait.
+    /// Asking all members whether they have held hints, after the wait at the gate.
     HintsAfter,
     /// Deleting the chunks of the batch.
     Remove,
     /// Deleting the tombstones of the batch on the other homes.
     Erase,
-    /// Deleting this node's tombstones, and all notes about the batch.
+    /// Deleting this node's tombstones, and all homes' garbage notes about the batch.
     Forget,
 }
 
-/// Garbage stays for an absent member or for hints. Hints are soon delivered, but an absence may last for weeks, and the
-/// member's return plans a pass.
+/// Counts and reports garbage that stays because a member is absent or holds hints. Only hints cause an early retry:
+/// they are soon delivered, whereas an absence may last for weeks, and the member's return schedules a pass.
 fn count_held_garbage(step: &mut GcStep<'_>, partition: Partition, bytes: u64) {
     let Some((by, why)) = step.gc.pass.holder_of(partition) else {
         return;
@@ -115,20 +115,20 @@ pub(crate) struct CollectOp {
     stage: Stage,
     requests: GcRequests,
     due: DueTimes,
-    /// The key from which notes are read next. `None`: all below `end` have been read.
+    /// The key from which garbage notes are read next, or `None` once all notes below `end` have been read.
     cursor: Option<Vec<u8>>,
     end: Vec<u8>,
     batch: GarbageBatch,
     gate: Gate,
-    /// The wait is over, and this collection is one of those that remove.
+    /// Whether the wait at the gate is over, and this collection counts among those that are removing garbage.
     has_left_gate: bool,
-    /// The bodies that it has removed, and their bytes.
+    /// How many bodies this collection has removed, and their bytes.
     removed: (u32, u64),
     wake_us: u64,
 }
 
 impl CollectOp {
-    /// Begins the next collection of the pass, or a new pass if one is due.
+    /// Begins the next collection of the collector's pass, or a new pass if one is due.
     pub(crate) fn spawn_if_wanted(step: &mut GcStep<'_>) {
         let Some(from) = step.begin_collection() else { return };
         let op = Self {
@@ -150,7 +150,7 @@ impl CollectOp {
         step.spawned.push(Box::new(op));
     }
 
-    /// Does the work of a stage that reads rows or waits for a time.
+    /// Runs the collection's present stage, if that stage reads rows or waits for a timer.
     fn work(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let load = match &self.stage {
             Stage::Count => step.garbage().index().load_for_count(),
@@ -184,7 +184,7 @@ impl CollectOp {
             }
             Stage::Dismiss(keys) => {
                 let me = step.me();
-                // Notes that cannot be read now are met again by the next pass.
+                // Errors are ignored, because the next pass finds the garbage notes that cannot be read now.
                 let _ = forget_garbage(step.replica_mut(), me, keys);
                 self.use_batch(step)
             }
@@ -201,7 +201,7 @@ impl CollectOp {
         }
     }
 
-    /// Reads a page of notes, and adds the due ones to the batch.
+    /// Reads a page of garbage notes, and adds the due ones to the batch.
     fn scan(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let from = self.cursor.take().unwrap_or_else(|| self.end.clone());
         let notes;
@@ -229,7 +229,7 @@ impl CollectOp {
                 .and_then(|absent| absent.replaced_sibling(step, &key, &place));
             let is_shut = self.has_left_gate && !self.gate.partitions().contains(&place.partition);
             if replaced.is_none() && (is_held || is_shut) {
-                // Without rule X1, no note of this partition can be collected.
+                // Skips to the next partition: where rule X1 does not apply, none of this one's notes can be collected.
                 if absent.is_none() {
                     let next = self.cursor.take().zip(next_partition(&key));
                     self.cursor = next.map(|(next_page, next_partition)| next_page.max(next_partition));
@@ -257,7 +257,7 @@ impl CollectOp {
         self.read_on(step)
     }
 
-    /// How many more parts and tombstones this collection takes.
+    /// How many more parts and tombstones this collection accepts.
     fn room(&self, step: &GcStep<'_>) -> usize {
         if self.has_left_gate {
             return usize::MAX;
@@ -270,7 +270,7 @@ impl CollectOp {
         parts_max.saturating_sub(self.gate.confirmed_count())
     }
 
-    /// Goes on to the next page of notes, or else to the gate or to the end.
+    /// Continues the collection with the next page of garbage notes, or else enters the gate or ends.
     fn read_on(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         if self.cursor.is_some() && self.room(step) > 0 {
             self.stage = Stage::Scan;
@@ -282,13 +282,13 @@ impl CollectOp {
         }
     }
 
-    /// Enters a stage that reads rows, in a step of its own.
+    /// Enters a stage that reads rows. The stage runs on an immediate timer, in a step of its own.
     fn read_next(&mut self, step: &GcStep<'_>, stage: Stage) -> Progress {
         self.stage = stage;
         Progress::Until(step.now().mono_us)
     }
 
-    /// No home needs what is left of the batch. Before the gate that is only remembered.
+    /// Acts on the batch's garbage that no home needs: records it before the gate, and removes it after the gate.
     fn use_batch(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         for (partition, bytes) in self.batch.drop_objected(step) {
             count_held_garbage(step, partition, bytes);
@@ -319,8 +319,8 @@ impl CollectOp {
 
     fn ask_for_hints(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         let partitions: Vec<Partition> = if stage == Stage::Probe {
-            // The probe only saves work, so it covers just this node's partitions. Safety does not depend on it:
-            // the gate asks about every partition in which it deletes.
+            // The probe for hints only saves work, so it covers just this node's partitions. Safety does not depend on
+            // it: the gate asks about every partition in which it deletes.
             let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
             let all = (0..layout.partition_count()).map(|number| Partition(number as u16));
             all.filter(|partition| layout.is_home(me, *partition, n_max)).collect()
@@ -335,13 +335,13 @@ impl CollectOp {
         self.ask(step, stage)
     }
 
-    /// Enters a stage whose requests are queued.
+    /// Enters a stage of the collection, and sends the requests that were queued for it.
     fn ask(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         self.stage = stage;
         self.advance(step)
     }
 
-    /// Waits for the requests of this stage, or goes on if all are answered.
+    /// Waits for the answers to the present stage's requests, or enters the next stage once all have arrived.
     fn advance(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         if let Some(progress) = self.requests.advance(step)? {
             return Ok(progress);
@@ -376,7 +376,7 @@ impl CollectOp {
         }
     }
 
-    /// Begins the wait, and leaves the remaining notes to the next collection.
+    /// Begins the wait at the gate, and leaves the remaining garbage notes to the next collection.
     fn enter_gate(&mut self, step: &mut GcStep<'_>) -> Progress {
         let (from, to) = self.gate.close();
         step.gc.pass.next_from = self.cursor.replace(from);
@@ -397,7 +397,7 @@ impl CollectOp {
         Progress::Until(opens_us)
     }
 
-    /// Takes a member's answer. An error ends the collection.
+    /// Handles a member's answer. An error ends the collection.
     fn take(
         &mut self,
         step: &mut GcStep<'_>,
@@ -424,8 +424,8 @@ impl CollectOp {
         Ok(())
     }
 
-    /// Garbage in partitions for which this member holds hints, or held one during the wait, is left to a
-    /// later pass.
+    /// Handles a member's report of its hints. Garbage in partitions for which it holds hints, or held one during the
+    /// wait at the gate, is left to a later pass.
     fn note_hints(&mut self, step: &mut GcStep<'_>, node: NodeId, held: HintsHeld) -> Result<(), GcBlocker> {
         check_clock(step, &held)?;
         self.gate.time_answer(step, node);
@@ -445,8 +445,8 @@ impl CollectOp {
         Ok(())
     }
 
-    /// A member could not delete all of these chunks, so it is asked for one range at a time. A
-    /// body that still fails waits for a later pass and does not hold up the others.
+    /// Retries a removal of chunks that failed on a member, one range at a time. A body that still fails waits for a
+    /// later pass, and does not block the other bodies.
     fn remove_one_by_one(&mut self, step: &mut GcStep<'_>, by: NodeId, ranges: Vec<ChunkRange>) {
         if let [range] = ranges.as_slice() {
             self.batch.drop_body_of(range.part);
@@ -457,8 +457,8 @@ impl CollectOp {
         }
     }
 
-    /// Every event ends here. A collection that a member blocks deletes nothing more. If it was still
-    /// selecting its garbage, no further collection of this pass begins.
+    /// Stores the next wake-up time after an event, or ends the collection. A collection that a member blocks deletes
+    /// nothing more. If it was still selecting its garbage, no further collection of this pass begins.
     fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
         match outcome {
             Ok(Progress::Until(wake_us)) => {
@@ -495,7 +495,7 @@ impl Operation<GcLayer> for CollectOp {
         let Message::GcReply { result, .. } = message else {
             return Progress::Until(self.wake_us);
         };
-        // A member whose disk is busy is asked again, as after the loss of its reply.
+        // A member whose disk is overloaded is asked again later, as if its reply had been lost.
         if result == Err(Refusal::Overloaded) {
             return Progress::Until(self.wake_us);
         }
