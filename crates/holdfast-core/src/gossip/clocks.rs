@@ -1,12 +1,12 @@
-//! Finds out whose clock is wrong (rule S4). Every datagram carries its sender's wall clock. A node
-//! whose clock is far from the median goes by the median, and leaves coordinating to others while
-//! it can. Otherwise its dots would win over later ones, and messages would look expired (rule G2).
+//! Detects wrong clocks (rule S4). Every datagram carries its sender's wall clock. A node whose clock is far from the
+//! median uses the median, and leaves coordinating to others while it can. Otherwise its dots would win over later
+//! ones, and messages would look expired (rule G2).
 //!
-//! A slow datagram makes its sender's clock look behind, never ahead. So the highest of several
-//! readings counts.
+//! A slow datagram makes its sender's clock look behind, never ahead. So the highest of several readings counts.
 //!
-//! The disks of a machine share its clock. So where members are disks, each host counts once, or one large machine could
-//! outvote two small ones. With fewer than three hosts the members count, so that writes go on; jobs do not (rule J2).
+//! The disks of a machine share its clock. So where members are disks, each host counts once, or one large machine
+//! could outvote two small ones. With fewer than three hosts each member counts, so that writes go on; jobs do not
+//! (rule J2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,30 +18,28 @@ use crate::types::time::Now;
 /// A clock that is further from the median than this is wrong, in milliseconds.
 pub const CLOCK_OFF_MS: u64 = 10_000;
 
-/// A wrong clock is right again once it is this much nearer, so that the verdict does not flap at
-/// the limit.
+/// The hysteresis of the clock check: a wrong clock is right again once it is this far inside the limit, in ms.
 const CLOCK_MARGIN_MS: u64 = 1_000;
 
-/// A reading counts until a later one is higher, and no longer than this.
+/// A reading of a member's clock is replaced by any higher reading, and after this long by a lower one too.
 const READING_US_MAX: u64 = 10_000_000;
 
-/// Readings of members that were silent for this long are ignored. This is long because a clock
-/// that was right stays right, and because a node with a wrong clock must not trust itself again
-/// when a third member goes down.
+/// Clock readings of members that were silent for this long are ignored. The time is long because a clock that was
+/// right stays right, and because a node with a wrong clock must not trust itself again when a third member goes down.
 const HEARD_US_MAX: u64 = 24 * 3_600_000_000;
 
-/// With only one other clock, nobody can say which of the two is wrong.
+/// The fewest clocks, this node's included, that give a median. Of only two, nobody can say which is wrong.
 const CLOCKS_MIN: usize = 3;
 
-/// What is known of the members' clocks.
+/// What this node knows of the members' clocks.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     readings: BTreeMap<NodeId, Reading>,
     /// The members of each other host. Empty unless members are disks.
     other_hosts: Vec<Vec<NodeId>>,
-    /// How far this node's clock is ahead of the median, when last judged. `None`: it is right.
+    /// How far this node's clock was ahead of the median at the last check, or `None` if it was within the limit.
     off_ms: Option<i64>,
-    /// This node's wall clock minus its monotonic clock, when last judged.
+    /// This node's wall clock minus its monotonic clock at the last check, which reveals later jumps.
     judged_offset_ms: i64,
 }
 
@@ -63,7 +61,7 @@ impl Clocks {
         self.other_hosts = hosts.into_values().filter(|members| !members.contains(&me)).collect();
     }
 
-    /// The offsets of the other clocks that count.
+    /// The offsets of the other clocks that count for the median: one for each member, or one for each host of disks.
     fn others_ms(&self, now: Now) -> Vec<i64> {
         let fresh = |reading: &Reading| reading.is_fresh(now).then_some(reading.offset_ms);
         let of_host = |members: &Vec<NodeId>| {
@@ -82,7 +80,7 @@ impl Clocks {
         self.readings.remove(&node);
     }
 
-    /// Notes what a member's clock showed. Returns whether it is the first reading of this member.
+    /// Records a reading of a member's clock. Returns whether it is the first reading of this member.
     pub(super) fn record(&mut self, now: Now, from: NodeId, wall_ms: u64) -> bool {
         let new = Reading {
             offset_ms: offset_ms(wall_ms, now),
@@ -106,7 +104,7 @@ impl Clocks {
             .then(|| reading.offset_ms - offset_ms(now.wall_ms, now))
     }
 
-    /// Compares this node's clock with the median. Returns whether the verdict has changed.
+    /// Compares this node's clock with the median. Returns whether the clock has turned wrong, or right again.
     pub(super) fn judge(&mut self, now: Now) -> bool {
         let was_off = self.off_ms.is_some();
         self.judged_offset_ms = offset_ms(now.wall_ms, now);
@@ -121,7 +119,7 @@ impl Clocks {
         was_off != self.off_ms.is_some()
     }
 
-    /// Whether a member's clock is near the median. Assumed if it is not known.
+    /// Whether a member's clock is near the median. True if the clock or the median is unknown.
     pub(super) fn is_right(&self, now: Now, node: NodeId) -> bool {
         match (self.ahead_ms(now, node), self.ahead_of_median_ms(now)) {
             (Some(ahead_ms), Some(own_ms)) => own_ms.saturating_add(ahead_ms).unsigned_abs() <= CLOCK_OFF_MS,
@@ -129,7 +127,7 @@ impl Clocks {
         }
     }
 
-    /// Whether this node's clock agrees with at least one other, and with most of them.
+    /// Whether this node's clock agrees with at least one other clock, and with the majority of all clocks.
     pub(super) fn is_confirmed(&self, now: Now) -> bool {
         let own = offset_ms(now.wall_ms, now);
         let (near, far): (Vec<i64>, Vec<i64>) = self
@@ -139,12 +137,12 @@ impl Clocks {
         !near.is_empty() && near.len() + 1 > far.len()
     }
 
-    /// Whether this node's clock has jumped since it was last judged.
+    /// Whether this node's wall clock has jumped since it was last compared with the median.
     pub(super) fn has_jumped(&self, now: Now) -> bool {
         self.judged_offset_ms.abs_diff(offset_ms(now.wall_ms, now)) > CLOCK_MARGIN_MS
     }
 
-    /// The time by the median if this node's clock is wrong, else the time that the clock shows.
+    /// The time by the members' median if this node's clock is wrong, or else the time of this node's clock.
     pub(super) const fn corrected(&self, clock: Now) -> Now {
         let ahead_ms = match self.off_ms {
             Some(ahead_ms) => ahead_ms,
@@ -156,7 +154,7 @@ impl Clocks {
         }
     }
 
-    /// How far this node's clock is ahead of the median (negative: behind). `None`: it is right.
+    /// How far this node's clock is ahead of the median (negative: behind), or `None` if it is within the limit.
     pub(super) const fn off_ms(&self) -> Option<i64> {
         self.off_ms
     }
@@ -169,7 +167,7 @@ impl Clocks {
         if clocks.len() < CLOCKS_MIN {
             return None;
         }
-        // With an even number of clocks, the middle one that is nearer to this node's counts.
+        // With an even number of clocks, the median is the middle clock that is nearer to this node's.
         let middle = [clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]];
         middle
             .into_iter()
@@ -184,7 +182,7 @@ impl Reading {
     }
 }
 
-/// A wall clock minus this node's monotonic clock. Another member's wall clock may show any number.
+/// A wall clock minus this node's monotonic clock. It saturates, as another member's clock may show any number.
 fn offset_ms(wall_ms: u64, now: Now) -> i64 {
     let wall_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX);
     wall_ms.saturating_sub_unsigned(now.mono_us / 1_000)

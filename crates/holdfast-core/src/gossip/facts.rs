@@ -1,13 +1,13 @@
-//! What members tell about themselves, and whose facts the next datagram carries (rule F4).
+//! Stores the *facts* that members gossip about themselves, and chooses those for the next datagram (rule F4).
 //!
-//! Each member writes only its own facts. The highest (generation, version) wins, so datagrams may
-//! arrive late or twice. Every datagram carries its sender's facts and those of a few other
-//! members: news first, and then all facts in turn. So news spreads fast, and a member that was away
-//! learns everything, although nobody records who knows what.
+//! Each member writes only its own facts. The highest (generation, version) wins, so datagrams may arrive late or
+//! twice. Every datagram carries its sender's facts and those of a few other members: changed facts first, and then all
+//! in turn. So changes spread fast, and a member that was away learns everything, although nobody records who knows
+//! what.
 //!
-//! A higher tick bound or another disk usage is no news. Under load they change on every member all the
-//! time, and hundreds of members would leave no room in the datagrams for news of hints (rule Q3). That
-//! news also goes before all other, because after a start or a new layout every member has some.
+//! A higher tick bound or another disk usage gets no priority. Under load they change on every member all the time, and
+//! hundreds of members would leave no room in the datagrams for changes of hints (rule Q3). Those also go before all
+//! other changes, because after a start or a new layout every member has some.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -17,31 +17,31 @@ use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::{Hinted, MemberFacts, NodeFacts};
 use crate::types::member::identity::Generation;
 
-/// News goes first in this many datagrams of each member, as foca's claims do.
+/// Changed facts have priority in this many gossip datagrams of each member, as foca's membership updates do.
 const NEWS_REPEATS: u8 = 10;
 
-/// The latest known facts of all members.
+/// The latest facts that each member is known to have gossiped about itself.
 #[derive(Debug, Default)]
 pub(crate) struct FactTable {
     known: BTreeMap<NodeId, KnownFacts>,
-    /// The other members that hold any hints. Every read asks for them, and usually there is none.
+    /// The other members that hold any hints. Kept apart because every read needs this set, which is usually empty.
     with_hints: BTreeSet<NodeId>,
-    /// Facts of other members that this node has passed on.
+    /// How many times this node has forwarded another member's facts in a datagram.
     sent_count: u64,
 }
 
 #[derive(Debug)]
 struct KnownFacts {
     member: MemberFacts,
-    /// Facts with a higher priority are sent first. Each sending lowers it by one.
+    /// Facts with a higher priority are gossiped first. Each sending lowers the priority by one.
     priority: u8,
-    /// [`FactTable::sent_count`] when they were last sent.
+    /// The value of [`FactTable::sent_count`] when this member's facts were last forwarded.
     last_sent: u64,
-    /// They hide the facts of another run with the same generation, so their member must be shown them.
+    /// Whether these facts hide those of another run with the same generation, so that their member must be sent them.
     is_disputed: bool,
 }
 
-/// The priority that a member's facts get when they replace earlier ones.
+/// The gossip priority that a member's facts get when they replace earlier ones.
 fn priority_of(before: &MemberFacts, after: &MemberFacts) -> u8 {
     let routinely_changed = NodeFacts {
         tick_bound: after.facts.tick_bound,
@@ -58,8 +58,8 @@ fn priority_of(before: &MemberFacts, after: &MemberFacts) -> u8 {
     }
 }
 
-/// Whether two runs of a member have taken the same generation. That can happen after a wiped disk, whose boots are
-/// counted anew.
+/// Whether two runs of a member have taken the same gossip generation. That can happen after a disk was wiped, because
+/// its boot count restarts.
 fn collide(one: &MemberFacts, other: &MemberFacts) -> bool {
     one.generation == other.generation && one.facts.run != other.facts.run
 }
@@ -69,7 +69,7 @@ impl FactTable {
         (self.known.get(&stated.node)).is_some_and(|known| collide(&known.member, stated))
     }
 
-    /// Stores facts unless newer ones are known.
+    /// Stores a member's gossiped facts, unless newer ones are known.
     pub(crate) fn learn(&mut self, member: MemberFacts) {
         let (priority, last_sent) = match self.known.get_mut(&member.node) {
             Some(known) if known.member.age() >= member.age() => {
@@ -102,12 +102,12 @@ impl FactTable {
         self.known.get(&node).map(|known| &known.member.facts)
     }
 
-    /// The generation in which a member stated its latest known facts.
+    /// The gossip generation in which a member stated its latest known facts.
     pub(crate) fn generation_of(&self, node: NodeId) -> Option<Generation> {
         self.known.get(&node).map(|known| known.member.generation)
     }
 
-    /// Changes this node's own facts, and raises their version.
+    /// Changes the facts that this node gossips about itself, and raises their version.
     pub(crate) fn change(&mut self, me: NodeId, change: impl FnOnce(&mut NodeFacts)) {
         if let Some(KnownFacts { member, .. }) = self.known.get_mut(&me) {
             let before = member.facts.clone();
@@ -118,15 +118,15 @@ impl FactTable {
         }
     }
 
-    /// Repeats this node's facts under its new generation.
+    /// Republishes this node's facts under its new gossip generation.
     pub(crate) fn renew(&mut self, me: NodeId, generation: Generation) {
         if let Some(known) = self.known.get_mut(&me) {
             known.member.generation = generation;
         }
     }
 
-    /// Chooses the facts that a datagram to `to` carries: this node's own, then others by their
-    /// priority. Among equal ones, those go first that have waited longest.
+    /// Chooses the facts that a datagram to `to` carries: this node's own, then other members' by priority. At equal
+    /// priority, the facts that have waited longest go first.
     pub(crate) fn piggyback(&mut self, me: NodeId, to: NodeId, count_max: usize) -> Vec<MemberFacts> {
         let mut chosen = Vec::from_iter(self.known.get(&me).map(|known| known.member.clone()));
         if let Some(known) = self.known.get_mut(&to)

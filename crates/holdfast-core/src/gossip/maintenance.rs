@@ -1,11 +1,9 @@
-//! Remembers which members are down on purpose (rule F4). An operator marks a member through any
-//! node, before or after it is stopped. Every member keeps all marks on disk, so they outlive the
-//! member's absence and restarts of the others. Marks only silence alarms; gossip judges a marked
-//! member like any other.
+//! Remembers which members are down on purpose (rule F4). An operator marks a member through any node, before or after
+//! it is stopped. Every member keeps all marks on disk, so they outlive the member's absence and restarts of the
+//! others. Marks only silence alarms; gossip judges a marked member like any other.
 //!
-//! The latest mark wins, and a new one gets a stamp above all that are known for the member. If two
-//! operators contradict each other within the time of one datagram, all members agree on one of the
-//! two.
+//! The latest mark wins, and a new one gets a timestamp above all that are known for the member. If two operators
+//! contradict each other within the time of one datagram, all members agree on one of the two.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,19 +16,19 @@ use crate::wire::format::datagram::{read_mark, write_mark};
 
 const MARKS_KEY: &[u8] = b"maintenance";
 
-/// Version of the row that holds the marks.
+/// The format version of the row that holds the maintenance marks.
 const MARKS_VERSION: u8 = 1;
 
-/// All marks that were ever set. Taking one back is a mark, too.
+/// The latest maintenance mark of each member that ever had one. Ending maintenance is stored as a mark, too.
 #[derive(Debug, Default)]
 pub(crate) struct MaintenanceMarks {
     known: BTreeMap<NodeId, MaintenanceMark>,
-    /// The member whose mark was sent last.
+    /// The member whose maintenance mark was gossiped last.
     last_sent: NodeId,
 }
 
 impl MaintenanceMarks {
-    /// Reads the marks from disk. If they cannot be read, the other members send theirs.
+    /// Reads the maintenance marks from disk. A corrupt row counts as empty, because the other members gossip theirs.
     pub(crate) fn read(storage: &dyn Storage) -> Result<Self, ReadError> {
         let row = match storage.get(Space::Meta, MARKS_KEY) {
             Err(ReadError::Corrupt) => None,
@@ -47,15 +45,14 @@ impl MaintenanceMarks {
         self.known.get(&node).filter(|mark| mark.on).copied()
     }
 
-    /// A mark that wins over all that are known for a member.
+    /// Creates a maintenance mark that supersedes all known marks of a member.
     pub(crate) fn new_mark(&self, node: NodeId, on: bool, wall_ms: u64, by: NodeId) -> MaintenanceMark {
         let known_ms = self.known.get(&node).map_or(0, |mark| mark.at_ms);
         let at_ms = wall_ms.max(known_ms.saturating_add(1));
         MaintenanceMark { node, on, at_ms, by }
     }
 
-    /// Stores a mark if it is newer than the known one, and returns whether it is. The caller must
-    /// then call [`MaintenanceMarks::write`].
+    /// Keeps a maintenance mark and returns true if it is news. The caller must then call [`MaintenanceMarks::write`].
     pub(crate) fn learn(&mut self, mark: MaintenanceMark) -> bool {
         let is_news = self
             .known
@@ -67,7 +64,7 @@ impl MaintenanceMarks {
         is_news
     }
 
-    /// Adds all marks to a batch.
+    /// Adds the row with all maintenance marks to a write batch.
     pub(crate) fn write(&self, batch: &mut Batch) {
         let mut row = Encoder::with_capacity(16 + 32 * self.known.len());
         row.u8(MARKS_VERSION);
@@ -78,7 +75,7 @@ impl MaintenanceMarks {
         batch.put(Space::Meta, MARKS_KEY.to_vec(), row.into_vec());
     }
 
-    /// Chooses the marks that the next datagram carries: a few, in turn.
+    /// Chooses the maintenance marks that the next datagram carries: up to `count_max`, round-robin.
     pub(crate) fn piggyback(&mut self, count_max: usize) -> Vec<MaintenanceMark> {
         let after = self
             .known

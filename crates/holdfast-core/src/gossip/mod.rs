@@ -61,54 +61,50 @@ use crate::wire::effect::Effect;
 use crate::wire::format::datagram::SWIM_BYTES_MAX;
 use crate::wire::format::swim::SwimCodec;
 
-/// Time between two probes.
+/// The SWIM protocol period: the time between two probes.
 pub const PERIOD_US: u64 = 1_000_000;
 
-/// How long a probed member may take to answer before others are asked to probe it. Longer than a
-/// round trip around the world.
+/// How long a probed member may take to answer before indirect probes are sent. Longer than any round trip on Earth.
 const PROBE_TIMEOUT_US: u64 = 400_000;
 
-/// How long a suspect has to refute the suspicion. Together with the probe, a dead member is held
-/// down after 7 s in a cluster of three. This matters only for members that still seem connected: a
-/// broken connection is noticed without gossip.
+/// How long a suspected member has to refute the suspicion. Together with the probe, a dead member is considered down
+/// after 7 s in a cluster of three. This matters only while it seems connected: a broken connection needs no gossip.
 pub const SUSPICION_US: u64 = 5_000_000;
 
-/// A member that this node has not heard of since its start is held down after this long.
+/// A member that this node has not heard of since its start is considered down after this long.
 pub(crate) const START_PATIENCE_US: u64 = 10_000_000;
 
-/// A node that has received nothing for this long distrusts itself. With one member down in a
-/// cluster of three, each of the other two receives something in every period, so a few lost
-/// datagrams do not matter.
+/// A node that has received no gossip for this long assumes that it is isolated. With one member down in a cluster of
+/// three, each of the other two receives something in every period, so a few lost datagrams do not matter.
 pub const ISOLATED_AFTER_US: u64 = 4_000_000;
 
 pub(crate) type Swim = Foca<GossipIdentity, SwimCodec, SeededRandom, NoCustomBroadcast>;
 
-/// This node's part in gossip.
+/// This node's gossip state: SWIM, and the members' facts, maintenance marks and clocks.
 pub(crate) struct Gossip {
     me: NodeId,
     planted: Option<Planted>,
     swim: Swim,
-    /// foca's current token. It ignores timers with an older one.
+    /// foca's current timer token. foca ignores timers with an older token.
     token: TimerToken,
     timers: GossipTimers,
     peers: BTreeMap<NodeId, Peer>,
     facts: FactTable,
     marks: MaintenanceMarks,
     clocks: Clocks,
-    /// The time of the first input, when this node announced itself.
+    /// When this node first announced itself to the members, which it does at its first input.
     joined: Option<Now>,
     /// When the last datagram was received, from any member.
     last_heard_us: u64,
-    /// This node was frozen, and judges nobody before this time.
+    /// After this process was frozen, it declares no member down before this time.
     unreliable_until_us: u64,
-    /// Verdicts that the running operations have not been told yet.
+    /// The members that went down or came back, and that the running operations have not been notified of yet.
     verdict_changes: Vec<(NodeId, PeerVerdict)>,
-    /// Datagrams that could not be used.
+    /// The number of gossip datagrams that were malformed or named the wrong nodes.
     junk_datagrams: u64,
 }
 
-/// Gossip's verdict on a member, as far as operations need it. A suspect is still used. Rule Q2
-/// deals with slow members.
+/// Whether gossip considers a member down. Operations still use a suspected member, and rule Q2 deals with slow ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PeerVerdict {
     Down,
@@ -121,17 +117,16 @@ struct Peer {
     generation: Generation,
     incarnation: Incarnation,
     state: SwimState,
-    /// The time of the last change of state, in Unix milliseconds.
+    /// When the member's state last changed, in Unix milliseconds.
     since_ms: u64,
-    /// When the member is held down unless it refutes the suspicion.
+    /// When the member is declared down, unless it refutes the suspicion first.
     verdict_due_us: Option<u64>,
-    /// When this node announces itself next, because one of the two does not know the other.
+    /// When this node next announces itself to the member, while one of the two has lost track of the other.
     announce_due_us: Option<u64>,
     announce_pause_us: u64,
-    /// When the member was last told, outside the regular probes, that it is mistaken about this
-    /// node.
+    /// When this node last corrected the member's mistaken view of it, outside the regular probes.
     last_corrected_us: Option<u64>,
-    /// The generation in which the member said goodbye.
+    /// The gossip generation in which the member announced a clean stop.
     stopped_in: Option<Generation>,
 }
 
@@ -162,7 +157,7 @@ impl Peer {
 }
 
 impl Gossip {
-    /// Reads the maintenance marks from disk. Nothing is sent before the first input.
+    /// Creates the gossip state, with the maintenance marks from disk. Nothing is sent before the node's first input.
     pub(crate) fn start(
         config: &NodeConfig,
         announcement: &Announcement,
@@ -243,14 +238,13 @@ impl Gossip {
         self.clocks.corrected(clock)
     }
 
-    /// How far a member's clock is ahead of this node's corrected time, in milliseconds. `None`:
-    /// the member was not heard.
+    /// How far a member's clock is ahead of this node's corrected time, in milliseconds, or `None` if it was not heard.
     pub(crate) fn clock_ahead_ms(&self, clock: Now, node: NodeId) -> Option<i64> {
         let off_ms = self.clocks.off_ms().unwrap_or_default();
         Some(self.clocks.ahead_ms(clock, node)?.saturating_add(off_ms))
     }
 
-    /// Whether a member's clock is near the median. Assumed if it is not known.
+    /// Whether a member's clock is near the median. True if the clock or the median is unknown.
     pub(crate) fn is_clock_right(&self, now: Now, node: NodeId) -> bool {
         self.clocks.is_right(now, node)
     }
@@ -269,17 +263,17 @@ impl Gossip {
         }
     }
 
-    /// Returns the verdicts that have changed since the last call.
+    /// Returns the members that went down or came back since the last call.
     pub(crate) fn take_verdict_changes(&mut self) -> Vec<(NodeId, PeerVerdict)> {
         core::mem::take(&mut self.verdict_changes)
     }
 
-    /// Datagrams since the start that could not be used.
+    /// The number of unusable gossip datagrams that this node has received since its start.
     pub(crate) const fn junk_datagrams(&self) -> u64 {
         self.junk_datagrams
     }
 
-    /// Sets how full this node's disk is, for the other members to know.
+    /// Gossips how full this node's disk is.
     pub(crate) fn set_disk(&mut self, used_bytes: u64, total_bytes: u64) {
         self.facts.change(self.me, |facts| {
             facts.disk_used_bytes = used_bytes;
@@ -287,32 +281,31 @@ impl Gossip {
         });
     }
 
-    /// Sets the bound above all ticks that this node has issued, for the other members to know
-    /// (rule S1).
+    /// Gossips the bound above all ticks that this node has issued (rule S1).
     pub(crate) fn set_tick_bound(&mut self, bound: Tick) {
         if self.facts.of(self.me).is_some_and(|facts| facts.tick_bound != bound) {
             self.facts.change(self.me, |facts| facts.tick_bound = bound);
         }
     }
 
-    /// Sets whether this node's disk can be trusted, for the other members to know.
+    /// Gossips whether this node's disk can be trusted.
     pub(crate) fn set_trust(&mut self, trust: Trust) {
         self.facts.change(self.me, |facts| facts.trust = trust);
     }
 
-    /// Sets what the layout cannot tell of this node's pieces, for the other members to know.
+    /// Gossips whether this node holds strays, is refilling or is damaged, which the layout does not show.
     pub(crate) fn set_piece_facts(&mut self, pieces: PieceFacts) {
         if self.facts.of(self.me).is_some_and(|facts| facts.pieces != pieces) {
             self.facts.change(self.me, |facts| facts.pieces = pieces);
         }
     }
 
-    /// The latest known facts of a member.
+    /// The latest facts that a member is known to have gossiped about itself.
     pub(crate) fn facts_of(&self, node: NodeId) -> Option<&NodeFacts> {
         self.facts.of(node)
     }
 
-    /// Sets for which partitions this node holds hints, for the other members to know.
+    /// Gossips for which partitions this node holds hints.
     pub(crate) fn set_hinted_partitions(&mut self, partitions: &[Partition]) {
         self.facts
             .change(self.me, |facts| facts.hinted = Hinted::of(partitions));
@@ -328,7 +321,7 @@ impl Gossip {
         self.facts.hint_holders(partition)
     }
 
-    /// Marks a member as in maintenance, or takes the mark back.
+    /// Marks a member as in maintenance, or clears the mark.
     pub(crate) fn maintain(
         &mut self,
         now: Now,
@@ -363,7 +356,7 @@ impl Gossip {
         }
     }
 
-    /// Takes over the member states that foca has changed. Returns the new suspects.
+    /// Copies the member states that foca has changed into `peers`. Returns the newly suspected members.
     fn adopt_swim_state(&mut self, now: Now, effects: &mut Vec<Effect>) -> Vec<NodeId> {
         let mut suspects = Vec::new();
         for member in self.swim.iter_membership_state() {
@@ -379,7 +372,7 @@ impl Gossip {
             (peer.generation, peer.incarnation, peer.state) = claim;
             let is = peer.state();
             peer.verdict_due_us = match is {
-                // A suspicion of a later incarnation is a new one, with the full time to refute it.
+                // The timer restarts: a suspicion of a later incarnation is a new one, with the full time to refute it.
                 MemberState::Suspect => Some(now.after_us(SUSPICION_US)),
                 MemberState::Unheard => peer.verdict_due_us,
                 MemberState::Up | MemberState::Down | MemberState::Stopped => None,
@@ -413,14 +406,14 @@ impl Gossip {
     }
 }
 
-/// foca's settings. `timers.rs` deals with members that are down.
+/// The settings of the SWIM library foca. Its handling of down members is off, because `timers.rs` does that.
 const fn swim_config() -> foca::Config {
     foca::Config {
         probe_period: Duration::from_micros(PERIOD_US),
         probe_rtt: Duration::from_micros(PROBE_TIMEOUT_US),
         num_indirect_probes: NonZeroUsize::new(3).unwrap(),
-        // A claim is repeated in this many messages. That is enough for hundreds of members, at a
-        // few bytes each.
+        // Each membership update is repeated in this many messages: enough for hundreds of members, at a few bytes
+        // each.
         max_transmissions: NonZeroU8::new(10).unwrap(),
         suspect_to_down_after: Duration::from_micros(SUSPICION_US),
         remove_down_after: None,
@@ -428,8 +421,7 @@ const fn swim_config() -> foca::Config {
         notify_down_members: true,
         periodic_announce: None,
         periodic_announce_to_down_members: None,
-        // Sent only while there is news, and together with the probes, so that it wakes no idle
-        // node.
+        // foca gossips only while it has updates, and at the period of the probes, so that it wakes no idle node.
         periodic_gossip: Some(PeriodicParams {
             frequency: Duration::from_micros(PERIOD_US),
             num_members: NonZeroUsize::new(3).unwrap(),

@@ -1,6 +1,5 @@
-//! Handles datagrams of gossip. The runtime has authenticated the sender, but a datagram may be
-//! old, repeated or cut, and its sender may be mistaken. So its claims are filtered before foca
-//! sees them (rules F2, F3).
+//! Handles incoming gossip datagrams. The runtime has authenticated the sender, but a datagram may be old, duplicated
+//! or truncated, and its sender may be mistaken. So its claims are filtered before foca sees them (rules F2, F3).
 
 use alloc::vec::Vec;
 use foca::{Header, Member, Message, State as SwimState};
@@ -16,11 +15,10 @@ use crate::wire::effect::Effect;
 use crate::wire::format::datagram::{GossipDatagram, PeerRegard};
 use crate::wire::format::swim::{header_of, screen, third};
 
-/// A member that is mistaken about this node is corrected at most this often.
+/// The shortest interval between two corrections to a member that has a wrong view of this node's state.
 const CORRECTION_PAUSE_US: u64 = PERIOD_US / 5;
 
 impl Gossip {
-    /// Handles a datagram.
     pub(crate) fn datagram(
         &mut self,
         now: Now,
@@ -49,7 +47,7 @@ impl Gossip {
         self.check_members(from, &header)?;
         let (claims, highest_own) = self.screen_claims(&datagram)?;
         self.last_heard_us = now.mono_us;
-        // A late datagram of an earlier run says nothing about the clock that the member has now.
+        // Ignores the clock in a late datagram of the sender's earlier run, which says nothing about its present clock.
         let is_of_this_run = self
             .peers
             .get(&from)
@@ -60,7 +58,7 @@ impl Gossip {
         // The facts in a datagram from the sender's earlier run are ignored. They may include an old goodbye whose
         // generation is higher than that of a member whose disk has been wiped since.
         for stated in datagram.facts.into_iter().filter(|_| is_of_this_run) {
-            // Only this node itself states facts about it.
+            // Facts about this node are never adopted from other members, because only this node itself states them.
             if self.peers.contains_key(&stated.node) {
                 let (node, generation, is_ending) = (stated.node, stated.generation, stated.facts.is_ending);
                 self.facts.learn(stated);
@@ -77,7 +75,7 @@ impl Gossip {
             return Ok(());
         }
         let mistaken = !ignores && self.refute(now, datagram.regard, highest_own, effects);
-        // foca returns an error for a message that it cannot use. It has changed nothing then.
+        // The error is ignored: foca returns one for a message that it cannot use, and has then changed nothing.
         let _ = self.with_swim(now, effects, |swim, outbox| swim.handle_data(&claims, outbox));
         if mistaken || (header.dst.generation < self.swim.identity().generation && header.message != Message::Announce)
         {
@@ -86,7 +84,7 @@ impl Gossip {
         Ok(())
     }
 
-    /// A member said goodbye, so it is down at once, without a suspicion (rule F5). When it
+    /// Marks a member that has announced a clean stop as down at once, without a suspicion (rule F5). When the member
     /// returns, it has a later generation.
     fn apply_goodbye(&mut self, now: Now, node: NodeId, generation: Generation, effects: &mut Vec<Effect>) {
         let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.generation <= generation) else {
@@ -99,8 +97,7 @@ impl Gossip {
         });
     }
 
-    /// Refuses a datagram whose sender is not the one that it names, or that names nodes which are
-    /// no members.
+    /// Refuses a datagram whose header names another sender than the authenticated one, or nodes that are not members.
     fn check_members(&self, from: NodeId, header: &Header<GossipIdentity>) -> Result<(), DecodeError> {
         let is_member = |node: NodeId| node == self.me || self.peers.contains_key(&node);
         let is_plausible = header.src.node == from
@@ -115,8 +112,8 @@ impl Gossip {
         }
     }
 
-    /// Filters the claims in foca's message. Returns the message with the claims that this node
-    /// accepts, and the highest generation of this node that the datagram mentions.
+    /// Filters the membership claims in foca's message. Returns the message with the claims that this node accepts, and
+    /// the highest generation of this node that the datagram mentions.
     fn screen_claims(&self, datagram: &GossipDatagram<'_>) -> Result<(Vec<u8>, Generation), DecodeError> {
         let own = self.swim.identity().generation;
         let mut highest_own = datagram.regard.generation;
@@ -140,12 +137,11 @@ impl Gossip {
         Ok((claims, highest_own))
     }
 
-    /// Refutes what the sender thinks of this node. Returns whether the sender was mistaken.
+    /// Refutes a datagram sender's wrong view of this node's state. Returns whether the sender was mistaken.
     fn refute(&mut self, now: Now, regard: PeerRegard, highest_own: Generation, effects: &mut Vec<Effect>) -> bool {
         let own = *self.swim.identity();
         if highest_own > own.generation {
-            // This node's disk was wiped, so its boots are counted anew, while others remember
-            // later ones.
+            // Goes above the generation that others remember: this node's disk was wiped, so its boot count restarted.
             self.renew_above(now, highest_own, effects);
             return true;
         }
@@ -160,8 +156,8 @@ impl Gossip {
         true
     }
 
-    /// Takes a higher generation, because the other members remember facts of another disk of this
-    /// node, perhaps under the current generation. They would ignore the present facts.
+    /// Takes a higher gossip generation, because the other members remember facts of another disk of this node, perhaps
+    /// under the current generation. They would otherwise ignore the present facts.
     pub(crate) fn disown_earlier_facts(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let generation = self.swim.identity().generation;
         self.renew_above(now, generation, effects);
@@ -176,8 +172,7 @@ impl Gossip {
         let _ = self.with_swim(now, effects, |swim, outbox| swim.change_identity(above, outbox));
     }
 
-    /// Announces this node to a member that is mistaken about it, unless that was done a moment
-    /// ago.
+    /// Announces this node to a member that has a wrong view of its state, unless that was done a moment ago.
     fn correct_peer(&mut self, now: Now, node: NodeId, effects: &mut Vec<Effect>) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let recently = |at_us: u64| now.mono_us < at_us.saturating_add(CORRECTION_PAUSE_US);

@@ -1,5 +1,5 @@
-//! Sends datagrams of gossip. Each carries a message of foca, what this node thinks of the
-//! receiver, facts and maintenance marks.
+//! Sends gossip datagrams. Each carries a message of foca, this node's view of the receiver's state, members' facts and
+//! maintenance marks.
 
 use alloc::vec::Vec;
 use foca::{Notification, Runtime, State as SwimState, Timer, TimerToken};
@@ -23,8 +23,7 @@ pub(super) struct Outbox<'a> {
 
 impl Runtime<GossipIdentity> for Outbox<'_> {
     fn notify(&mut self, _: Notification<'_, GossipIdentity>) {
-        // foca does not notify of suspicions, so changes are read from its list of members
-        // afterwards.
+        // Unused: foca does not notify of suspicions, so all changes are read from its list of members afterwards.
     }
 
     fn send_to(&mut self, to: GossipIdentity, message: &[u8]) {
@@ -36,8 +35,8 @@ impl Runtime<GossipIdentity> for Outbox<'_> {
             Timer::ProbeRandomMember(token) | Timer::PeriodicGossip(token) | Timer::SendIndirectProbe { token, .. } => {
                 *token
             }
-            // Each node has its own timer for each suspect, no matter which node suspected it first.
-            // Members are never removed.
+            // foca's other timers are dropped: each node has its own timer for each suspect, whichever node suspected
+            // it first, and members are never removed from foca.
             _ => return,
         };
         *self.token = token;
@@ -46,7 +45,7 @@ impl Runtime<GossipIdentity> for Outbox<'_> {
 }
 
 impl Gossip {
-    /// Runs an action of foca, and does what follows from it.
+    /// Runs an action of foca, then adopts the member states that it has changed, and sends its messages.
     pub(super) fn with_swim(
         &mut self,
         now: Now,
@@ -61,8 +60,7 @@ impl Gossip {
             messages: Vec::new(),
         };
         let result = action(&mut self.swim, &mut outbox);
-        // foca stops its timers when it changes its identity, and starts them with the next claims,
-        // even with none.
+        // Applies an empty update to restart foca's timers, which it stops when it changes this node's identity.
         let _ = self.swim.apply_many(core::iter::empty(), false, &mut outbox);
         let messages = outbox.messages;
         let suspects = self.adopt_swim_state(now, effects);
@@ -78,7 +76,7 @@ impl Gossip {
             self.announce(now, suspect, effects);
         }
         if rejoined {
-            // Probes of the old generation are lost until every member knows the new one.
+            // Announces the new generation to all members at once, because their probes of the old one are lost.
             for node in self.peers.keys().copied().collect::<Vec<_>>() {
                 self.announce(now, node, effects);
             }
@@ -97,7 +95,7 @@ impl Gossip {
         let _ = self.with_swim(now, effects, |swim, outbox| swim.announce(to, outbox));
     }
 
-    /// Tells all members that this node stops in order, so that they need not find out (rule F5).
+    /// Tells all members that this node is stopping cleanly, so that they need not detect it as a failure (rule F5).
     pub(crate) fn say_goodbye(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.joined.is_none() {
             return;
@@ -115,9 +113,8 @@ impl Gossip {
             incarnation: peer.incarnation,
             state: peer.state,
         };
-        // Facts spread further than foca's claims. After the receiver has lost its disk, a third
-        // member may still spread facts of the old one, under a higher generation. The receiver
-        // must then go above that.
+        // Tells the receiver if its known facts have a higher generation than foca knows, so that it takes one above.
+        // Facts spread further than foca's claims: a third member may still spread those of the receiver's lost disk.
         if let Some(generation) = self.facts.generation_of(to).filter(|of| *of > peer.generation) {
             regard = PeerRegard {
                 generation,

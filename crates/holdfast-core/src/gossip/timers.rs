@@ -1,6 +1,5 @@
-//! Does what gossip does as time passes: runs foca's timers, judges suspects, and announces this
-//! node to members that are away (rules F1, F3). Every verdict is made here, so this is where a
-//! node that has reason to distrust itself postpones it.
+//! Runs gossip's timers: fires those of foca, declares suspects down, and announces this node to members that are away
+//! (rules F1, F3). Every such verdict is made here, so this is where an isolated or frozen node postpones it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,16 +14,14 @@ use crate::types::member::state::MemberState;
 use crate::types::time::Now;
 use crate::wire::effect::Effect;
 
-/// The longest pause between two announcements to a member that is away. A member that returns
-/// announces itself, and a new connection shows at once, so this matters only for a network that
-/// heals in silence.
+/// The longest pause between two announcements to a member that is away. A member that returns announces itself, and a
+/// new connection is noticed at once, so this matters only for a network partition that heals silently.
 const ANNOUNCE_PAUSE_US_MAX: u64 = 16 * PERIOD_US;
 
-/// A timer that is this late shows that the process was frozen. Answers to its probes may still be
-/// unread.
+/// A timer that is this late shows that the process was frozen. Answers to its probes may then still be unread.
 const FROZEN_AFTER_US: u64 = PERIOD_US / 2;
 
-/// foca's timers, and when anything is due next.
+/// foca's timers, and the time at which gossip's next timer of any kind is due.
 #[derive(Debug)]
 pub(crate) struct GossipTimers {
     swim: BTreeMap<(u64, u64), Timer<GossipIdentity>>,
@@ -33,7 +30,7 @@ pub(crate) struct GossipTimers {
 }
 
 impl GossipTimers {
-    /// With other members, the first announcement is due at once.
+    /// Creates the timers. If there are other members, the first announcement to them is due at once.
     pub(super) const fn new(has_peers: bool) -> Self {
         Self {
             swim: BTreeMap::new(),
@@ -69,7 +66,7 @@ impl Gossip {
         self.greet(now, self.peers.keys().copied().collect(), effects);
     }
 
-    /// Forgets the members that have left, and greets the new ones.
+    /// Adopts the members of a new layout: forgets those that have left, and announces this node to the new ones.
     pub(crate) fn set_members(&mut self, now: Now, layout: &Layout, effects: &mut Vec<Effect>) {
         self.join(now, effects);
         self.facts.change(self.me, |facts| facts.epoch = layout.epoch());
@@ -111,7 +108,7 @@ impl Gossip {
         self.reschedule();
     }
 
-    /// Whether this process was frozen within that time. The timer that would show it may not have fired yet.
+    /// Whether this process was frozen in the last `within_us`. An overdue timer that has not fired yet counts, too.
     pub(crate) fn was_frozen_within(&self, now: Now, within_us: u64) -> bool {
         let is_overdue = self
             .timers
@@ -120,7 +117,7 @@ impl Gossip {
         is_overdue || self.unreliable_until_us > now.mono_us.saturating_sub(within_us)
     }
 
-    /// Does what is due.
+    /// Runs gossip's due timers: probes, verdicts on suspects, and announcements.
     pub(crate) fn timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Some(due_us) = self.timers.next_us.filter(|due_us| *due_us <= now.mono_us) else {
             return;
@@ -135,13 +132,13 @@ impl Gossip {
             let is_probe = matches!(timer, Timer::ProbeRandomMember(_));
             if is_probe {
                 self.announce_each_period(now, effects);
-                // A node that was frozen reads old datagrams first, and they make other clocks look
+                // No clock check after a freeze: the node reads old datagrams first, which make other clocks look
                 // behind.
                 if !self.is_unreliable(now) {
                     self.judge_clock(now, effects);
                 }
             }
-            // foca judges the last probe when it begins the next one.
+            // An isolated or frozen node postpones its next probe, because foca judges the last one at that moment.
             if is_probe && self.is_unreliable(now) {
                 self.timers.add(now.after_us(PERIOD_US), timer);
             } else {
@@ -155,8 +152,7 @@ impl Gossip {
         self.reschedule();
     }
 
-    /// A connection to a member was made, so the member is running, whatever it thinks of this
-    /// node.
+    /// Handles a new connection to a member, which proves that it runs: announces this node if gossip has lost contact.
     pub(crate) fn peer_up(&mut self, now: Now, node: NodeId, effects: &mut Vec<Effect>) {
         self.join(now, effects);
         let isolated = self.is_isolated(now);
@@ -169,7 +165,7 @@ impl Gossip {
         }
     }
 
-    /// Whether nothing was received for so long that this node itself must be cut off.
+    /// Whether no gossip has arrived for so long that this node itself must be cut off.
     pub(super) const fn is_isolated(&self, now: Now) -> bool {
         now.mono_us.saturating_sub(self.last_heard_us) > ISOLATED_AFTER_US
     }
@@ -196,7 +192,7 @@ impl Gossip {
         }
     }
 
-    /// Holds a member down if its time to refute the suspicion is over.
+    /// Declares a suspected member down if its time to refute the suspicion is over.
     fn judge_member(&mut self, now: Now, node: NodeId, effects: &mut Vec<Effect>) {
         let Some(peer) = self.peers.get(&node) else { return };
         if peer.verdict_due_us.is_none_or(|at_us| at_us > now.mono_us) {
@@ -236,8 +232,7 @@ impl Gossip {
         self.announce(now, node, effects);
     }
 
-    /// Finds out when anything is due next. The node asks for that after every input, so it is
-    /// stored.
+    /// Recomputes when gossip's next timer is due. The result is cached, because the node asks after every input.
     pub(super) fn reschedule(&mut self) {
         let first_timer = self.timers.swim.first_key_value().map(|((at_us, _), _)| *at_us);
         let due_us = self

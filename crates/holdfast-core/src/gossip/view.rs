@@ -1,4 +1,4 @@
-//! The members as gossip sees them, for people: state, since when, and what each told about itself.
+//! The members as gossip sees them, for display: each one's state, since when it has held, and its gossiped facts.
 
 use crate::gossip::Gossip;
 use crate::types::ids::NodeId;
@@ -11,29 +11,28 @@ use crate::types::time::Now;
 /// A member as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberView {
-    /// The member's id.
     pub node: NodeId,
-    /// Whether it is up.
+    /// Whether the member is up, suspected, down or stopped.
     pub state: MemberState,
-    /// The time of the last change of state, in Unix milliseconds of this node's clock.
+    /// When the member's state last changed, in Unix milliseconds of this node's clock.
     pub since_ms: u64,
     /// Set while the member is down on purpose, and must cause no alarm.
     pub maintenance: Option<MaintenanceMark>,
-    /// How far the member's clock is ahead of this node's (negative: behind), in milliseconds.
-    /// `None`: it was not heard lately.
+    /// How far the member's clock is ahead of this node's (negative: behind), in milliseconds. `None` if the member was
+    /// not heard lately.
     pub clock_ahead_ms: Option<i64>,
-    /// What the member last told about itself, perhaps before it went away.
+    /// What the member last gossiped about itself, perhaps before it went down.
     pub facts: Option<NodeFacts>,
 }
 
 impl Gossip {
-    /// The state of a member. `has_session`: this node has a connection to it.
+    /// The state of a member. `has_session` says whether this node has a connection to the member.
     pub(crate) fn state_of(&self, now: Now, node: NodeId, has_session: bool) -> MemberState {
         let Some(peer) = self.peers.get(&node) else {
             return MemberState::Up;
         };
-        // An isolated node judges nobody, so that it misleads no other member. But a member that it
-        // neither hears nor is connected to is of no use to it, whichever of the two is cut off.
+        // An isolated node gossips no verdicts, so that it misleads no other member. But it shows a member as down that
+        // it neither hears nor is connected to, because that member is useless to it whichever is cut off.
         if self.joined.is_some() && self.is_isolated(now) && !has_session {
             return MemberState::Down;
         }
@@ -53,13 +52,13 @@ impl Gossip {
         }
     }
 
-    /// How far this node's clock is ahead of the median of the members' clocks (negative: behind),
-    /// in milliseconds. `None` while that is within the limit (rule S4).
+    /// How far this node's clock is ahead of the median of the members' clocks (negative: behind), in milliseconds.
+    /// `None` while the difference is within the limit (rule S4).
     pub(crate) const fn clock_off_ms(&self) -> Option<i64> {
         self.clocks.off_ms()
     }
 
-    /// This node's id and generation.
+    /// This node's id and gossip generation.
     pub(crate) const fn identity(&self) -> &GossipIdentity {
         self.swim.identity()
     }
