@@ -1,7 +1,7 @@
-//! Keeps this member's Chord table up to date ([`crate::chord`]), and answers lookups of nodes and
-//! gateways that do not know the layout. Members find each other without it.
+//! Keeps this member's Chord table up to date ([`crate::chord`]), and answers lookups of nodes and gateways that do not
+//! know the layout. Members find each other without Chord.
 //!
-//! Chord sends few datagrams, so that an idle node stays idle. Gossip's verdicts save it timeouts.
+//! Chord sends few datagrams, so that an idle node stays idle. It skips timeouts for members that gossip reports down.
 //!
 //! **Invariant**: ownership follows from the layout, never from Chord (rule L6).
 
@@ -20,26 +20,26 @@ use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::format::chord;
 use crate::wire::route_reply::{KeyRoute, PLACED_MAX, RouteReply};
 
-/// Time between two cycles. Gossip reports deaths and returns at once, so a cycle only finds what
-/// gossip could not.
+/// The time between two of Chord's stabilisation cycles. Gossip reports deaths and returns at once, so a cycle only
+/// finds what gossip could not.
 const CYCLE_US: u64 = 30_000_000;
 
-/// Time until the first cycle. Members that start together have found each other by then.
+/// The delay of Chord's first stabilisation cycle. Members that start together have found each other by then.
 const FIRST_CYCLE_US: u64 = 10_000_000;
 
-/// Cycles are spread over this time, so that members that start together do not all send at once.
+/// The jitter of Chord's stabilisation cycles, so that members that start together do not all send at once.
 const CYCLE_SPREAD_US: u64 = 1_000_000;
 
-/// A question without an answer is repeated after this long.
+/// An unanswered Chord request is resent after this long.
 const RETRY_US: u64 = 500_000;
 
-/// After this many tries without an answer, a node is taken for dead.
+/// After this many unanswered tries of a request, Chord considers the node dead.
 const TRIES_MAX: u8 = 3;
 
-/// Lookups at the same time. Further ones of clients find nothing.
+/// The most concurrent Chord lookups. Further lookups of clients return no owner.
 const LOOKUPS_MAX: usize = 64;
 
-/// A question that waits for an answer.
+/// A Chord request that waits for its answer.
 struct OpenQuestion {
     to: ChordPeer,
     what: QuestionSubject,
@@ -47,35 +47,35 @@ struct OpenQuestion {
     retry_us: u64,
 }
 
-/// What a question is for.
+/// The purpose of a Chord request.
 #[derive(Clone, Copy)]
 enum QuestionSubject {
-    /// The cycle's question with this token.
+    /// A stabilisation cycle's request for a node's neighbours, with the stabiliser's token.
     Neighbours(u64),
-    /// The lookup with this number.
+    /// A hop of the Chord lookup with this number.
     Lookup(u64),
 }
 
-/// Who needs the result of a lookup.
+/// Who needs the result of a Chord lookup: the finger table or a client.
 #[derive(Clone, Copy)]
 enum LookupReason {
     Finger(usize),
     Client(ClientToken),
 }
 
-/// This member's part in the Chord ring.
+/// This member's state in the Chord ring.
 pub(crate) struct ChordNode {
     stabilizer: Stabilizer,
     questions: BTreeMap<u64, OpenQuestion>,
     lookups: BTreeMap<u64, (LookupReason, Lookup)>,
     last_token: u64,
-    /// `None`: there are no other members.
+    /// When Chord's next stabilisation cycle is due, or `None` if there are no other members.
     next_cycle_us: Option<u64>,
     is_first_cycle_planned: bool,
 }
 
 impl ChordNode {
-    /// Begins with a complete table, since all members are known.
+    /// Creates the Chord state with a complete routing table, since all members are known.
     pub(crate) fn new(me: NodeId, members: impl Iterator<Item = NodeId>) -> Self {
         let members: Vec<ChordPeer> = members.map(ChordPeer::of).collect();
         Self {
@@ -88,7 +88,7 @@ impl ChordNode {
         }
     }
 
-    /// Makes the table anew. Lookups that are under way go on.
+    /// Rebuilds the Chord table for new members. Lookups that are under way continue.
     pub(super) fn set_members(&mut self, me: NodeId, members: impl Iterator<Item = NodeId>) {
         self.stabilizer = Self::new(me, members).stabilizer;
         self.questions
@@ -130,7 +130,7 @@ impl Membership {
         }
     }
 
-    /// Looks up the owner of a position, and tells the client ([`Effect::Found`]).
+    /// Looks up the owner of a position on the Chord ring, and answers the client with [`Effect::Found`].
     pub(crate) fn find(&mut self, now: Now, effects: &mut Vec<Effect>, token: ClientToken, to: Position) {
         if self.chord.lookups.len() >= LOOKUPS_MAX {
             let found = LookupResult {
@@ -154,7 +154,7 @@ impl Membership {
         }
     }
 
-    /// Notes that gossip holds a member down, or no longer does.
+    /// Updates the Chord table when gossip reports a member as down, or as back.
     pub(crate) fn chord_peer_changed(&mut self, now: Now, effects: &mut Vec<Effect>, node: NodeId, is_down: bool) {
         let mut dispatch = self.chord_dispatch(now, effects);
         let peer = ChordPeer::of(node);
@@ -174,13 +174,12 @@ impl Membership {
         }
     }
 
-    /// The next hop towards a position, for a node or gateway that does not know the layout. The
-    /// last hop is the node right before the position. It also names the nodes that the layout
-    /// prefers, because the asker may not reach the owner itself.
+    /// The next Chord hop towards a position, for a node or gateway that does not know the layout. The last hop is the
+    /// node right before the position. Its reply adds the preference list, as the asker may not reach the owner itself.
     pub(crate) fn route_reply(&self, config: &NodeConfig, to: Position, dead: &[NodeId]) -> RouteReply {
         let hop = self.chord.table().hop(to, dead);
         let layout = &config.layout;
-        // After a rolling restart a node may know no successor for some cycles, and the lookup ends there.
+        // A node with no closer hop ends the lookup too: after a rolling restart it may briefly know no successor.
         let is_end = !matches!(&hop, Hop::Closer(closer) if !closer.is_empty());
         let route = is_end.then(|| {
             let partition = partition_of(to, layout.partition_bits());
@@ -229,7 +228,7 @@ impl ChordDispatch<'_> {
         }
     }
 
-    /// Looks up one finger in each cycle.
+    /// Refreshes the next entry of Chord's finger table. Each stabilisation cycle refreshes one.
     fn refresh_finger(&mut self) {
         let (power, to) = self.chord.stabilizer.table_mut().next_finger();
         self.start_lookup(LookupReason::Finger(power), to);
@@ -243,7 +242,7 @@ impl ChordDispatch<'_> {
         self.continue_lookup(number, reason, lookup);
     }
 
-    /// Asks the next node, or ends the lookup.
+    /// Asks the next node of a Chord lookup, or ends the lookup and delivers its result.
     fn continue_lookup(&mut self, number: u64, reason: LookupReason, lookup: Lookup) {
         if let Some(next) = lookup.next() {
             let (to, dead) = (lookup.to(), lookup.dead().to_vec());
@@ -303,7 +302,7 @@ impl ChordDispatch<'_> {
         }
     }
 
-    /// Removes the question that this answers, if it is still open and was put to this node.
+    /// Removes the open Chord request with this token and returns its purpose, if the request was sent to `from`.
     fn take_question(&mut self, from: ChordPeer, token: u64) -> Option<QuestionSubject> {
         let question = self.chord.questions.remove(&token)?;
         if question.to != from {
@@ -324,8 +323,8 @@ impl ChordDispatch<'_> {
         }
     }
 
-    /// Notes a question that is being sent. A member that gossip holds down is asked once, in case
-    /// gossip is wrong, and not waited for.
+    /// Records a Chord request that is being sent. A member that gossip reports down is asked once, in case gossip is
+    /// wrong, and is not waited for.
     fn add_question(&mut self, to: ChordPeer, what: QuestionSubject) -> u64 {
         let is_down = self.gossip.is_down(to.node);
         let (tries, wait_us) = if is_down { (TRIES_MAX, 0) } else { (1, RETRY_US) };
@@ -343,7 +342,7 @@ impl ChordDispatch<'_> {
         token
     }
 
-    /// Repeats a question that was not answered in time, or takes the node for dead.
+    /// Resends a Chord request that has timed out, or after the last try considers its receiver dead.
     fn retry(&mut self, token: u64) {
         let Some(question) = self.chord.questions.get_mut(&token) else {
             return;

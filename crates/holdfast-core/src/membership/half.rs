@@ -1,6 +1,6 @@
-//! Whether this node belongs to half of a single machine that serves reads (rule T5).
+//! Tracks whether this node belongs to the surviving half of a single machine's disks, which serves reads (rule T5).
 //!
-//! `layout_change/half_survey.rs` finds that out, and `coordinators/half.rs` acts on it.
+//! `layout_change/half_survey.rs` polls the disks to find that out, and `coordinators/half.rs` acts on it.
 
 use alloc::vec::Vec;
 
@@ -12,17 +12,17 @@ use crate::types::ids::NodeId;
 pub(crate) struct HalfWatch {
     /// The half on which all remaining disks agreed when this node last polled them.
     pub(crate) agreed: Option<Half>,
-    /// When that agreement began, in monotonic microseconds.
+    /// Since when the remaining disks have agreed that they are a half, in monotonic microseconds.
     pub(crate) agreed_since_us: u64,
-    /// When the disks are counted next, in monotonic microseconds.
+    /// When this node next checks whether exactly half of the disks are up, in monotonic microseconds.
     pub(crate) check_us: u64,
-    /// Exactly half of the disks were up at the last count.
+    /// Whether exactly half of the machine's disks were up at the last check.
     pub(crate) is_half_up: bool,
     pub(crate) is_surveying: bool,
 }
 
 impl HalfWatch {
-    /// Begins or renews an agreement. Guarantors count only while the agreement lasts without a break.
+    /// Records that the surviving disks agree on `half`. Its guarantors are kept only while the agreement is unbroken.
     pub(crate) fn agree(&mut self, mut half: Half, now_us: u64) {
         match self.agreed.take().filter(|earlier| earlier.lost == half.lost) {
             Some(earlier) => half.guarantors = earlier.guarantors,
@@ -31,7 +31,7 @@ impl HalfWatch {
         self.agreed = Some(half);
     }
 
-    /// Only a half that serves no reads yet needs a timer. Otherwise gossip wakes the node often enough.
+    /// When to poll the half's disks next. Only a half that serves no reads yet needs a timer; gossip wakes the others.
     pub(crate) fn next_us(&self) -> Option<u64> {
         (self.is_half_up && self.agreed.is_none() && !self.is_surveying).then_some(self.check_us)
     }
@@ -42,7 +42,7 @@ impl Membership {
         layout.lost_half(|node| self.is_up(node))
     }
 
-    /// The half that serves reads. It ends as soon as a disk comes or goes, or the homes change.
+    /// The half of the machine's disks that serves reads, if any. It ends once a disk comes or goes, or homes change.
     pub(crate) fn half(&self, layout: &Layout) -> Option<&Half> {
         let agreed = self.half_watch.agreed.as_ref();
         agreed.filter(|half| self.lost_half(layout).as_ref() == Some(&half.lost))

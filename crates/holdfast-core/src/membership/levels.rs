@@ -1,9 +1,9 @@
-//! Knows the format level of each member, also of one that has been down since this node started (rule L8).
+//! Remembers each member's format level, even if the member has been down since this node started (rule L8).
 //!
 //! Gossip forgets a dead member's level when all others restart. Features that need the level on all members would then
 //! stay unavailable until its removal, against rule T1. So each node stores the levels that it has seen.
 //!
-//! A member whose level was never seen counts as lacking the levels of 0.4.0 and later, because it may return with 0.3.0.
+//! A member whose level was never seen counts as lacking the levels of 0.4.0 and later, as it may return with 0.3.0.
 //!
 //! **Weak**: a member may be downgraded while it is down. Going back to an older release is not supported.
 
@@ -20,7 +20,7 @@ use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 
 const LEVELS_KEY: &[u8] = b"format-levels";
 
-/// An unreadable row counts as empty, because gossip fills it again.
+/// Reads the members' stored format levels. An unreadable row counts as empty, because gossip fills it again.
 pub(super) fn stored_levels(storage: &dyn Storage) -> BTreeMap<NodeId, u64> {
     let row = storage.get(Space::Meta, LEVELS_KEY).ok().flatten();
     let levels = row.and_then(|row| decode::<Vec<(NodeId, u64)>>("format levels", &row).ok());
@@ -43,14 +43,14 @@ impl Membership {
         node != self.me && self.level_of(node).is_some_and(|known| known < level.into())
     }
 
-    /// Gossips these facts about this node, in a form that all members can read. An earlier release drops a datagram
-    /// with a flag that it does not know.
+    /// Gossips the facts about this node's pieces, in a form that all members can read. An earlier release drops a
+    /// datagram with a flag that it does not know.
     ///
-    /// A member whose level is unknown does not count as an earlier release, or each spare that joins would raise the
-    /// budget for a moment. Its first datagram tells its level.
+    /// A member whose format level is unknown does not count as an earlier release, or each spare that joins would
+    /// raise the budget for a moment. Its first datagram reports its level.
     pub(crate) fn gossip_piece_facts(&mut self, layout: &Layout, mut facts: PieceFacts) {
         let is_lacked = |level| (layout.members().iter()).any(|member| self.is_known_to_lack(member.id, level));
-        // Release 0.4.0 counts a refilling member as a loss, too, so this binds its autopilot (rule R5).
+        // Reports damage as refilling to release 0.4.0, so that its autopilot counts this member as a loss (rule R5).
         if facts.is_damaged && is_lacked(LEVEL_OF_0_5) {
             (facts.is_damaged, facts.is_refilling) = (false, true);
         }
@@ -58,12 +58,12 @@ impl Membership {
         self.gossip.set_piece_facts(facts);
     }
 
-    /// Whether this is a spare that has joined, but that gossip has never reported as running.
+    /// Whether `node` is a spare that has joined, but that gossip has never reported as running.
     pub(crate) fn is_unstarted_spare(&self, layout: &Layout, node: NodeId) -> bool {
         layout.is_spare_or_drained_spare(node) && self.level_of(node).is_none()
     }
 
-    /// Stores the members' levels if gossip has changed one.
+    /// Stores the members' format levels on disk if gossip has changed one.
     pub(crate) fn store_levels(&mut self, layout: &Layout, storage: &mut dyn Storage) {
         let members = layout.members().iter();
         let known = members.filter_map(|member| Some((member.id, self.level_of(member.id)?)));

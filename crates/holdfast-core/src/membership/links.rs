@@ -1,6 +1,6 @@
-//! How far each member is, and which operations wait for a link and not for a member (rules Z1, Z3).
+//! Tracks each member's round-trip time, and which operations wait for a slow link, not a slow member (rules Z1, Z3).
 //!
-//! **Invariant**: this decides only when a message is sent or a timeout passes, and never what an answer counts for.
+//! **Invariant**: links affect only when a message is sent or a timeout passes, and never what an answer counts for.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -9,29 +9,29 @@ use crate::types::ids::NodeId;
 use crate::wire::link::{FAR_US, LinkReport, REPORT_EVERY_US, TRANSIT_US_MAX, Transfer};
 use crate::wire::message::OpId;
 
-/// A member's distance is the lowest of so many pings, because queues only ever add to a round trip.
+/// A member's round-trip time is the lowest of this many recent pings, because queues only ever add to a round trip.
 const PINGS_KEPT: usize = 4;
 
-/// A report holds for this long, in microseconds, so that the next one may be late.
+/// How long a report of transfers in transit stays valid, in microseconds: two intervals, so that the next may be late.
 const REPORT_HOLDS_US: u64 = 2 * REPORT_EVERY_US;
 
-/// TCP may stall for so many round trips, to open a connection or to repair a loss.
+/// How many round trips TCP may stall for, to open a connection or to retransmit a lost packet.
 const STALL_ROUND_TRIPS: u64 = 6;
 
-/// The longest stall that a slow link is allowed in addition, in microseconds.
+/// The longest extra stall that is tolerated of a link that has been making slow progress, in microseconds.
 const EARNED_STALL_US_MAX: u64 = 5_000_000;
 
-/// The end of an operation's transit is remembered for this long, in microseconds.
+/// How long this node remembers when an operation's bytes were last in transit, in microseconds.
 const TRANSIT_KEPT_US: u64 = 60_000_000;
 
-/// Moments are in monotonic microseconds.
+/// The state of the link to one member. Points in time are in monotonic microseconds.
 #[derive(Debug, Default)]
 struct Link {
     pings_us: Vec<u64>,
-    /// The last report that the link is full and makes progress holds until then.
+    /// Until when the link counts as full but making progress, by the runtime's last such report.
     busy_until_us: u64,
     reported_us: u64,
-    /// This node's operations whose writes the last report has named, and which are unanswered.
+    /// This node's operations with unanswered writes that the runtime last reported as in transit on this link.
     writing: BTreeSet<OpId>,
 }
 
@@ -45,7 +45,7 @@ struct Transit {
 pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
     transits: BTreeMap<OpId, Transit>,
-    /// The members that have not confirmed the pieces which an operation has sent.
+    /// Each operation that has sent pieces, paired with each member that has not confirmed them yet.
     unconfirmed: BTreeSet<(OpId, NodeId)>,
 }
 
@@ -56,7 +56,7 @@ impl Links {
         pings_us.truncate(PINGS_KEPT);
     }
 
-    /// The round trip to a far member, and 0 for any other.
+    /// The round-trip time to a member in microseconds if it is at least `FAR_US`, or else 0.
     pub(crate) fn far_us(&self, node: NodeId) -> u64 {
         let lowest_us = self.links.get(&node).and_then(|link| link.pings_us.iter().min());
         lowest_us.copied().filter(|us| *us >= FAR_US).unwrap_or(0)
@@ -67,7 +67,7 @@ impl Links {
         up.map(|node| self.far_us(*node)).max().unwrap_or(0)
     }
 
-    /// How much longer than a near member this one may stay silent, in microseconds.
+    /// How much longer than a nearby member `node` may stay silent because of its distance, in microseconds.
     pub(crate) fn slack_us(&self, node: NodeId) -> u64 {
         match self.far_us(node) {
             0 => 0,
@@ -75,9 +75,9 @@ impl Links {
         }
     }
 
-    /// Takes a report, and returns the transfers that will arrive without being sent again. A link that has carried its
-    /// queue slowly for a while may stall for half as long. A frozen member stops a fast link at once, and so earns no
-    /// such patience.
+    /// Handles the runtime's report on a link, and returns the transfers that will arrive without being resent. A link
+    /// that has drained its queue slowly for a while may stall for half as long. A frozen member stops a fast link at
+    /// once, and so gets no such allowance.
     pub(crate) fn take_report(&mut self, node: NodeId, report: LinkReport, now_us: u64) -> Vec<Transfer> {
         let earned_us = (report.waited_us.saturating_sub(report.idle_us) / 2).min(EARNED_STALL_US_MAX);
         let is_moving = !report.transfers.is_empty() && report.idle_us <= earned_us + self.slack_us(node);
@@ -98,7 +98,7 @@ impl Links {
         under_way
     }
 
-    /// Notes that bytes of one of this node's operations are on their way to a member, or from it.
+    /// Records that bytes of one of this node's operations are in transit to a member, or from it.
     pub(crate) fn note_transit(&mut self, node: NodeId, op: OpId, now_us: u64) {
         let until_us = now_us + REPORT_HOLDS_US + self.slack_us(node);
         let first_us = now_us;
@@ -113,7 +113,7 @@ impl Links {
         }
     }
 
-    /// The last moment at which bytes of an operation were on their way. Its timeouts count from then.
+    /// The last moment at which bytes of an operation were in transit. The operation's timeouts count from that moment.
     pub(crate) fn last_transit_us(&self, op: OpId, now_us: u64) -> Option<u64> {
         self.transits.get(&op).map(|transit| transit.until_us.min(now_us))
     }
@@ -123,7 +123,7 @@ impl Links {
         self.links.get(&node).is_some_and(|link| now_us < link.busy_until_us)
     }
 
-    /// Whether to send a transfer. A write is not repeated while its earlier message is on its way.
+    /// Whether a transfer should be sent. A write is not resent while its earlier message is still in transit.
     pub(crate) fn admits(&mut self, to: NodeId, transfer: Transfer, now_us: u64) -> bool {
         let (Transfer::Record(op) | Transfer::Piece(op)) = transfer else {
             return true;
@@ -135,7 +135,7 @@ impl Links {
             .is_some_and(|link| now_us < link.reported_us + REPORT_HOLDS_US && link.writing.contains(&op))
     }
 
-    /// Notes that a member has answered a write.
+    /// Records that a member has answered a write, which is therefore no longer in transit.
     pub(crate) fn note_answer(&mut self, from: NodeId, op: OpId) {
         self.unconfirmed.remove(&(op, from));
         if let Some(link) = self.links.get_mut(&from) {

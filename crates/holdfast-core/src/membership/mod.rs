@@ -1,9 +1,8 @@
-//! Knows the other members, and which of them can be used now (rules F1, Q2).
+//! Tracks the other members, and which of them can be used now (rules F1, Q2).
 //!
-//! A member is *up* when this node has a connection to it and gossip does not hold it down.
-//! [`unresponsive`] remembers which members owe an answer, so that reads ask them last.
-//! [`links`] knows how far they are, and what waits for a slow link.
-//! [`chord_node`] finds the way to a key for clients that do not know the layout.
+//! A member is *up* when this node has a connection to it and gossip does not consider it down. [`unresponsive`]
+//! remembers which members owe an answer, so that reads ask them last. [`links`] tracks their round-trip times, and
+//! what waits for a slow link. [`chord_node`] finds the way to a key for clients that do not know the layout.
 
 pub(crate) mod chord_node;
 pub(crate) mod code_facts;
@@ -45,7 +44,7 @@ pub(crate) struct Membership {
     pub(crate) response_times: ResponseTimes,
     pub(crate) witness: Witness,
     pub(crate) half_watch: HalfWatch,
-    /// This host has directories without a member, for which this node answers (rule R6).
+    /// Whether this host has data directories without a running member, from which this node serves reads (rule R6).
     pub(crate) has_read_only_disks: bool,
 }
 
@@ -76,7 +75,7 @@ impl Membership {
         }
     }
 
-    /// Whether a member can be used. This node itself always can.
+    /// Whether a member is connected, and gossip does not consider it down. This node itself is always up.
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         node == self.me || (self.connected.contains(&node) && !self.gossip.is_down(node))
     }
@@ -106,7 +105,7 @@ impl Membership {
     }
 
     fn was_unresponsive(&self, node: NodeId, at_us: u64) -> bool {
-        // The first test spares a lookup for each member that owes nothing.
+        // The first test is a shortcut: it avoids looking up the link's slack for members that owe no answer.
         self.unresponsive.is_unresponsive(node, at_us)
             && (self.unresponsive).is_unresponsive(node, at_us.saturating_sub(self.links.slack_us(node)))
     }
@@ -116,14 +115,14 @@ impl Membership {
         self.was_unresponsive(node, now.mono_us.saturating_sub(READ_PATIENCE_US))
     }
 
-    /// Whether a member was away or frozen so recently that gossip may not have reported its hints yet. After its own
-    /// start, this node sees all other members return.
+    /// Whether a member was away, or this node frozen, so recently that gossip may not have reported the hints yet.
+    /// After its own start, this node sees all other members return.
     pub(crate) fn has_just_returned(&self, now: Now, node: NodeId) -> bool {
         self.witness.has_just_returned(now, node) || self.gossip.was_frozen_within(now, HINT_NEWS_US)
     }
 
-    /// Notes that these nodes have not answered a question of that time. This node itself is left
-    /// out: it only waits for its own disk.
+    /// Records that `nodes` have not answered a request sent at `asked_us`. This node itself is left out, because it
+    /// only waits for its own disk.
     pub(crate) fn note_unanswered(&mut self, nodes: &[NodeId], asked_us: u64) {
         for node in nodes.iter().filter(|node| **node != self.me) {
             self.unresponsive.did_not_answer(*node, asked_us);

@@ -11,15 +11,15 @@ use crate::types::ids::NodeId;
 use crate::types::member::testimony::Testimony;
 use crate::types::time::Now;
 
-/// For this long after an absence, in microseconds, gossip may not have reported the hints that it left. That takes
-/// about 7 s among 255 members.
+/// For this long after a member's absence, in microseconds, gossip may not have reported the hints that were stored for
+/// it. Gossip needs about 7 s among 255 members.
 pub(super) const HINT_NEWS_US: u64 = 15_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Witness {
-    /// See [`Testimony::compared`].
+    /// The members with which all shared records were compared since their last return: [`Testimony::compared`].
     compared: BTreeSet<NodeId>,
-    /// See [`Testimony::seen_leaving`].
+    /// The members that went down after a complete comparison with this node: [`Testimony::seen_leaving`].
     seen_leaving: BTreeSet<NodeId>,
     /// The members that are up, and since when, in monotonic microseconds.
     up_since_us: BTreeMap<NodeId, u64>,
@@ -32,7 +32,7 @@ impl Witness {
         }
     }
 
-    /// A member that was away may have taken writes, so an earlier comparison with it no longer counts.
+    /// Records a member's return. It may have accepted writes meanwhile, so earlier comparisons with it stop counting.
     pub(crate) fn member_returned(&mut self, now: Now, member: NodeId) {
         self.up_since_us.insert(member, now.mono_us);
         self.compared.remove(&member);
