@@ -376,8 +376,8 @@ impl Layout {
         self.old.iter().flat_map(|old| old.recalled.iter().copied())
     }
 
-    /// Whether a member is a spare, or was one until it was drained. A leaving member that has served is told apart
-    /// because it keeps the layout joint, and then the chunks moving, for as long as it is a member.
+    /// Whether a member is a spare, or a spare that is being drained. A leaving member is such a spare if the layout is
+    /// settled and no chunks move, because a member that has served prevents that state until it has left.
     #[must_use]
     pub fn is_spare_or_drained_spare(&self, node: NodeId) -> bool {
         match self.role(node) {

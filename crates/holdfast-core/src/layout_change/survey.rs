@@ -77,7 +77,7 @@ impl SurveyOp {
                 .get(&node)
                 .is_some_and(|report| report.is_filled && report.copies.contains(&n))
         };
-        // For buckets whose N changes, any filled member counts, because all members know them from the layout.
+        // A report need not name a changing N to count as filled: every member knows those buckets from the layout.
         let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
         let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_handed_over))
             && heard >= majority(layout.voters().count())

@@ -93,7 +93,7 @@ pub(super) struct GarbageBatch {
     candidates: Vec<Candidate>,
     /// The number of parts and tombstones that were added to the batch.
     size: usize,
-    /// Chunks that the members have not been asked to remove yet.
+    /// The batch's chunks that the members have not been asked to remove yet.
     unremoved: VecDeque<ChunkRange>,
     /// The homes that have agreed to the removal of each part, and of each tombstone by its digest.
     agreed_parts: BTreeSet<(NodeId, PartId)>,

@@ -103,7 +103,7 @@ impl HandoverOp {
             let is_finished = if is_hint {
                 digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
             } else {
-                // Drops without an offer: the new homes copied the acceptor states, and unreadable rows are useless.
+                // Drops acceptor states, which the new homes have copied, and unreadable rows, which are useless.
                 step.buckets().known_n(bucket).is_some() && drop_row(step, space, &key)
             };
             if !is_finished {
