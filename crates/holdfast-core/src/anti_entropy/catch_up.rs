@@ -15,7 +15,7 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 
-/// The pause before the first retry, in milliseconds. It doubles, because a full disk can fail comparisons for days.
+/// The pause before a failed comparison's first retry, in milliseconds. It doubles, as a disk can stay full for days.
 const FIRST_PAUSE_MS: u64 = 2_000;
 
 #[derive(Default)]
@@ -29,21 +29,20 @@ pub(super) struct CatchUpRetries {
 #[derive(Default)]
 struct Backoff {
     retries: u32,
-    /// When the next retry is due, in monotonic microseconds. `None`: a retry has started, and the next pause
-    /// begins once it has failed.
+    /// When the next retry is due, in monotonic microseconds. `None` from the start of a retry until it has failed.
     due_us: Option<u64>,
 }
 
-/// The comparison that counts for each member. No entry: none has begun, or it has failed.
+/// For each member, the comparison that shows whether it has caught up. Absent if none has begun, or it has failed.
 #[derive(Default)]
 pub(super) struct CatchUp(BTreeMap<NodeId, CountedComparison>);
 
 #[derive(Default)]
 struct CountedComparison {
-    /// All records have been compared, and the witness has not been told yet. The chunks that follow can take hours.
+    /// All records have been compared, and the witness (rule Q6) is not notified yet. The chunks can take hours more.
     has_compared_records: bool,
     has_ended: bool,
-    /// Repairs outlast the comparison that began them.
+    /// The keys that the comparison found to differ and that are still being repaired, possibly after its end.
     repairing: BTreeSet<Place>,
 }
 
@@ -58,7 +57,7 @@ impl CatchUp {
         self.0.get(&member).is_some_and(|counted| !counted.repairing.is_empty())
     }
 
-    /// A running comparison still counts, because the loss of the member would have ended it.
+    /// Forgets a returned member's finished comparison. A running one counts, because an absence would have ended it.
     pub(super) fn member_returned(&mut self, member: NodeId) {
         if self.running(member).is_none() {
             self.0.remove(&member);
@@ -103,7 +102,7 @@ impl AntiEntropyStep<'_> {
     /// Retries the comparisons with members that have not caught up, or that may lack chunks which this disk could not
     /// read (rule E8). Only one retry runs at a time, because several would repair the same keys and delay each other.
     pub(super) fn retry_catching_up(&mut self) {
-        // A retry would fail again on a full disk, or before a refill has brought the registry (rule S2).
+        // A comparison is not retried on a full disk, or before a refill has brought the registry (rule S2).
         if self.disk().is_full() || self.disk().trust().may_lack_buckets() {
             return;
         }
@@ -133,7 +132,7 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// Lets this node testify to each member whose records it has compared and repaired (rule Q6).
+    /// Lets this node testify about absences (rule Q6) to each member whose records it has compared and repaired.
     pub(super) fn note_equal_records(&mut self) {
         let counted = self.anti_entropy.catch_up.0.iter_mut();
         let equal = counted.filter_map(|(member, counted)| {

@@ -28,7 +28,7 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::PieceRequest;
 
-/// Repairs in flight. The next read of a chunk beyond that finds the damage again.
+/// The most chunk repairs in flight. Further damaged chunks wait until a later read finds their damage again.
 const CHUNK_REPAIRS_MAX: usize = 4;
 
 /// A failed repair is not repeated for this long, in milliseconds. That is much longer than a
@@ -38,14 +38,14 @@ const RETRY_MS: u64 = 300_000;
 /// The shorter retry delay after a transient failure: an unreachable node or an I/O error. In milliseconds.
 const RETRY_AWAY_MS: u64 = 30_000;
 
-/// Chunks for which a time of the next attempt is kept.
+/// The most chunks for which the time of the next repair attempt is remembered.
 const RETRY_TIMES_MAX: usize = 1_024;
 
 /// Chunks that are being repaired, or that could not be repaired lately.
 #[derive(Default)]
 pub(crate) struct ChunkRepairs {
     in_flight: BTreeSet<ChunkId>,
-    /// When each chunk may be tried again, in monotonic microseconds.
+    /// The earliest time at which each chunk's repair may be retried, in monotonic microseconds.
     not_before_us: BTreeMap<ChunkId, u64>,
 }
 
@@ -58,8 +58,7 @@ impl ChunkRepairs {
         self.not_before_us.get(&chunk).is_none_or(|time| *time <= now_us)
     }
 
-    /// Begins with a chunk, unless it is being repaired, has failed lately, or too many others are
-    /// being repaired. Returns whether it has begun.
+    /// Registers a chunk's repair and returns true, unless one is running, has failed lately, or too many are running.
     fn begin(&mut self, now_us: u64, not_before_us: u64, chunk: ChunkId) -> bool {
         if !self.has_room() || !self.is_due(now_us, chunk) {
             return false;
@@ -74,7 +73,7 @@ impl ChunkRepairs {
         self.in_flight.insert(chunk)
     }
 
-    /// The same for a repair on demand, which does not wait until the chunk may be tried again.
+    /// Registers a chunk's repair for a repair on demand, which ignores the retry delay. Returns whether it may begin.
     fn begin_on_demand(&mut self, not_before_us: u64, chunk: ChunkId) -> bool {
         if !self.has_room() || !self.in_flight.insert(chunk) {
             return false;
@@ -92,8 +91,7 @@ impl ChunkRepairs {
         }
     }
 
-    /// Ends a failed repair that could not ask every node. The chunk may be tried again at this
-    /// time.
+    /// Ends a failed chunk repair that could not ask every node, and allows a retry from `not_before_us` on.
     fn end_incomplete(&mut self, chunk: ChunkId, not_before_us: u64) {
         self.in_flight.remove(&chunk);
         if let Some(time) = self.not_before_us.get_mut(&chunk) {
@@ -112,8 +110,8 @@ pub(super) fn has_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -
 pub(crate) struct ChunkRepairOp(ChunkRepair);
 
 impl ChunkRepairOp {
-    /// Begins to repair a piece of this disk, unless a repair is running or has failed lately. Until it is
-    /// repaired, this node does not confirm it, and counts as damaged (rules E6, R5).
+    /// Begins to repair a piece of this disk, unless a repair is running or has failed lately. Until the piece is
+    /// repaired, this node does not confirm it, and the disk counts as damaged (rules E6, R5).
     pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, id: PieceId) {
         let is_recorded = step.layout().has_codes() || !step.is_planted(Planted::DamagedCopyConfirmed);
         if is_recorded && !step.chunks_mut().pieces_mut().note_damaged(id) {
@@ -131,8 +129,8 @@ impl ChunkRepairOp {
         step.anti_entropy.chunk_repairs.end(id.chunk, false);
     }
 
-    /// Repairs a piece that may be sound, such as one whose read has met an I/O error. A bad sector fails every read.
-    /// Without another home the repair is skipped, because it could never end.
+    /// Repairs a piece that may be sound, such as one whose read has met an I/O error, which a bad sector gives every
+    /// time. A chunk's only copy is skipped, because its repair could never end.
     pub(crate) fn spawn_for_suspect(step: &mut AntiEntropyStep<'_>, id: PieceId) {
         let stored = step.chunks().stored(id.partition, id.chunk);
         let is_only_copy = matches!(stored, Ok(Some(chunk)) if !has_other_home(step, &chunk.header));
@@ -141,9 +139,9 @@ impl ChunkRepairOp {
         }
     }
 
-    /// Has damaged pieces repaired whose repair was skipped or has failed. Healthy reads touch no parity, so
-    /// nothing else would meet them before the next scrub. A message to this node itself loads their index entries.
-    /// Each success calls this again, so a long list does not wait for one comparison after another.
+    /// Retries skipped and failed repairs of damaged pieces. Healthy reads touch no parity, so nothing else would find
+    /// those pieces before the next scrub. A message to this node itself loads their index entries. Each successful
+    /// repair calls this again, so a long list does not wait for one comparison after another.
     pub(crate) fn retry_damaged(step: &mut AntiEntropyStep<'_>) {
         let (repairs, chunks) = (&step.anti_entropy.chunk_repairs, step.chunks());
         let due = chunks.pieces().damaged_pieces();
@@ -166,16 +164,15 @@ impl ChunkRepairOp {
         }
     }
 
-    /// Begins to repair a chunk for a repair on demand, even if it has failed lately. Only this
-    /// node's own scrub may use this. If a member's read could, nodes whose copies are all damaged
-    /// would ask each other without end. Returns false if too many chunks are being repaired, and
-    /// the caller must try again.
+    /// Begins to repair a chunk for a repair on demand, even if its repair has failed lately. Returns false if too many
+    /// chunks are being repaired, and the caller must retry. Only this node's own scrub may call this. If a member's
+    /// read could, nodes whose copies are all damaged would ask each other without end.
     pub(crate) fn spawn_on_demand(step: &mut AntiEntropyStep<'_>, header: &ChunkHeader) -> bool {
         if step.anti_entropy.repair.is_repairing_chunk(header.id) {
             return true;
         }
         let Some(piece) = step.chunks().pieces().damaged_piece(header.id) else {
-            // It has been made again or dropped meanwhile.
+            // The damaged piece has been rebuilt or dropped meanwhile.
             return true;
         };
         if step.disk().is_full() {
@@ -198,7 +195,7 @@ impl ChunkRepairOp {
         step.spawned.push(Box::new(Self(repair)));
     }
 
-    /// Records the outcome if the repair has ended.
+    /// Records the outcome of the chunk's repair, if it has ended.
     fn report(&self, step: &mut AntiEntropyStep<'_>, progress: Progress) -> Progress {
         if progress != Progress::Done {
             return progress;

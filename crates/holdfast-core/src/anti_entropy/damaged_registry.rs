@@ -10,7 +10,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::SYSTEM_BUCKET;
 
-/// Time between two attempts, in milliseconds.
+/// The time between two attempts to repair damaged rows of the registry, in milliseconds.
 pub(super) const REPAIR_EVERY_MS: u64 = 1_000;
 
 impl AntiEntropyStep<'_> {

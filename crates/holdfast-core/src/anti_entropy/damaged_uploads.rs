@@ -19,7 +19,7 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 
-/// The most repairs in flight. One damaged block can hold the rows of many parts.
+/// The most repairs of upload rows in flight. One damaged block can hold the rows of many parts.
 const REPAIRS_MAX: usize = 256;
 
 pub(crate) struct UploadRepairOp {
@@ -28,7 +28,7 @@ pub(crate) struct UploadRepairOp {
     row: MultipartRow,
     waiting: Vec<NodeId>,
     deadline_us: u64,
-    /// When that row was read, in Unix milliseconds (rule G2).
+    /// When the incoming row was read from its source, in Unix milliseconds, so that it can expire (rule G2).
     content_ms: u64,
 }
 

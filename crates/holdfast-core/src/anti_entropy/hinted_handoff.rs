@@ -32,27 +32,26 @@ use crate::wire::message::{Message, OpId, ReplicaWrite, WritePurpose, repair_wri
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::request::WantedBodies;
 
-/// Records in flight to one home: enough to share the home's syncs, and too few to slow down
-/// clients.
+/// The most hinted records in flight to one home: enough to share its syncs, and too few to slow down clients.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// Pause of the walk while records are in flight, in milliseconds.
+/// How long a handoff pauses while hinted records are in flight, in milliseconds.
 const WALK_PAUSE_MS: u64 = 20;
 
 /// A new hint waits this long before its delivery, in milliseconds. Most hints for a home that is
 /// up exist because the home was slow, and by then it has the write.
 const FIRST_WAIT_MS: u64 = 1_000;
 
-/// Longest pause between two walks, in milliseconds.
+/// The longest pause between two walks over the hints for one home, in milliseconds.
 const BACKOFF_MS_MAX: u64 = 60_000;
 
-/// The limit of the backoff while a table is damaged, because setting the rows aside waits for these walks (rule R3).
+/// The longest backoff of a handoff while a table is damaged, because setting the rows aside waits for it (rule R3).
 const DAMAGED_BACKOFF_MS_MAX: u64 = 5_000;
 
-/// A hint that is not confirmed within this time waits for the next walk, in milliseconds.
+/// How long a home may take to confirm a hint before the hint is left to the next walk, in milliseconds.
 const CONFIRM_WAIT_MS: u64 = 5_000;
 
-/// What the walks over the hints for one home have found.
+/// The state of the handoff to one home that lasts from one walk over its hints to the next.
 #[derive(Default)]
 pub(super) struct Handoff {
     /// Whether the present walk has sent a hint. A hint that the home has confirmed, and that only waits for its
@@ -83,8 +82,7 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// Begins handoff to those of these homes that are up and have hints here, unless it is
-    /// running.
+    /// Begins a handoff to each of `homes` that is up and is owed hints, unless one is running.
     pub(crate) fn begin_handoffs(&mut self, homes: &[NodeId]) {
         if !self.disk().trust().is_confirmed() {
             return;
@@ -100,28 +98,28 @@ impl AntiEntropyStep<'_> {
     }
 }
 
-/// What a walk delivers.
+/// The kind of hints that a handoff is delivering.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Records,
     Chunks,
 }
 
-/// A walk over the hints for one home.
+/// Walks over the hints for one home and delivers them, repeatedly, until none is left.
 struct HandoffOp {
     id: OpId,
     home: NodeId,
     stage: Stage,
-    /// The key at which the walk continues.
+    /// The key at which the walk over the hints continues.
     from: Vec<u8>,
-    /// The walk pauses until then, in monotonic microseconds.
+    /// When the handoff's pause ends, in monotonic microseconds.
     paused_until_us: Option<u64>,
     backoff_ms: u64,
     /// The number of undelivered hints for this home at the end of the previous walk, or at the start of the handoff.
     owed_count: u64,
-    /// The key of the next chunk to deliver, while its header is loaded.
+    /// The key of the next chunk to deliver, kept while that chunk's header is being loaded.
     next_hint: Option<Vec<u8>>,
-    /// The chunk being delivered.
+    /// The hinted chunk that is being delivered to the home.
     chunk: Option<PushChunk>,
     timeout_us: u64,
 }
@@ -164,7 +162,7 @@ impl HandoffOp {
             .count();
         let room = IN_FLIGHT_MAX.saturating_sub(in_flight);
         if room > 0 {
-            // Deliveries end while the load is under way, so it covers the most room that there can be.
+            // Load the keys of a full batch of hints, because deliveries that end during the load free more room.
             let load = load_for_owed_keys(Space::Hints, self.home, &self.from, IN_FLIGHT_MAX);
             if let Some(suspended) = step.await_rows(load) {
                 return suspended;
@@ -184,7 +182,7 @@ impl HandoffOp {
         Progress::Until(step.now().after_ms(WALK_PAUSE_MS))
     }
 
-    /// Keys of the next hints for this home, and whether there are none after those that were read.
+    /// Returns the keys of the next hints for this home, and whether the scan has reached the end.
     fn next_keys(&mut self, step: &mut AntiEntropyStep<'_>, space: Space, count_max: usize) -> (Vec<Vec<u8>>, bool) {
         let (keys, next) = step.hints_mut().owed_keys(space, self.home, &self.from, count_max);
         let is_end = next.is_none();
@@ -222,15 +220,15 @@ impl HandoffOp {
             let op = step.new_op();
             match PushChunk::begin(step.replica_mut(), op, partition, id) {
                 Ok(Some(chunk)) => self.chunk = Some(chunk),
-                // The chunk was never stored, and nobody was told that it was. A chunk that is
-                // being written does not count as missing, because its hint is written first.
+                // Drop the hint of a chunk that was never stored, and so never acknowledged. While chunks are being
+                // written the hint stays, because a hint is written before its chunk.
                 Ok(None)
                     if !step.chunks().are_changing(partition) || step.is_planted(Planted::ChunkInWritingStruckOff) =>
                 {
                     let _ = step.hints_mut().strike_off_chunk(&key, self.home);
                     continue;
                 }
-                // The next walk tries again.
+                // Skip a chunk that cannot be read yet. The next walk over the hints retries it.
                 Ok(None) | Err(_) => continue,
             }
             self.id = op;
@@ -248,7 +246,7 @@ impl HandoffOp {
         Progress::Until(step.now().after_ms(4 * RESEND_MS).min(self.timeout_us))
     }
 
-    /// Ends a walk. Another one follows later if the home is still owed something.
+    /// Ends a walk over the hints, and schedules another with backoff if the home is still owed some.
     fn end_walk(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if step.hints().index().owed_to(self.home) == 0 {
             return self.finish(step);
@@ -284,7 +282,7 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
         true
     }
 
-    /// The hint of the present chunk is struck off when the home confirms it.
+    /// Loads the hint of the chunk in flight, because the home's confirmation removes the home from that hint.
     fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
         match (&self.chunk, event) {
             (Some(chunk), OperationEvent::Reply(..)) => Load::row(Space::ChunkHints, &chunk.key()),
@@ -313,9 +311,9 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
         Progress::Until(step.now().after_ms(4 * RESEND_MS).min(self.timeout_us))
     }
 
-    /// A damaged chunk cannot be delivered, and trying for ever would keep the gate shut for ever
-    /// (rule G1). So the home is crossed off. A node with a good copy delivers the chunk, because
-    /// it has a hint of its own or finds the difference in a comparison.
+    /// Sends the chunk that was read. If it is damaged, the home is removed from its hint, because endless retries
+    /// would block garbage collection for ever (rule G1). A node with a good copy delivers the chunk, because it has a
+    /// hint of its own or finds the difference in a comparison.
     fn own_chunk_read(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
         if result == Err(ReadError::Corrupt)
             && let Some(chunk) = &self.chunk
@@ -351,16 +349,16 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
     }
 }
 
-/// The delivery of one record to a home.
+/// The delivery of one hinted record to its home.
 struct DeliverOp {
     id: OpId,
     home: NodeId,
     place: Place,
-    /// Digest of the record as it was sent.
+    /// The digest of the hinted record as it was sent, which shows whether the hint has changed since.
     sent: Digest,
     write: Option<ReplicaWrite>,
     is_confirmed: bool,
-    /// When the record was read, in Unix milliseconds (rule G2).
+    /// When the hinted record was read, in Unix milliseconds, so that the message can expire (rule G2).
     content_ms: u64,
     timeout_us: u64,
 }

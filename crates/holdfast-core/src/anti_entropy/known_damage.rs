@@ -21,7 +21,7 @@ use crate::types::place::Place;
 use crate::types::scrub::DamageSummary;
 use crate::types::storage::{Batch, Space, Storage};
 
-/// Limits the memory of damaged keys. A scrub finds the others again once these are repaired.
+/// The most damaged keys that are remembered. A scrub finds any further ones again once these are repaired.
 const KEYS_MAX: usize = 4_096;
 
 /// The state of a scrub that is due ahead of its schedule.
@@ -35,7 +35,7 @@ enum EarlyScrub {
 
 #[derive(Default)]
 pub(crate) struct KnownDamage {
-    /// Keys whose record or small body is damaged here. Fingerprints do not cover bodies.
+    /// The keys whose record or small body is damaged on this disk. Fingerprints do not cover bodies.
     keys: BTreeSet<Place>,
     /// The last key whose repair was retried, so that keys which cannot be repaired do not starve the others.
     last_retried: Option<Place>,
@@ -44,14 +44,14 @@ pub(crate) struct KnownDamage {
     /// Damage was forgotten, and the scrubs that would find it again have not ended.
     is_unverified: bool,
     early_scrub: EarlyScrub,
-    /// Whether the row [`DAMAGED_KEY`] exists.
+    /// Whether the row [`DAMAGED_KEY`] exists, which marks this disk as damaged across restarts.
     is_marked: bool,
-    /// The store's answer at the end of the last input.
+    /// Whether the store reported a damaged block in a table (rule R3) at the end of the last input.
     is_lasting: bool,
 }
 
 impl KnownDamage {
-    /// A row that cannot be read counts as present.
+    /// Reads the stored markers for damage and for a due scrub. A marker that cannot be read counts as present.
     pub(super) fn read(storage: &dyn Storage) -> Self {
         let has_row = |key| storage.get(Space::Meta, key) != Ok(None);
         let is_marked = has_row(DAMAGED_KEY);
@@ -96,7 +96,7 @@ impl KnownDamage {
         self.is_lasting
     }
 
-    /// `ranges` is the number of damaged ranges of rows.
+    /// Summarises this disk's known damage. `ranges` is the number of damaged ranges of rows.
     pub(super) fn summary(&self, ranges: u64) -> DamageSummary {
         DamageSummary {
             is_damaged: self.is_marked,
@@ -108,7 +108,6 @@ impl KnownDamage {
 }
 
 impl AntiEntropy {
-    /// Whether this disk counts as damaged.
     pub(crate) const fn is_damaged(&self) -> bool {
         self.damage.is_marked
     }
@@ -119,7 +118,8 @@ impl AntiEntropy {
 }
 
 impl AntiEntropyStep<'_> {
-    /// A scrub begins at the first row, so it is the early one if that is due. Registers have a scrub of their own.
+    /// Notes that a scrub begins at the first row. If an early scrub is due, this one counts as it, and the separate
+    /// scrub of the Paxos registers starts too.
     pub(super) fn whole_scrub_begun(&mut self) {
         if self.anti_entropy.damage.early_scrub != EarlyScrub::None {
             self.anti_entropy.damage.early_scrub = EarlyScrub::Running;
@@ -130,7 +130,7 @@ impl AntiEntropyStep<'_> {
     pub(super) fn scrub_ended(&mut self) {
         if self.anti_entropy.damage.early_scrub == EarlyScrub::Running {
             self.anti_entropy.damage.early_scrub = EarlyScrub::None;
-            // What the scrub has found is marked by an earlier batch, so a power cut cannot lose both rows.
+            // An earlier batch has marked the damage that the scrub found, so a power cut cannot lose both markers.
             let mut batch = Batch::default();
             batch.remove(Space::Meta, SCRUB_DUE_KEY.to_vec());
             self.disk_mut().write_changes(batch);

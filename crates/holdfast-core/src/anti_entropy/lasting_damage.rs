@@ -29,17 +29,17 @@ use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
-/// How long it must stay safe after the last comparison, in milliseconds. Meanwhile the repairs of that comparison
-/// end, and gossip reports any member that is damaged or down, which takes up to 13 s (rule F1).
+/// How long setting the rows aside must stay safe after the last comparison, in milliseconds. Meanwhile that
+/// comparison's repairs end, and gossip reports any member that is damaged or down, which takes up to 13 s (rule F1).
 const WAIT_MS: u64 = 20_000;
 
-/// The time between two checks, in milliseconds. A check visits all members and buckets.
+/// The time between checks of whether the rows may be set aside, in milliseconds. Each visits all members and buckets.
 const CHECK_EVERY_MS: u64 = 1_000;
 
 /// The progress since it became safe to set the rows aside. Times are in monotonic microseconds.
 struct Preparation {
     begun_us: u64,
-    /// The members whose rows were compared since then. They have what only this disk had, such as a write with W=1.
+    /// The members compared since the preparation began. They have what only this disk had, such as a write with W=1.
     compared: BTreeSet<NodeId>,
     /// The replication factors (N) in use, as a healthy member has reported them. This node cannot rely on its own
     /// registry, because the damaged block may hold a bucket's row.
@@ -60,14 +60,15 @@ impl LastingDamage {
         }
     }
 
-    /// The member may have been away between two checks.
+    /// Restarts the preparation for setting the rows aside, because the checks may have missed the member's absence.
     pub(super) fn member_returned(&mut self) {
         self.preparation = None;
     }
 }
 
 impl AntiEntropyStep<'_> {
-    /// Asks the runtime to set the rows aside, if that is needed and safe. It needs no timer, because gossip wakes the node.
+    /// Asks the runtime to set this disk's rows aside, if lasting damage requires that and it is safe. It needs no
+    /// timer, because gossip wakes the node.
     pub(crate) fn judge_lasting_damage(&mut self) {
         let now = self.now();
         if !self.anti_entropy.damage.is_lasting() || now.mono_us < self.anti_entropy.lasting.next_check_us {
@@ -113,7 +114,7 @@ impl AntiEntropyStep<'_> {
 
     /// Whether every acknowledged write survives without this disk's rows, and their refill can finish.
     fn may_lose_rows(&self, facts: &CodeFacts) -> bool {
-        // A refill may wait for this member, so this member must not wait for a refill that the budget covers.
+        // A refilling member counts as present: its refill may wait for this member, so waiting for it could deadlock.
         let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
         let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
         // This node does not wait for hints whose handoff cannot finish. They go aside with its rows, and the failure
@@ -134,9 +135,9 @@ impl AntiEntropyStep<'_> {
             }
         }
         // A damaged block keeps this member's refill from finishing, so the refill must restart. The failure budget
-        // already counts a refilling member as lost. The refill of pieces waits for unreadable hints, too, and so do those of
-        // other members. That takes no rows from the cluster as long as the others have all of theirs.
-        // A hint for a removed member is not awaited, and may be the last copy of a write.
+        // already counts a refilling member as lost. Refills of pieces, here and on other members, also wait for
+        // unreadable hints. A restart of the refill costs the cluster no rows as long as the other members have all of
+        // theirs. But a hint for a removed member is not awaited, and may be the last copy of a write.
         let has_rows = |node| self.disk().trust_of(node) == Some(Trust::Sound) && !facts.damaged.contains(&node);
         let are_rows_whole = self.other_holders().all(has_rows) && layout.with_role(MemberRole::Gone).is_empty();
         if self.disk().trust().is_filling() || facts.refilling.contains(&self.me()) && are_rows_whole {
@@ -147,7 +148,7 @@ impl AntiEntropyStep<'_> {
     }
 }
 
-/// Asks a member once for the numbers of copies that its buckets have. The next check asks again.
+/// Asks a member once for the replication factors (N) of its buckets. If that fails, the next check asks again.
 struct CopiesQuestionOp {
     id: OpId,
     to: NodeId,

@@ -62,9 +62,9 @@ pub(crate) struct AntiEntropy {
     /// When the next scrub begins, in monotonic microseconds. `None` while one is running, and
     /// before the first.
     next_scrub_us: Option<u64>,
-    /// The first scrub since the start has begun. It reads the disk to compute the fingerprints.
+    /// The first scrub since the node's start has begun, which reads the disk to compute the fingerprints.
     has_scrubbed: bool,
-    /// The repair that an operator asked for.
+    /// The progress of the repair on demand, which an operator asks for.
     repair: RepairProgress,
     /// Members with which a comparison is running.
     comparing: BTreeSet<NodeId>,
@@ -73,15 +73,14 @@ pub(crate) struct AntiEntropy {
     seen_siblings: SeenSiblings,
     /// The disk was full at the last check.
     was_full: bool,
-    /// Comparisons with a member since its chunks were compared, too. No entry: the member has been
-    /// away since.
+    /// For each member, the comparisons since its chunks were last compared. Absent if the member has been away since.
     compared_without_chunks: BTreeMap<NodeId, u8>,
     /// When the next comparison begins, in monotonic microseconds.
     next_compare_us: Option<u64>,
     turns: ComparisonTurns,
     /// When the other members are asked for damaged registry rows again, in monotonic microseconds.
     next_registry_repair_us: Option<u64>,
-    /// Keys being repaired, so that a popular stale key is repaired only once.
+    /// The keys that are being repaired, so that a popular stale key is repaired only once.
     repairing: BTreeSet<Place>,
     /// The keys of the rows of uploads and parts that are being repaired.
     repairing_uploads: BTreeSet<Vec<u8>>,
@@ -100,17 +99,16 @@ pub(crate) struct AntiEntropy {
     handing_off: BTreeMap<NodeId, hinted_handoff::Handoff>,
     /// Records being delivered to a home, so that none is sent twice at once.
     delivering: BTreeSet<(NodeId, Place)>,
-    /// Rows and chunks that comparisons found to differ.
+    /// The number of rows and chunks that comparisons have found to differ.
     differences: u64,
-    /// Keys whose copies were made equal, or whose damaged copy here was replaced.
+    /// The number of keys whose copies were made equal, or whose damaged copy on this disk was replaced.
     records_repaired: u64,
-    /// Damaged chunks that were written again.
+    /// The number of damaged chunks that were repaired.
     chunks_repaired: u64,
-    /// Keys whose damaged copy here was replaced while copies of other homes were damaged, too. A
-    /// write that only those had is lost.
+    /// The number of keys whose damaged copy on this disk was replaced while other homes' copies were damaged, too. A
+    /// write that only the damaged copies held is lost.
     copies_lost: u64,
-    /// Fingerprints in memory that did not match the rows on disk. Each one is a bug in this
-    /// program.
+    /// The number of fingerprints in memory that did not match the rows on disk. Each one is a bug in this program.
     fingerprints_wrong: u64,
 }
 
@@ -148,7 +146,7 @@ impl AntiEntropy {
         &self.repair.report
     }
 
-    /// What has been found on this node's disk.
+    /// Reports the damage and the differences that were found on this node's disk, and how much was repaired.
     pub(crate) fn disk_health(
         &self,
         layout: &Layout,
@@ -186,7 +184,7 @@ impl AntiEntropy {
 pub(crate) struct AntiEntropyStep<'a> {
     below: GcStep<'a>,
     anti_entropy: &'a mut AntiEntropy,
-    /// Operations of this part that begin at the end of the input.
+    /// The anti-entropy operations that were spawned during this input, and begin at its end.
     pub(crate) spawned: Vec<Box<dyn Operation<AntiEntropyLayer>>>,
 }
 
@@ -199,7 +197,6 @@ impl<'a> AntiEntropyStep<'a> {
         }
     }
 
-    /// Garbage collection's part of this context.
     pub(crate) const fn gc_mut(&mut self) -> &mut GcStep<'a> {
         &mut self.below
     }

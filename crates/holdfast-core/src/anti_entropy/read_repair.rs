@@ -28,10 +28,10 @@ use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal, repai
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
-/// How long to wait for the homes, in milliseconds. A slower home is repaired another time.
+/// How long a read repair waits for the homes, in milliseconds. A slower home is repaired another time.
 pub(super) const REPLY_WAIT_MS: u64 = 3_000;
 
-/// Repairs in flight. Comparisons and repairs on demand wait while there are this many.
+/// The limit of read repairs in flight, at which comparisons and repairs on demand wait.
 pub(crate) const REPAIRS_MAX: usize = 64;
 
 pub(crate) struct ReadRepairOp {
@@ -42,9 +42,9 @@ pub(crate) struct ReadRepairOp {
     copies: Vec<(NodeId, Record)>,
     bodies: Vec<(Dot, Bytes)>,
     is_own_damaged: bool,
-    /// Other homes that have sent what they hold, even if that is nothing.
+    /// The number of other homes that have answered the read, including those that hold nothing.
     answered: usize,
-    /// Other homes whose copies are damaged, too.
+    /// The other homes that have answered that their copy of the key is damaged.
     damaged: Vec<NodeId>,
     /// Homes that were sent the merged record and have not confirmed it.
     sent: Vec<NodeId>,
@@ -56,7 +56,7 @@ pub(crate) struct ReadRepairOp {
     /// A home had no room for the merged record.
     lacks_room: bool,
     deadline_us: u64,
-    /// When the repair began, in Unix milliseconds. Nothing that it writes was read before (rule
+    /// When the repair began, in Unix milliseconds. All its reads are later, so its writes expire by this time (rule
     /// G2).
     content_ms: u64,
 }
@@ -64,11 +64,11 @@ pub(crate) struct ReadRepairOp {
 impl ReadRepairOp {
     /// Begins a repair of a key. Returns false if one is running already, or this node cannot repair it now.
     pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, place: &Place, n: u8) -> bool {
-        // What an old copy of a disk holds must not reach the other homes (rule S1).
+        // An unconfirmed disk may be an old copy, whose records must not reach the other homes (rule S1).
         if !step.disk().trust().is_confirmed() {
             return false;
         }
-        // With a guessed N, this node could skip homes, or write a copy of which it is no home.
+        // Skip keys of unknown buckets: with a guessed N, the repair could miss homes, or write to a non-home.
         if step.buckets().may_have_forgotten(place.bucket) || !step.anti_entropy.repairing.insert(place.clone()) {
             return false;
         }
@@ -198,9 +198,9 @@ impl ReadRepairOp {
         }
     }
 
-    /// Replaces this node's damaged copy, and returns whether it did. All other homes must have
-    /// been read before (rule D2). Nothing can be had from homes whose copies are damaged, too,
-    /// however long this node waits. Then the other homes must do, and an event reports it.
+    /// Replaces this node's damaged copy, and returns whether it did. All other homes must have been read before (rule
+    /// D2), except those whose copies are damaged too, because no wait would help. An event reports the copies that
+    /// were lost in that case.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
         let others = other_homes(step, &self.place, self.n).len();
         let is_known = self.answered > 0 && self.answered + self.damaged.len() >= others;
@@ -241,7 +241,7 @@ impl ReadRepairOp {
     }
 }
 
-/// The other homes that have a say in a repair. One that is gone for good is not waited for.
+/// The other homes of a key that a repair must read. A removed member that is down is left out.
 pub(super) fn other_homes(step: &AntiEntropyStep<'_>, place: &Place, n: u8) -> Vec<NodeId> {
     let is_awaited = |home| step.is_up(home) || step.layout().role(home) != Some(MemberRole::Gone);
     let homes = step.layout().homes(place.partition, place.copies(n));
@@ -249,12 +249,11 @@ pub(super) fn other_homes(step: &AntiEntropyStep<'_>, place: &Place, n: u8) -> V
 }
 
 impl AntiEntropyStep<'_> {
-    /// Whether a repair of this key is running.
     pub(crate) fn is_being_repaired(&self, place: &Place) -> bool {
         self.anti_entropy.repairing.contains(place)
     }
 
-    /// Begins a repair of a key. A repair on demand waits for it, if one is running.
+    /// Begins a read repair of a key, and makes a running repair on demand wait for it.
     pub(crate) fn repair_tracked(&mut self, place: &Place) {
         self.anti_entropy.repair.track_key(place);
         let n = self.buckets().n_of(place.bucket);
@@ -271,7 +270,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         self.id
     }
 
-    /// The own copy is read at the start, and again when the merged record is written.
+    /// Loads this node's copy of the key at the start of the repair, and again before the merged record is written.
     fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
         match event {
             OperationEvent::Start => Load::key(&self.place, KeyRows::ALL),
@@ -342,7 +341,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                         self.answered += 1;
                         self.add(from, Record::new(), Vec::new());
                     }
-                    // That home repairs its own copy. It has nothing to give now.
+                    // A home with a damaged copy repairs that copy itself, and contributes nothing to the merge.
                     Err(Refusal::Damaged) => self.damaged.push(from),
                     Ok(ReadResult::Versions(_) | ReadResult::Recalled(_)) | Err(_) => self.is_partial = true,
                 }
@@ -367,7 +366,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         if self.waiting.is_empty() {
             return self.finish(step);
         }
-        // A home did not answer: repair the others without it.
+        // A home did not answer in time, so repair only the homes that did.
         self.waiting.clear();
         self.is_partial = true;
         self.deadline_us = step.now().after_ms(REPLY_WAIT_MS);

@@ -22,21 +22,21 @@ const GOSSIP_DELAY_MS: u64 = 60_000;
 /// The time between two samples of gossip, in milliseconds. A sample visits all members.
 const SAMPLE_EVERY_MS: u64 = 500;
 
-/// What was delivered since one member has lost its disk.
+/// Which hints and strays have been delivered since one refilling member lost its disk.
 #[derive(Default)]
 struct Delivered {
-    /// The run of the refilling member. Another run may follow another loss.
+    /// The id of the refilling member's process run. A new run may follow another loss, so it resets this state.
     run: Option<u64>,
-    /// The members that were seen without hints.
+    /// The members that were seen without hints since the loss. Their later hints do not delay the refill.
     hints_of: BTreeSet<NodeId>,
-    /// This node was without strays after all of those hints, which can turn into strays.
+    /// This node was seen without strays once no hints delayed the refill any more. Hints can turn into strays.
     own_strays: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct RefillDeliveries {
     by_refilling: BTreeMap<NodeId, Delivered>,
-    /// Both in monotonic microseconds.
+    /// From when gossip about hints is believed, and when it is sampled next, both in monotonic microseconds.
     believed_from_us: u64,
     next_sample_us: u64,
     /// A member whose hints or strays held up some refill at the last sample.
@@ -59,7 +59,7 @@ fn hint_holders(step: &ReplicaStep<'_>) -> BTreeSet<NodeId> {
 }
 
 impl Delivered {
-    /// Prefers a member that is down, because that one needs an operator.
+    /// A member whose hints or strays delay the refill, preferably one that is down, because it needs an operator.
     fn blocker(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
         let (holders, strays) = (hint_holders(step), &step.chunks().pieces().strays);
         let with_hints = holders.difference(&self.hints_of).min_by_key(|node| step.is_up(**node));
@@ -75,20 +75,20 @@ impl Delivered {
         );
         self.hints_of
             .extend(members.filter(|node| is_heard(*node) && !holders.contains(node)));
-        // That no home awaits a stray may be the finding of a pass before the loss, so only an empty worklist counts.
+        // Only an empty worklist of strays counts, because the finding that no home awaits them may predate the loss.
         let has_no_old_strays = self.own_strays || step.chunks().pieces().strays.count == 0;
         self.own_strays = has_no_old_strays && self.blocker(step).is_none();
     }
 }
 
 impl RefillDeliveries {
-    /// A member has returned, perhaps with an empty disk or with hints that gossip has not reported yet.
+    /// Restarts the tracking when a member returns, perhaps with an empty disk or with hints unknown to gossip.
     pub(super) fn member_returned(&mut self, step: &ReplicaStep<'_>, node: NodeId) {
         self.by_refilling.remove(&node);
         self.believed_from_us = step.now().after_ms(GOSSIP_DELAY_MS);
     }
 
-    /// Whether a comparison with `peer` that runs now cannot count towards its refill.
+    /// Whether undelivered hints or pieces keep a comparison with `peer` from counting towards that peer's refill.
     pub(super) fn are_awaited(&self, step: &ReplicaStep<'_>, peer: NodeId) -> bool {
         let delivered = self
             .by_refilling
@@ -98,7 +98,7 @@ impl RefillDeliveries {
         is_blocked || step.layouts().may_hold_unconverted()
     }
 
-    /// Notes who is without hints, if a sample is due. Returns whether it was.
+    /// Records which members have no hints according to gossip, if a sample is due. Returns whether one was due.
     pub(super) fn sample_if_due(&mut self, step: &ReplicaStep<'_>) -> bool {
         let now = step.now();
         if now.mono_us < self.next_sample_us {

@@ -12,14 +12,14 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 
-/// The pause after the first attempt, in milliseconds. It doubles, because a member that is full or a source that is
-/// down can fail comparisons for days.
+/// The pause after the first comparison with a refilling member, in milliseconds. It doubles, because a full member or
+/// a source that is down can fail comparisons for days.
 const FIRST_PAUSE_MS: u64 = 2_000;
 
 struct RefillTurn {
-    /// The run of the refilling member. A restart forgets which members have compared.
+    /// The id of the refilling member's process run. After a restart, it has forgotten who has compared with it.
     run: u64,
-    /// In monotonic microseconds. `None`: a complete comparison was reported.
+    /// When the next comparison is due, in monotonic microseconds. `None` once a complete one was reported.
     due_us: Option<u64>,
     pause_ms: u64,
 }
@@ -36,7 +36,7 @@ impl RefillTurns {
 }
 
 impl AntiEntropyStep<'_> {
-    /// Compares with each member that has its rows and lacks pieces, until one comparison was complete.
+    /// Compares with each refilling member that has its rows but still lacks pieces, until one comparison is complete.
     pub(super) fn compare_with_refilling_members(&mut self) {
         let refilling_run = |node| {
             let facts = self.membership().gossip.facts_of(node)?;
@@ -54,7 +54,7 @@ impl AntiEntropyStep<'_> {
                 due_us: Some(now.mono_us),
                 pause_ms: FIRST_PAUSE_MS,
             });
-            // `repeat_unreported_comparisons` takes care of a comparison that waits for deliveries.
+            // A comparison that waits for hints or strays is left to `repeat_unreported_comparisons`.
             let is_pending = state.comparing.contains(&node) || state.unreported.contains(&node);
             if !is_pending && turn.due_us.is_some_and(|due_us| due_us <= now.mono_us) {
                 turn.due_us = Some(now.after_ms(turn.pause_ms));

@@ -5,7 +5,7 @@
 //! other, waits for all repairs, repeats those that failed, and reads damaged places again. The
 //! comparisons come after the scrub because they repair the rows that the scrub found damaged.
 //!
-//! This operation only decides what comes next. `scrub.rs`, `compare.rs`, `read_repair.rs` and
+//! This operation only decides what comes next. `scrub.rs`, `compare`, `read_repair.rs` and
 //! `chunk_repair.rs` do the work, and report to `repair_progress.rs`, which this operation polls.
 //! It never waits without end: a member that is away, or does not get on, is passed over and
 //! named in the report.
@@ -32,35 +32,34 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
-/// Time between two polls of the progress, in milliseconds.
+/// The time between two polls of the progress of a repair on demand, in milliseconds.
 const POLL_MS: u64 = 20;
 
-/// Pause between two steps of this operation's own work, in milliseconds, so that other work gets
-/// its turn.
+/// The pause between two steps of a repair on demand, in milliseconds, so that other work gets its turn.
 const PAUSE_MS: u64 = 2;
 
-/// Chunk headers counted in one step, approximately.
+/// About how many chunk headers a repair on demand counts in one step.
 const COUNTED_AT_ONCE: u64 = 1_024;
 
-/// Partitions read in one step. Even an empty one costs a search.
+/// The most partitions whose chunks are counted in one step. Even an empty partition costs an index lookup.
 const PARTITIONS_AT_ONCE: u16 = 128;
 
-/// Headers read at a time.
+/// The most chunk headers that one scan of the index returns.
 const HEADERS_AT_ONCE: usize = 256;
 
 /// How long to wait for members that are away once all others have been compared with, in
 /// milliseconds.
 const AWAY_WAIT_MS: u64 = 5_000;
 
-/// A comparison without progress for this long is given up, in milliseconds. The member reads its
-/// disk after a start, or is much too busy.
+/// A repair on demand gives up a comparison without progress after this long, in milliseconds. The member is then still
+/// reading its disk after a start, or is much too busy.
 const STUCK_MS: u64 = 60_000;
 
-/// If rows still cannot be read, the members are asked once more after this long, in milliseconds.
-/// They may have had damage in the same place, and have repaired it by then.
+/// If rows still cannot be read, a repair on demand compares once more after this long, in milliseconds. The other
+/// members may have had damage in the same range, and have repaired it by then.
 const RECHECK_AFTER_MS: u64 = 2_000;
 
-/// Attempts for each member that could not be compared with completely.
+/// How often a repair on demand tries to compare with a member, if the comparisons stay incomplete.
 const ATTEMPTS_MAX: usize = 2;
 
 pub(crate) struct RepairAllOp {
@@ -71,7 +70,7 @@ pub(crate) struct RepairAllOp {
     chunks: u64,
     /// The members with which comparisons were begun, once for each attempt.
     attempts: Vec<NodeId>,
-    /// All members are being asked a second time.
+    /// All members are being compared a second time, because some rows were still unreadable.
     is_rechecking: bool,
     /// Since when only members that cannot be compared with have been left, in monotonic
     /// microseconds.
@@ -79,7 +78,7 @@ pub(crate) struct RepairAllOp {
 }
 
 impl RepairAllOp {
-    /// Begins a repair on demand. If one is running, the request is about that one.
+    /// Begins a repair on demand, unless one is running already.
     pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>) {
         if step.anti_entropy.repair.is_running() {
             return;
@@ -130,7 +129,7 @@ impl RepairAllOp {
         }
     }
 
-    /// Counts records and chunks, some headers at a time. What cannot be read is not counted.
+    /// Counts this disk's records and chunks for the progress report, in batches. Unreadable ones are not counted.
     fn count(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let mut counted = 0;
         let (mut partition, mut after) = self.counted;
@@ -203,8 +202,7 @@ impl RepairAllOp {
             .map(|member| member.node)
             .collect();
         for node in &wanted {
-            // Until other members have confirmed this node's disk, it may compare with nobody (rule
-            // S1).
+            // This node must not compare until other members have confirmed that its disk is no old copy (rule S1).
             let can_be_asked = step.is_up(*node) && step.disk().trust().is_confirmed();
             set_state(step, *node, if can_be_asked { State::Waiting } else { State::Down });
             // A comparison that is already running began before the scrub had ended, so it does not
@@ -234,7 +232,7 @@ impl RepairAllOp {
         poll_later(step)
     }
 
-    /// Notes how a comparison ended. An incomplete one is repeated once.
+    /// Records how a comparison with a member ended. An incomplete one is repeated once.
     fn note_comparison(&self, step: &mut AntiEntropyStep<'_>, node: NodeId, is_complete: bool) {
         let attempts = self.attempts.iter().filter(|tried| **tried == node).count();
         let state = match (is_complete, step.is_up(node)) {
@@ -246,15 +244,15 @@ impl RepairAllOp {
         set_state(step, node, state);
     }
 
-    /// Waits for repairs, repeats those that failed, reads damaged places again, and ends when
-    /// nothing is left to do.
+    /// The last stage of a repair on demand: waits for key and chunk repairs, retries failures, and rereads damaged
+    /// ranges.
     fn wait_for_repairs(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if retry_failed(step) || step.anti_entropy.repair.is_repairing() {
             return poll_later(step);
         }
         if let Some((space, range)) = step.anti_entropy.repair.take_damaged() {
             if step.fingerprints_mut().reread_damage(space, &range) {
-                // There may be more to read than one step reads.
+                // Queue the damaged range again, because one step may not have read all of it.
                 step.anti_entropy.repair.note_damaged(space, &range);
             } else if space == Space::Rows {
                 let segments = step.fingerprints().segments_in(space, &range);
@@ -291,7 +289,7 @@ impl RepairAllOp {
     }
 }
 
-/// Places that still cannot be read, without those of keys that have been counted as lost.
+/// The ranges of rows that still cannot be read, except those whose key was already counted as unrepaired.
 fn unreadable(step: &AntiEntropyStep<'_>) -> Vec<(Space, KeyRange)> {
     let places = COMPARED_SPACES.map(|space| {
         step.fingerprints()
@@ -321,7 +319,7 @@ fn poll_later(step: &AntiEntropyStep<'_>) -> Progress {
     Progress::Until(step.now().after_ms(POLL_MS))
 }
 
-/// Begins failed repairs again, as many as may run at once. Returns whether there were any.
+/// Retries failed repairs of keys and chunks, as many as may run at once. Returns whether any had failed.
 fn retry_failed(step: &mut AntiEntropyStep<'_>) -> bool {
     let has_failed = step.anti_entropy.repair.has_failed();
     while step.anti_entropy.repairing.len() < REPAIRS_MAX

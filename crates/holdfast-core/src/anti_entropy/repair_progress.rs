@@ -17,11 +17,9 @@ use crate::types::place::Place;
 use crate::types::repair::{NAMED_MAX, Portion, RepairOfMember, RepairOfMemberState, RepairReport, RepairStage};
 use crate::types::storage::{ChunkHeader, Space};
 
-/// Failed keys and chunks that are remembered in order to repeat their repair, and keys that were
-/// given up.
+/// The most failed keys, and the most failed chunks, that are remembered for a retry. Also limits the given-up keys.
 const FAILED_MAX: usize = 1_024;
 
-/// How the repair of a key ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyRepairOutcome {
     /// All copies that could be read were equal.
@@ -40,34 +38,33 @@ impl KeyRepairOutcome {
     }
 }
 
-/// What is remembered of the repair that is running, or of the last one.
+/// The state of the running repair on demand, or of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct RepairProgress {
     pub(crate) report: RepairReport,
-    /// The next scrub is part of the repair.
+    /// The repair on demand is waiting for its scrub to begin.
     is_scrub_wanted: bool,
     is_scrub_over: bool,
-    /// Keys whose repair must end before this one does.
+    /// The keys whose read repairs the repair on demand waits for.
     tracked: BTreeSet<Place>,
-    /// Chunks that are being repaired.
     repairing_chunks: BTreeSet<ChunkId>,
-    /// Keys whose repair failed and will be repeated, and those whose repair was repeated.
+    /// The keys whose repair has failed and awaits its retry, and the keys that have had their one retry.
     failed: BTreeSet<Place>,
     retried: BTreeSet<Place>,
-    /// The same for chunks.
+    /// The chunks whose repair has failed and awaits its retry, and the chunks that have had their one retry.
     failed_chunks: Vec<ChunkHeader>,
     retried_chunks: BTreeSet<ChunkId>,
     given_up: BTreeSet<Place>,
-    /// Ranges with rows that could not be read. Rows behind such a place were not checked, so the
-    /// whole range is read again in the end.
+    /// The ranges with unreadable rows. The rows behind the damage were not checked, so each range is reread at the
+    /// end.
     damaged: Vec<(Space, KeyRange)>,
-    /// Ranges that can be read again, but whose bodies have not been checked.
+    /// The damaged ranges that have become readable again, but whose bodies have not been checked.
     recovered: Vec<KeyRange>,
-    /// The member with which this repair is comparing.
+    /// The member with which the repair on demand is comparing.
     comparing: Option<NodeId>,
-    /// Whether that comparison was complete. `None` while it is running.
+    /// Whether the current comparison was complete, or `None` while it is running.
     comparison_result: Option<bool>,
-    /// When that comparison last made progress, in monotonic microseconds.
+    /// When the current comparison last made progress, in monotonic microseconds.
     progressed_us: u64,
 }
 
@@ -76,7 +73,7 @@ impl RepairProgress {
         self.report.is_running
     }
 
-    /// Begins a repair that compares with these members, each in `parts` parts.
+    /// Begins a repair on demand that compares with `members`. Each comparison's progress is counted in `parts` units.
     pub(crate) fn begin(&mut self, now_ms: u64, members: impl Iterator<Item = NodeId>, parts: u64) {
         let members = members.map(|node| RepairOfMember {
             node,
@@ -103,7 +100,7 @@ impl RepairProgress {
     }
 }
 
-/// Scrubs.
+/// The progress of the scrub of a repair on demand.
 impl RepairProgress {
     pub(crate) const fn want_scrub(&mut self) {
         self.is_scrub_wanted = true;
@@ -113,7 +110,7 @@ impl RepairProgress {
         self.is_scrub_wanted
     }
 
-    /// Whether the scrub that begins now is part of the repair.
+    /// Returns whether a repair on demand was waiting for a scrub, and clears that request.
     pub(crate) const fn take_wanted_scrub(&mut self) -> bool {
         core::mem::replace(&mut self.is_scrub_wanted, false)
     }
@@ -126,12 +123,11 @@ impl RepairProgress {
         self.is_scrub_over
     }
 
-    /// Notes that rows in this range could not be read.
+    /// Remembers a range with unreadable rows, so that the repair on demand rereads it at the end.
     pub(crate) fn note_damaged(&mut self, space: Space, range: &KeyRange) {
         self.damaged.push((space, range.clone()));
     }
 
-    /// The next damaged range, to be read again.
     pub(crate) fn take_damaged(&mut self) -> Option<(Space, KeyRange)> {
         self.damaged.pop()
     }
@@ -145,16 +141,16 @@ impl RepairProgress {
     }
 }
 
-/// Repairs of keys and chunks.
+/// The key and chunk repairs that a repair on demand waits for.
 impl RepairProgress {
-    /// Notes that the repair must wait for this key.
+    /// Makes the running repair on demand wait for this key's read repair.
     pub(crate) fn track_key(&mut self, place: &Place) {
         if self.is_running() {
             self.tracked.insert(place.clone());
         }
     }
 
-    /// Notes how a key's repair ended, whatever it was for.
+    /// Records how a key's read repair ended, even if the repair on demand did not start it.
     pub(crate) fn key_repair_ended(&mut self, place: &Place, ended: KeyRepairOutcome) {
         if !self.is_running() {
             return;
@@ -181,7 +177,7 @@ impl RepairProgress {
         }
     }
 
-    /// Counts something that could not be repaired, and names its key if that is known.
+    /// Counts a record, chunk or range that could not be repaired, and adds its key to the report if that is known.
     pub(crate) fn count_unrepaired(&mut self, of: Option<&ObjectKey>) {
         let RepairReport {
             unhealed,
@@ -197,7 +193,7 @@ impl RepairProgress {
         }
     }
 
-    /// Whether a damaged range belongs to a key that was given up, and has been counted.
+    /// Whether a damaged range contains a key whose repair was given up, and which is therefore counted already.
     pub(crate) fn has_given_up_in(&self, range: &KeyRange) -> bool {
         self.given_up.iter().any(|place| range.contains(&place.row_key()))
     }
@@ -212,7 +208,7 @@ impl RepairProgress {
         self.repairing_chunks.contains(&chunk)
     }
 
-    /// Notes whether a chunk was written again.
+    /// Records whether a chunk's repair has succeeded.
     pub(crate) fn chunk_repair_ended(&mut self, header: &ChunkHeader, is_chunk_repaired: bool) {
         if !self.is_running() || !self.repairing_chunks.remove(&header.id) {
             return;
@@ -233,12 +229,12 @@ impl RepairProgress {
         }
     }
 
-    /// Whether any repair must still be waited for.
+    /// Whether the repair on demand still waits for the repair of any key or chunk.
     pub(crate) fn is_repairing(&self) -> bool {
         !self.tracked.is_empty() || !self.repairing_chunks.is_empty()
     }
 
-    /// Whether any failed repair is to be repeated.
+    /// Whether the failed repair of any key or chunk still awaits its retry.
     pub(crate) fn has_failed(&self) -> bool {
         debug_assert!(
             self.failed.len().max(self.failed_chunks.len()).max(self.given_up.len()) <= FAILED_MAX,
@@ -247,28 +243,28 @@ impl RepairProgress {
         !self.failed.is_empty() || !self.failed_chunks.is_empty()
     }
 
-    /// Takes a failed key whose repair is now repeated.
+    /// Returns the next key whose repair has failed, and marks it as retried.
     pub(crate) fn take_failed(&mut self) -> Option<Place> {
         let place = self.failed.pop_first()?;
         self.retried.insert(place.clone());
         Some(place)
     }
 
-    /// Takes a failed chunk whose repair is now repeated.
+    /// Returns the next chunk whose repair has failed, and marks it as retried.
     pub(crate) fn take_failed_chunk(&mut self) -> Option<ChunkHeader> {
         let header = self.failed_chunks.pop()?;
         self.retried_chunks.insert(header.id);
         Some(header)
     }
 
-    /// Returns a chunk whose repair cannot begin now.
+    /// Puts a failed chunk back into the retry queue, because its repair cannot begin now.
     pub(crate) fn retry_chunk_later(&mut self, header: ChunkHeader) {
         self.retried_chunks.remove(&header.id);
         self.failed_chunks.push(header);
     }
 }
 
-/// Comparisons.
+/// The progress of the comparisons of a repair on demand.
 impl RepairProgress {
     pub(crate) fn begin_comparing(&mut self, node: NodeId, now_us: u64) {
         self.comparing = Some(node);
@@ -280,19 +276,18 @@ impl RepairProgress {
         self.comparing
     }
 
-    /// Whether the comparison with this member is part of the repair.
+    /// Whether the running comparison with this member is part of the repair on demand.
     pub(crate) fn is_comparing(&self, node: NodeId) -> bool {
         self.comparing == Some(node) && self.comparison_result.is_none()
     }
 
-    /// Notes that the comparison with a member makes progress.
     pub(crate) fn comparison_progressed(&mut self, node: NodeId, now_us: u64) {
         if self.is_comparing(node) {
             self.progressed_us = now_us;
         }
     }
 
-    /// Notes the key that a comparison has reached. Each of its stages covers this many partitions.
+    /// Updates a comparison's progress from the key that it has reached. Each stage covers `partitions` partitions.
     pub(crate) fn comparison_reached(&mut self, node: NodeId, stage: usize, key: &[u8], partitions: u64) {
         if !self.is_comparing(node) {
             return;
@@ -323,7 +318,7 @@ impl RepairProgress {
         }
     }
 
-    /// Takes the result of the comparison for which the repair waits, once there is one.
+    /// Takes whether the awaited comparison was complete. Returns `None` while it is running.
     pub(crate) const fn take_comparison_result(&mut self) -> Option<bool> {
         let comparison_result = self.comparison_result.take();
         if comparison_result.is_some() {
@@ -342,7 +337,7 @@ impl RepairProgress {
         self.progressed_us
     }
 
-    /// Has all members compared with once more that were compared with completely.
+    /// Schedules a second comparison with every member whose first comparison was complete.
     pub(crate) fn compare_again(&mut self) {
         self.report.stage = RepairStage::Members;
         for member in &mut self.report.members {
@@ -356,7 +351,7 @@ impl RepairProgress {
         self.report.members.iter_mut().find(|member| member.node == node)
     }
 
-    /// Counts differences that comparisons found, whatever the comparisons were for.
+    /// Counts the differences that any comparison finds while a repair on demand is running.
     pub(crate) const fn note_differences(&mut self, count: u64) {
         if self.is_running() {
             self.report.differences += count;
@@ -370,7 +365,7 @@ impl RepairProgress {
         }
     }
 
-    /// Counts something that another member lacked and was sent.
+    /// Counts a row or piece that another member lacked and has received.
     pub(crate) const fn note_sent(&mut self) {
         if self.is_running() {
             self.report.healed.sent += 1;

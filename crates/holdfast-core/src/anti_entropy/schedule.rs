@@ -1,8 +1,8 @@
-//! When this node compares itself with which member (rule A1): with one after the other at a fixed
-//! interval, and at once with a member that has returned.
+//! Schedules this node's comparisons (rule A1): with one member after the other at a fixed interval, and at once with a
+//! member that has returned.
 //!
-//! In a large cluster most members share nothing with this node but the registry. They get few turns, so
-//! the time until a missed write is repaired does not grow with the members.
+//! In a large cluster most members share nothing with this node but the registry. They get few turns, so the time until
+//! a missed write is repaired does not grow with the number of members.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -17,12 +17,12 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 
-/// One in so many comparisons is with a member that shares no partition. That keeps the registry equal
+/// One comparison in this many is with a member that shares no partition with this node. That keeps the registry equal
 /// between groups of members that have no partition in common.
 const UNRELATED_EVERY: u64 = 10;
 
-/// Whose turn it is. Each node begins after its own id, so that nodes which start together do not all
-/// compare with the same member.
+/// The rotation of the periodic comparisons. Each node begins after its own id, so that nodes which start together do
+/// not all compare with the same member.
 #[derive(Default)]
 pub(super) struct ComparisonTurns {
     count: u64,
@@ -31,7 +31,7 @@ pub(super) struct ComparisonTurns {
 }
 
 impl ComparisonTurns {
-    /// Chooses the next member from two ascending lists.
+    /// Chooses the next member to compare with. Both lists must be sorted.
     fn next(&mut self, me: NodeId, preferred: &[NodeId], unrelated: &[NodeId]) -> Option<NodeId> {
         self.count += 1;
         let is_unrelated = preferred.is_empty() || !unrelated.is_empty() && self.count.is_multiple_of(UNRELATED_EVERY);
@@ -63,7 +63,7 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// A full disk refuses writes, so a node that has room again is like one that has been away.
+    /// Catches up with all members when this disk has room again, because it has refused writes while it was full.
     pub(crate) fn catch_up_after_full_disk(&mut self) {
         let is_full = self.disk().is_full();
         if core::mem::replace(&mut self.anti_entropy.was_full, is_full) && !is_full {
@@ -119,8 +119,8 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// The members that are up: those that share a partition with this node or have not caught up with it,
-    /// and the rest. A node that refills its disk compares only with the members that it still needs.
+    /// Splits the members that are up in two: those that share a partition with this node or have not caught up with
+    /// it, and the rest. A node that refills its disk gets only the members that it still needs.
     fn members_to_compare(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let (layout, me) = (self.layout(), self.me());
         let members = layout.members().iter().map(|member| member.id);

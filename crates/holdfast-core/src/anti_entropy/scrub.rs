@@ -39,38 +39,36 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
-/// Pause between two steps after a start, in milliseconds. It is short because nothing can be
-/// compared until the whole disk has been read.
+/// The pause between two steps of computing the fingerprints after a start, in milliseconds. It is short because
+/// nothing can be compared until the whole disk has been read.
 const FIRST_PAUSE_MS: u64 = 3;
 
-/// Pause between two segments in a scrub, in milliseconds.
+/// A scrub's pause between two segments of rows, in milliseconds.
 const PAUSE_MS: u64 = 20;
 
-/// Pause after a chunk for each MiB of it, in milliseconds. That allows about 20 MiB per second.
+/// A scrub's pause for each MiB of chunks that it has read, in milliseconds. That allows about 20 MiB per second.
 const PAUSE_PER_MIB_MS: u64 = 50;
 
-/// The pause between two segments in a repair on demand, and for each MiB of bodies in a segment,
-/// in milliseconds.
+/// A scrub's pause in a repair on demand, between two segments and for each MiB of their bodies, in milliseconds.
 const ON_DEMAND_PAUSE_MS: u64 = 8;
 
-/// The pause after a chunk in a repair on demand, for each MiB of it, in milliseconds. That allows
-/// at most 200 MiB per second.
+/// A scrub's pause in a repair on demand for each MiB of chunks, in milliseconds. That allows 200 MiB per second.
 const ON_DEMAND_PAUSE_PER_MIB_MS: u64 = 5;
 
-/// Pause while too many repairs are running, in milliseconds.
+/// How long a scrub pauses while too many repairs are running, in milliseconds.
 const REPAIR_WAIT_MS: u64 = 20;
 
-/// A suspect that is not read within this time is skipped, in milliseconds. It may wait behind a rebuild's reads.
+/// A scrub skips a suspect piece that is not read within this many milliseconds. It may wait behind a rebuild's reads.
 const READ_WAIT_MS: u64 = 30_000;
 
 /// How far a scrub has come. Keyspaces are numbered as in [`COMPARED_SPACES`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Stage {
-    /// After a start: computing the fingerprints of a keyspace.
+    /// Computing the fingerprints of a keyspace, after the node's start.
     Fingerprints(usize),
     /// Reading the rows of a keyspace, after the segment that begins with this key.
     Rows(usize, Option<Vec<u8>>),
-    /// Reading the suspects. Then the disk takes this step or, without one, the scrub is over.
+    /// Reading the pieces that the store suspects of damage. Then the store runs this request, or the scrub ends.
     Chunks(Option<ScrubRequest>),
     /// The store is running one step of the scrub. The wait for its completion has no timeout.
     AwaitingDisk,
@@ -89,17 +87,17 @@ impl Stage {
 pub(crate) struct ScrubOp {
     id: OpId,
     stage: Stage,
-    /// The suspects that are yet to be read, the first one last.
+    /// The pieces that the store suspects of damage and that the scrub has yet to read, in reverse order.
     suspects: Vec<(ChunkHeader, Piece)>,
-    /// The chunk that is being read.
+    /// The suspect chunk that the scrub is reading.
     reading: Option<ChunkHeader>,
-    /// It belongs to a repair on demand.
+    /// This scrub is part of a repair on demand.
     is_on_demand: bool,
-    /// A damaged chunk whose repair must begin before reading continues.
+    /// A damaged chunk whose repair must begin before the scrub continues.
     to_repair: Option<ChunkHeader>,
 }
 
-/// What was found in a segment.
+/// What a scrub has found in one segment of rows.
 pub(crate) struct SegmentFindings {
     records: u64,
     bytes: u64,
@@ -148,7 +146,7 @@ impl ScrubOp {
     }
 
     fn work(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        // A repair on demand wants everything to be read from now on.
+        // Restart the scrub from the first row, because a repair on demand needs everything read after its start.
         if matches!(self.stage, Stage::Rows(..) | Stage::Chunks(_)) && step.anti_entropy.repair.take_wanted_scrub() {
             step.anti_entropy.scrub.begin();
             step.chunks_mut().doubt_sums();
@@ -189,7 +187,7 @@ impl ScrubOp {
             return Progress::Until(step.now().after_ms(PAUSE_MS));
         };
         if after.is_none() {
-            // Places that are known to be damaged are in no segment, so they are counted here.
+            // Known damaged ranges belong to no segment, so the scrub counts them before the first segment.
             self.count_damaged(step, step.fingerprints().damage_count(space));
             if self.is_on_demand {
                 for range in step.fingerprints().damages(space) {
@@ -256,7 +254,7 @@ impl ScrubOp {
             self.to_repair = Some(header);
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
-        // Suspects come in bursts, and damage that finds no room for its repair would wait for the next scrub.
+        // Wait until another chunk repair may start. Suspects come in bursts, and skipped damage awaits the next scrub.
         if !self.suspects.is_empty() && !step.anti_entropy.chunk_repairs.has_room() {
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
@@ -264,7 +262,7 @@ impl ScrubOp {
             return self.read_piece(step, header, piece);
         }
         let Some(request) = next else { return self.finish(step) };
-        // The position is stored only after its suspects were read. A repair on demand is not continued after a restart.
+        // Store the scrub's position only after its suspects were read. A repair on demand never resumes.
         if !self.is_on_demand
             && let Some(memory) = ScrubMemory::read(step.disk()).filter(|memory| memory.next != request.from)
         {
@@ -292,7 +290,7 @@ impl ScrubOp {
             step.chunks_mut()
                 .read(waiter, header.partition, header.id, 0, WHOLE_CHUNK);
         } else {
-            // Only the record of a fragment has the chunk's checksums, so they are checked, too.
+            // Read a fragment with `read_piece`, which also checks the chunk's checksums that are stored with it.
             let range = PieceRange::whole(header.piece_id(piece));
             step.chunks_mut().read_piece(waiter, range);
         }
@@ -306,7 +304,7 @@ impl ScrubOp {
             next: ScrubPosition::default(),
         };
         let is_first = matches!(self.stage, Stage::Fingerprints(_));
-        // A scrub that ended in the future was noted while the clock was wrong.
+        // Ignore a stored end of the last scrub that lies in the future, because the clock was wrong then.
         let before = ScrubMemory::read(step.disk()).filter(|before| is_first && before.ended_ms <= now.ended_ms);
         if before.is_none() {
             remember(step, &now);
@@ -332,7 +330,7 @@ fn remember(step: &mut AntiEntropyStep<'_>, memory: &ScrubMemory) {
     step.disk_mut().write(batch, Tick(0));
 }
 
-/// What [`check_bodies`] reads.
+/// The rows that must be loaded before [`check_bodies`] runs.
 fn load_for_bodies(segment: &KeyRange) -> Load {
     let rows = KeyRows {
         rounds: false,
@@ -352,7 +350,7 @@ pub(crate) fn check_bodies(step: &mut AntiEntropyStep<'_>, segment: &KeyRange) -
         damaged: 0,
     };
 
-    // Rows behind a damaged one cannot be seen from here. Comparisons ask other homes for them.
+    // This scan misses the rows behind a damaged one. Comparisons fetch those from other homes.
     for key in step.rows().keys_in(segment) {
         let Some((place, _)) = Place::parse(&key) else { continue };
         found.records += 1;
@@ -389,7 +387,7 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
         true
     }
 
-    /// The first reading after a start does not yield to clients, because all comparisons wait for it.
+    /// Computing the fingerprints after a start has the priority of clients, because all comparisons wait for it.
     fn disk_class(&self) -> DiskClass {
         match self.stage {
             Stage::Fingerprints(_) => DiskClass::Client,
@@ -423,13 +421,13 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
         Progress::Until(step.now().after_ms(PAUSE_MS))
     }
 
-    /// Counts a damaged chunk. Its repair has already begun where the disk's answer arrived, unless
-    /// it failed lately or too many are running. A repair on demand insists on it.
+    /// Counts the suspect chunk if it is damaged. The handler of the disk's answer has already begun its repair, unless
+    /// one failed lately or too many are running. A repair on demand starts it in any case.
     fn own_chunk_read(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
         let reading = self.reading.take();
         let length = match &result {
             Ok(body) => body.as_ref().map_or(0, Bytes::len),
-            // The disk is overloaded, and the chunk may be sound.
+            // A read that an overloaded disk has refused is no evidence of damage.
             Err(ReadError::Overloaded) => 0,
             Err(ReadError::Corrupt | ReadError::Io) => {
                 self.count_damaged(step, 1);

@@ -5,28 +5,28 @@ use crate::replica::disk::Disk;
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::storage::{Batch, ScrubPosition, Space};
 
-/// Key of the row in [`Space::Meta`].
+/// The key of the row in [`Space::Meta`] that stores the scrub's progress.
 const KEY: &[u8] = b"scrubbed";
 
-/// First byte of the row between scrubs, as in earlier releases. Those also stored the partition that their scrub
-/// had reached, which is ignored.
+/// The first byte of the scrub's progress row between scrubs, as in earlier releases. Those also stored the partition
+/// that their scrub had reached, which is ignored.
 const BETWEEN_SCRUBS: u8 = 1;
 
-/// First byte of the row while a scrub is under way.
+/// The first byte of the scrub's progress row while a scrub is under way.
 const UNDER_WAY: u8 = 2;
 
-/// What the disk remembers of scrubs.
+/// The scrub's progress as it is stored on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ScrubMemory {
     /// When the last scrub ended, in Unix milliseconds. Before the first one ends: when this disk
     /// was first used.
     pub(crate) ended_ms: u64,
-    /// Where the scrub that is under way continues. The default position: none is.
+    /// The position at which an interrupted scrub resumes. It is the default position if no scrub is under way.
     pub(crate) next: ScrubPosition,
 }
 
 impl ScrubMemory {
-    /// Reads the row. `None` if there is none or it cannot be read.
+    /// Reads the scrub's stored progress. Returns `None` if the row is missing or unreadable.
     pub(crate) fn read(disk: &Disk<'_>) -> Option<Self> {
         let row = disk.read_meta(KEY).ok()??;
         Self::decode(&row).ok()
@@ -36,7 +36,7 @@ impl ScrubMemory {
         self.next != ScrubPosition::default()
     }
 
-    /// Puts it into a batch.
+    /// Adds the row with the scrub's progress to a batch.
     pub(crate) fn write(&self, batch: &mut Batch) {
         let mut row = Encoder::with_capacity(11);
         let is_under_way = self.is_under_way();
@@ -72,8 +72,7 @@ impl ScrubMemory {
         Ok(Self { ended_ms, next })
     }
 
-    /// How long until the next scrub, in milliseconds. Never at once, because a node that has just
-    /// started has enough to do.
+    /// The time until the next scrub, in milliseconds. An overdue scrub waits too, because a starting node is busy.
     pub(crate) const fn wait_ms(&self, wall_ms: u64, every_ms: u64) -> u64 {
         let left_ms = every_ms.saturating_sub(wall_ms.saturating_sub(self.ended_ms));
         let least_ms = every_ms / 720;

@@ -1,7 +1,7 @@
-//! Finds out when this node has seen all siblings that a member held, so that garbage need not wait if that member
-//! leaves (rule X1).
+//! Finds out when this node has seen all siblings that a member held, so that garbage collection need not wait for that
+//! member during a later absence (rule X1).
 //!
-//! A comparison shows that if the member has said before it that all its siblings are in its records, and every key that
+//! A comparison proves that if the member first confirmed that all its siblings are in its records, and every key that
 //! differed has been repaired.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -14,18 +14,18 @@ use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::wire::LEVEL_OF_0_5;
 
-/// The comparisons that begin at once after the last body. The members of a larger cluster get their periodic turns.
+/// The most comparisons that begin at once when writes of bodies pause. Further members await their periodic turn.
 const COMPARISONS_MAX: usize = 8;
 
-/// The comparison that counts for each member. It loses its entry at the first failure.
+/// For each member, the comparison that may prove that all its siblings were seen. Any failure removes the entry.
 #[derive(Default)]
 pub(super) struct SeenSiblings(BTreeMap<NodeId, Progress>);
 
 struct Progress {
-    /// When the member answered, in Unix milliseconds.
+    /// When the member confirmed that all its siblings are in its records, in Unix milliseconds.
     as_of_ms: u64,
     are_rows_compared: bool,
-    /// Repairs outlast the comparison that began them.
+    /// The keys that the comparison found to differ and that are still being repaired, possibly after its end.
     repairing: BTreeSet<Place>,
 }
 
@@ -64,8 +64,8 @@ impl SeenSiblings {
 }
 
 impl AntiEntropyStep<'_> {
-    /// Whether a comparison with this member should first ask whether it can count. It cannot while any member holds hints,
-    /// because a stand-in could hand the only copy of a sibling to this member afterwards.
+    /// Whether a comparison with this member should try to prove that all its siblings were seen (rule X1). It cannot
+    /// while any member holds hints, because a stand-in could later hand it the only copy of a sibling.
     pub(super) fn wants_to_see_siblings(&self, member: NodeId) -> bool {
         let has_hints = self.hints().index().has_any() || self.membership().gossip.all_hint_holders().next().is_some();
         !has_hints
@@ -73,7 +73,7 @@ impl AntiEntropyStep<'_> {
             && self.garbage().lacks_comparison(member)
     }
 
-    /// Stores the times of the comparisons whose repairs have all ended. A repair skips a member that is down.
+    /// Stores the time of each comparison whose repairs have all ended, unless its member is down, which repairs skip.
     pub(super) fn note_seen_siblings(&mut self) {
         let is_done = |_: &NodeId, progress: &mut Progress| progress.are_rows_compared && progress.repairing.is_empty();
         for (member, progress) in Vec::from_iter(self.anti_entropy.seen_siblings.0.extract_if(.., is_done)) {
@@ -83,7 +83,7 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// The members to compare with now, because no body has been stored for a commit span. Those compared longest ago come first.
+    /// The members to compare with once no body was stored for a commit span (rule X1), least recently compared first.
     pub(super) fn members_after_last_body(&mut self) -> Vec<NodeId> {
         if !self.garbage_mut().take_due_comparisons() {
             return Vec::new();

@@ -1,10 +1,10 @@
-//! The chunks of a range that this node and a peer should both hold, as fingerprints or as a list (rule A1).
+//! Computes fingerprints and lists of the chunks in a range that this node and a peer should both hold (rule A1).
 //!
-//! **Invariant**: a step reads at most [`CHUNKS_PER_STEP`] index entries. It either computes the sums of segments,
-//! or it reads the two segments at the ends of its range and one list.
+//! **Invariant**: a step reads at most [`CHUNKS_PER_STEP`] index entries. It either computes the fingerprints of
+//! segments, or it reads the two segments at the ends of its range and one list.
 //!
-//! **Weak**: if chunks were removed after its load, a step may read entries that were not loaded, and wait for the
-//! disk under the lock.
+//! **Weak**: if chunks were removed after its load, a step may read entries that were not loaded, and wait for the disk
+//! under the lock.
 
 use alloc::vec::Vec;
 
@@ -20,17 +20,17 @@ use crate::types::storage::ReadError;
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
-/// Entries that are read for one list. The rest of a step is left for the two ends of its range.
+/// The most index entries that are read for one list of chunks. The step's other reads go to the range's two ends.
 const LISTED_CHUNKS_MAX: usize = 1_536;
 const _: () = assert!(LISTED_CHUNKS_MAX + 2 * (SEGMENT_CHUNKS_MAX + PAGE_CHUNKS) <= CHUNKS_PER_STEP);
 
-/// Segments that one step reads, because even an empty one costs a lookup.
+/// The most segments of the chunk index that one step reads, because even an empty one costs a lookup.
 const SEGMENTS_PER_STEP: usize = 256;
 
-/// The segments of a range, in the partitions that this node may share with `peer`.
+/// The segments of the chunk index that overlap a range, in the partitions that this node may share with `peer`.
 fn overlaps<'s>(step: &'s ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> impl Iterator<Item = Overlap<'s>> {
     let may_share = may_share_chunks(step, peer);
-    // After a change of the layout all members compare with each other, so a request visits only its range's partitions.
+    // Visit only the range's partitions, because all members compare with each other after a change of the layout.
     let first = partition_at(&range.from);
     let last = if range.to.is_empty() {
         u16::MAX
@@ -58,19 +58,19 @@ fn shared_sum(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, sums: 
     together(shared.map(|(_, sum)| *sum))
 }
 
-/// The shared chunks in a part of a segment, if no entry must be read for their sum.
+/// The fingerprint of the shared chunks in a part of a segment, if it is known without reading the chunk index.
 fn known_sum(step: &ReplicaStep<'_>, peer: NodeId, of: Overlap<'_>) -> Option<Fingerprint> {
     let sum = shared_sum(step, peer, of.part.partition, of.segment.sums()?);
     (of.part == of.whole || sum.count == 0).then_some(sum)
 }
 
-/// Whether a part of this segment may be read for its sum.
+/// Whether a segment of the chunk index is summed already, and short enough to read a part of it in one step.
 fn is_short(of: Overlap<'_>) -> bool {
     of.segment.sums().is_some() && !of.segment.is_too_long()
 }
 
-/// The next segments that must be read before a range has a fingerprint. If the range is to be split, they include all
-/// that have grown too long.
+/// The next segments of the chunk index that must be read before a range has a fingerprint. If the range is to be
+/// split, they include all segments that have grown too long.
 pub(crate) fn segments_to_read(
     step: &ReplicaStep<'_>,
     peer: NodeId,
@@ -82,7 +82,7 @@ pub(crate) fn segments_to_read(
     wanted.map(|of| of.whole).take(SEGMENTS_PER_STEP).collect()
 }
 
-/// The sum of [`shared_chunk_pieces`], if no entry must be read for it.
+/// The fingerprint of the chunks in a range that are shared with `peer`, if it is known without reading the index.
 pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Fingerprint> {
     overlaps(step, peer, range).try_fold(Fingerprint::default(), |mut sum, of| {
         sum.add(known_sum(step, peer, of)?);
@@ -90,15 +90,15 @@ pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &
     })
 }
 
-/// What [`shared_chunk_pieces`] reads.
+/// The index entries that must be loaded before [`shared_chunk_pieces`] runs.
 pub(crate) fn load_for_chunk_pieces(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
     let ends = overlaps(step, peer, range).filter(|of| of.part != of.whole && is_short(*of));
     let ends = ends.filter(|of| known_sum(step, peer, *of).is_none());
     Load::spans(ends.map(|of| of.part).collect(), CHUNKS_PER_STEP - LISTED_CHUNKS_MAX)
 }
 
-/// Fingerprints of the chunks in a range that this node and `peer` should both hold: one for each segment, with its
-/// end. Those of [`segments_to_read`] are unknown, and so are damaged ones.
+/// The fingerprints of the chunks in a range that this node and `peer` should both hold: one for each segment, with its
+/// end. The fingerprints of damaged segments and of [`segments_to_read`] are unknown.
 pub(crate) fn shared_chunk_pieces(
     step: &mut ReplicaStep<'_>,
     peer: NodeId,
@@ -122,20 +122,20 @@ pub(crate) fn shared_chunk_pieces(
     pieces
 }
 
-/// Whether a range has more shared chunks than one segment can, so that it is split without a list.
+/// Whether a range has more shared chunks than fit into one segment, so that a comparison splits it unlisted.
 pub(crate) fn has_many_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> bool {
     let known = overlaps(step, peer, range).filter_map(|of| known_sum(step, peer, of));
     together(known).count > SEGMENT_CHUNKS_MAX as u64
 }
 
-/// The first parts of a range that may have shared chunks, and the one that follows them.
+/// The first spans of a range that may have shared chunks, as many as one step reads, and the span after them.
 fn spans_to_list(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> (Vec<ChunkSpan>, Option<ChunkSpan>) {
     let wanted = overlaps(step, peer, range).filter(|of| known_sum(step, peer, *of).is_none_or(|sum| sum.count > 0));
     let mut spans = wanted.map(|of| of.part);
     (spans.by_ref().take(SEGMENTS_PER_STEP).collect(), spans.next())
 }
 
-/// What [`shared_chunks`] reads.
+/// The index entries that must be loaded before [`shared_chunks`] runs.
 pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
     Load::spans(spans_to_list(step, peer, range).0, LISTED_CHUNKS_MAX)
 }
@@ -164,7 +164,7 @@ pub(crate) fn shared_chunks(
             }
             rows.push((key, digest));
         }
-        // Damage hides the rest of its segment, but must not hide the segments behind it.
+        // A corrupt index entry hides the rest of its segment, but the list continues with the next segment.
         if walked.rest == Err(ReadError::Corrupt) {
             on_damage();
         } else if let Some(unread) = walked.rest? {
@@ -176,10 +176,10 @@ pub(crate) fn shared_chunks(
     Ok(RangeRows { rows, to })
 }
 
-/// Returns a test of whether this node and `peer` may have chunks of a partition in common. The headers of
-/// other partitions need not be read, and in a large cluster those are nearly all. The partitions of a conversion's
-/// step are left to the handover, which keeps to the throttle (rule E9). That does not hold for a disk that is
-/// refilling: it may have been lost after the handover had passed.
+/// Returns a test of whether this node and `peer` may have chunks of a partition in common. The headers of other
+/// partitions need not be read, and in a large cluster those are nearly all. Partitions that are being converted are
+/// left to the handover, which obeys the throttle (rule E9). But they are compared if either disk is refilling, because
+/// it may have been lost after the handover had passed.
 pub(crate) fn may_share_chunks<'a>(step: &ReplicaStep<'a>, peer: NodeId) -> impl Fn(&Partition) -> bool + use<'a> {
     let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
     let is_refill = is_refilling(step, me) || is_refilling(step, peer);
@@ -196,7 +196,7 @@ pub(crate) fn is_refilling(step: &ReplicaStep<'_>, node: NodeId) -> bool {
     facts.is_some_and(|facts| facts.pieces.is_refilling)
 }
 
-/// Two homes count a chunk if each holds its own piece. Strays are never compared (rule E5).
+/// Whether a comparison with `peer` covers a piece: both nodes are its chunk's homes, and it is no stray (rule E5).
 fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, class: PieceClass) -> bool {
     let copies = Placement::of_partition(step.layout(), partition, class.copies);
     let placement = copies.with_blocks(class.k_max.into());

@@ -16,24 +16,24 @@ use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
 use crate::wire::load::Load;
 
-/// A page is shared by at least so many partitions, if that many are left. Each one costs its homes a seek in their index.
+/// A page of the handover spans at least this many partitions, if that many are left. Each costs its homes a seek.
 const PARTITIONS_PER_PAGE: usize = 4;
 
 /// A chunk on this disk, and the members that must hold it.
 pub(crate) struct HeldChunk<'a> {
     pub(crate) key: Vec<u8>,
     pub(crate) bytes: u64,
-    /// `None`: this node has not heard of the chunk's bucket yet.
+    /// The chunk's homes once the layout has settled, or `None` if this node does not know the chunk's bucket yet.
     pub(crate) homes: Option<&'a [NodeId]>,
 }
 
-/// Some chunks of this disk.
+/// One page of the handover's walk through the chunks of this disk.
 #[derive(Default)]
 pub(crate) struct ChunkPage<'a> {
     pub(crate) chunks: Vec<HeldChunk<'a>>,
     /// The chunks that are coded, or of which this disk still holds fragments.
     pub(crate) coded: Vec<StoredChunk>,
-    /// Partitions that may have chunks which this page does not show.
+    /// The number of partitions that may have chunks which this page does not show.
     pub(crate) incomplete_partitions: u64,
 }
 
@@ -50,8 +50,7 @@ pub(crate) struct ChunkWalk {
 }
 
 impl ChunkWalk {
-    /// A walk whose pages have up to `count_max` chunks. One that only counts goes in the order of the index, which
-    /// spares all members the seeks.
+    /// Creates a walk with pages of up to `count_max` chunks. If it only counts, it goes in index order to save seeks.
     pub(crate) fn new(step: &ReplicaStep<'_>, count_max: usize, only_counts: bool) -> Self {
         let (layout, takes_turns) = (step.layout(), !only_counts);
         let mut cursors = Vec::from_iter(layout.partitions().map(|partition| (partition, None)));
@@ -74,7 +73,7 @@ impl ChunkWalk {
         self.cursors.is_empty()
     }
 
-    /// Advances by one page. `list` returns up to so many chunks of a partition, after the given one.
+    /// Returns the next page of chunks. `list` returns up to the given number of a partition's chunks after a given id.
     fn advance(
         &mut self,
         layout: &Layout,
@@ -99,7 +98,7 @@ impl ChunkWalk {
         page
     }
 
-    /// What [`Self::read_page`] reads.
+    /// The index entries that must be loaded before [`Self::read_page`] runs.
     pub(crate) fn load(&self, step: &ReplicaStep<'_>) -> Load {
         let args = (
             step.config().layout.clone(),
@@ -135,7 +134,7 @@ impl<'a> ChunkPage<'a> {
                 homes: placement.map(Placement::settled_homes),
             });
         } else if !step.layout().is_joint() {
-            // Slots change only when a layout settles (rule E2).
+            // Coded chunks are skipped in a joint layout, because slots change only when a layout settles (rule E2).
             self.coded.push(chunk);
         }
     }
@@ -147,9 +146,9 @@ fn may_still_arrive(step: &ReplicaStep<'_>, partition: Partition) -> bool {
         || step.layout().has_codes() && step.chunks().awaits_earlier_write(partition)
 }
 
-/// Whether another member sends a chunk to the homes that lack it. That is the first home that holds
-/// it, so it travels once and all members share the work. In a joint layout, a new member sends nothing
-/// yet. `homes` says whether each home holds the chunk, if it has answered.
+/// Whether another member is to send a chunk to the homes that lack it. The sender is the first home that holds the
+/// chunk, so it travels once and all members share the work. In a joint layout, a new member sends nothing yet. `homes`
+/// says whether each home holds the chunk, if it has answered.
 pub(crate) fn has_other_sender(step: &ReplicaStep<'_>, homes: &[(NodeId, Option<bool>)]) -> bool {
     let may_hold = |(home, holds): &&(NodeId, Option<bool>)| holds.unwrap_or_else(|| step.is_up(*home));
     homes.iter().find(may_hold).is_some_and(|(first, _)| {
@@ -157,8 +156,8 @@ pub(crate) fn has_other_sender(step: &ReplicaStep<'_>, homes: &[(NodeId, Option<
     })
 }
 
-/// Restarts the handover if a chunk has reached the disk of a former home. The handover may have passed
-/// its place already. A cluster with codes has the worklist of `strays.rs` for that.
+/// Restarts the handover if a chunk arrives on this disk although it is no longer a home, because the handover may have
+/// passed that chunk already. A cluster with erasure codes uses the worklist of `strays.rs` instead.
 pub(crate) fn hand_over_if_stray(step: &mut ReplicaStep<'_>, partition: Partition, bucket: BucketId) {
     let layout = step.layout();
     if layout.stamp() != LayoutStamp::FOUNDING

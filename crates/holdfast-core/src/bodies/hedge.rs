@@ -1,4 +1,4 @@
-//! When a read of a copy or a fragment does without its source (rule Q2). `types/response_times.rs` has the reasons.
+//! Decides when a slow read of a copy or fragment is hedged (rule Q2). `types/response_times.rs` has the reasons.
 
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
@@ -8,11 +8,10 @@ use crate::types::ids::NodeId;
 use crate::types::response_times::DiskWork;
 use crate::wire::message::OpId;
 
-/// Another node is asked for a client's range after this long at the earliest, in milliseconds, and each further one
-/// after twice as long as the one before.
+/// The shortest time before a client's read of a chunk is hedged, in milliseconds. It doubles for each further node.
 pub(super) const HEDGE_MS: u64 = 400;
 
-/// Background reads wait behind those of clients, so they are compared only with each other.
+/// The class of response times for this read. Background reads queue behind clients' reads, so they have their own.
 fn work_of(step: &ReplicaStep<'_>) -> DiskWork {
     match step.io().class {
         DiskClass::Client => DiskWork::ChunkRead,
@@ -25,17 +24,17 @@ pub(super) fn measure(step: &mut ReplicaStep<'_>, op: OpId, node: NodeId, asked_
     step.measure(work_of(step), node, asked_us);
 }
 
-/// Whether a new read uses a member only if no other will do.
+/// Whether a member is slow or unresponsive, so that a new read uses it only if no other member will do.
 pub(super) fn is_avoided(step: &ReplicaStep<'_>, node: NodeId) -> bool {
     let times = step.membership().response_times.of(work_of(step));
-    // A read of the own disk cannot get lost, so no further one has to test whether that disk still hangs.
+    // Avoid this node's own disk while a read hangs on it. Local reads cannot get lost, so no new one must probe it.
     let hangs = node == step.me() && times.is_silent(node) && step.chunks().longest_read_wait_us() >= HEDGE_MS * 1_000;
     hangs || step.is_unresponsive(node) || times.is_avoided(node, step.now().mono_us)
 }
 
-/// Whether other members are asked in place of one whose read has passed its timeout.
+/// Decides whether a read that has passed its timeout is hedged by asking other members.
 pub(super) fn try_hedge(step: &mut ReplicaStep<'_>, op: OpId, node: NodeId, piece: Piece, asked_us: u64) -> bool {
-    // A second read would share the link with the first one (rule Z1).
+    // Do not hedge while the read may be in transit, because a second read would share its link (rule Z1).
     if step.was_in_transit(op, HEDGE_MS) || step.now().mono_us < asked_us + step.membership().links.slack_us(node) {
         return false;
     }

@@ -31,10 +31,10 @@ use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, WantedPiece};
 
-/// No client waits, so a slow source gets longer before k others are read instead. In milliseconds.
+/// How long a rebuild waits for a slow source before it reads k others, in milliseconds. Long, as no client waits.
 const HEDGE_MS: u64 = 2_000;
 
-/// Gathering is given up after this long, in milliseconds.
+/// A home gives up reading the sources of its piece after this long, in milliseconds.
 const GATHER_MS: u64 = 60_000;
 
 fn is_own(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
@@ -60,7 +60,7 @@ fn safe_digest(step: &ReplicaStep<'_>, id: PieceId) -> Option<ChecksumsDigest> {
     stored.digest_of(id.piece).or(any.map(|any| any.digest))
 }
 
-/// The digest of a piece, if this node can confirm it (rule E6).
+/// The digest of a piece if this node can confirm it: it belongs here, is synced, and is intact (rule E6).
 pub(super) fn confirm(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> Option<ChecksumsDigest> {
     let may_confirm = is_own(step, wanted) || step.is_planted(Planted::CodeOutsideLayout);
     safe_digest(step, wanted.id).filter(|_| may_confirm && !step.disk().abstains())
@@ -76,16 +76,16 @@ fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
     }
 }
 
-/// Why a piece is asked for.
+/// Why this node is asked to make a piece.
 #[derive(Clone, Copy)]
 pub(super) enum MakeCause<'a> {
-    /// A member that holds these pieces wants this node to have its own.
+    /// Another member, which holds the listed pieces of the chunk, wants this node to make its own piece.
     Named(&'a [StoredPiece]),
     /// This node holds the piece, and has found it damaged.
     Damaged,
 }
 
-/// Answers a request to make a piece: at once, or when it is made.
+/// Answers a request to make a piece, either at once or after the piece has been made.
 pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), wanted: WantedPiece, cause: MakeCause<'_>) {
     let (id, is_named) = (wanted.id, matches!(cause, MakeCause::Named(_)));
     let lane = if is_named && are_pieces_moving(step.layout(), id.partition) {
@@ -119,7 +119,7 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
     step.reply_about_piece(asker.0, asker.1, PieceReply::Made(id.chunk, outcome));
 }
 
-/// Begins as many waiting requests as a lane allows. Those of an earlier layout are refused.
+/// Begins to make as many queued pieces as the lane's limits allow. Requests of an earlier layout are refused.
 fn begin_waiting(step: &mut ReplicaStep<'_>, lane: MakeLane) {
     while let Some(request) = step.chunks_mut().pieces_mut().making.begin_next(lane) {
         if request.stamp == step.layout().stamp() {
@@ -136,7 +136,7 @@ fn answer_askers(step: &mut ReplicaStep<'_>, lane: MakeLane, id: PieceId, outcom
     }
 }
 
-/// The pieces of a chunk on this disk and on the asker's.
+/// The pieces of a chunk that this disk holds, and those that the requesting member holds.
 fn held_pieces(step: &ReplicaStep<'_>, id: PieceId, asker: NodeId, cause: MakeCause<'_>) -> Vec<(NodeId, StoredPiece)> {
     let own = step.chunks().stored(id.partition, id.chunk).ok().flatten();
     let own = own
@@ -160,7 +160,7 @@ fn is_probably_lost(step: &ReplicaStep<'_>, id: PieceId) -> bool {
             && layout.with_role(MemberRole::Leaving).is_empty()
 }
 
-/// The pieces that are known to exist. A rebuild also assumes that the other homes have their fragments, and surveys
+/// The known sources for making a piece. A rebuild also assumes that the other homes have their fragments, and surveys
 /// all members only if they do not.
 fn known_sources(step: &ReplicaStep<'_>, MakeRequest { wanted, held, .. }: &MakeRequest) -> Vec<Source> {
     let source = |&(node, stored): &(NodeId, StoredPiece)| Source {
@@ -187,8 +187,8 @@ fn known_sources(step: &ReplicaStep<'_>, MakeRequest { wanted, held, .. }: &Make
 }
 
 /// The bytes that a piece counts against the throttle (rule K5). An operator's throttle protects a link, so it counts
-/// all that arrives. The default of a disk counts what a change of members restores, or a rebuild would take k times
-/// as long.
+/// all incoming bytes. During a change of members, the default throttle per disk counts only the bytes that are
+/// restored, or a rebuild would take k times as long.
 fn throttled_bytes(step: &ReplicaStep<'_>, request: &MakeRequest, sources: &[Source]) -> u64 {
     let (layout, incoming) = (step.layout(), u64::from(incoming_bytes(step, &request.wanted, sources)));
     if layout.settings().is_throttle_per_member && layout.is_moving_chunks() {
@@ -198,7 +198,7 @@ fn throttled_bytes(step: &ReplicaStep<'_>, request: &MakeRequest, sources: &[Sou
     }
 }
 
-/// About how many bytes cross the network for a piece, given these sources.
+/// About how many bytes cross the network to make a piece from the cheapest of `sources`.
 fn incoming_bytes(step: &ReplicaStep<'_>, wanted: &WantedPiece, sources: &[Source]) -> u32 {
     let piece = wanted.id.piece;
     let length = piece.length(wanted.chunk_length, step.config().block_bytes);
@@ -214,9 +214,9 @@ fn incoming_bytes(step: &ReplicaStep<'_>, wanted: &WantedPiece, sources: &[Sourc
 enum Stage {
     /// Waiting for the throttle, until this monotonic time in microseconds.
     Waiting(u64),
-    /// Until this time.
+    /// Reading the piece's sources, with this deadline in monotonic microseconds.
     Gathering(u64),
-    /// With the checksums that the parity must carry.
+    /// Encoding a parity fragment, which must carry these checksums of the chunk.
     Encoding(ChunkHeader, Checksums),
     Writing(ChecksumsDigest),
 }
@@ -225,7 +225,7 @@ struct MakePieceOp {
     id: OpId,
     wanted: WantedPiece,
     lane: MakeLane,
-    /// `None` once the sources are read, which frees their bytes.
+    /// Reads the piece's sources. It is `None` once they are read, which frees their bytes.
     gather: Option<Gather>,
     stage: Stage,
 }
@@ -250,7 +250,7 @@ impl MakePieceOp {
         } else {
             piece.run(wanted.chunk_length, step.config().block_bytes)
         };
-        // Wrong parity may have come from a member that still holds it, so it is encoded anew.
+        // Damaged parity is encoded anew and not fetched, because its source may still hold the same wrong bytes.
         let may_fetch = piece.is_parity() && !step.chunks().pieces().is_damaged(wanted.id);
         let to_gather = Wanted {
             partition,
@@ -299,7 +299,7 @@ impl MakePieceOp {
         }
     }
 
-    /// The codec and the disk always answer, so this timer has nothing to do.
+    /// Waits for the codec or the disk. Both always answer, so the returned timer has nothing to do.
     fn await_runtime(step: &ReplicaStep<'_>) -> Progress {
         Progress::Until(step.now().after_ms(GATHER_MS))
     }
@@ -396,7 +396,7 @@ impl Operation<ReplicaLayer> for MakePieceOp {
         let Stage::Encoding(header, checksums) = &self.stage else {
             return self.advance(step, OperationEvent::Coded(result));
         };
-        // The bytes that were encoded must be those of the first write (rule E4).
+        // Store the parity only if the encoded bytes match the checksums of the chunk's first write (rule E4).
         if let CodingResult::Encoded(mut fragments) = result
             && let Some(parity) = fragments.pop_if(|parity| parity.checksums.of_chunk == *checksums)
         {
@@ -427,7 +427,7 @@ impl Operation<ReplicaLayer> for MakePieceOp {
         }
     }
 
-    /// The piece may no longer belong here, and must not be confirmed under the old stamp.
+    /// Gives up the piece: it may not belong here in the new layout, and must not be confirmed under the old one.
     fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
         Some(self.finish(step, MakeOutcome::Refused(Refusal::Overloaded)))
     }

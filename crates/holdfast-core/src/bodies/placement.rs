@@ -75,7 +75,7 @@ impl<'a> Placement<'a> {
         Some(copies.with_length(length, buckets.config().block_bytes))
     }
 
-    /// See [`Self::in_bucket`].
+    /// The placement of the chunk with this header, or `None` if this node does not know its bucket yet.
     pub(crate) fn of_header(buckets: &Buckets<'a>, header: &ChunkHeader) -> Option<Self> {
         Self::in_bucket(buckets, header.partition, header.owner.bucket, header.length)
     }
@@ -94,7 +94,7 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// `None`: the homes hold copies.
+    /// The erasure code of the chunks, or `None` if their homes hold copies.
     #[must_use]
     pub const fn code(self) -> Option<Code> {
         self.code
@@ -104,8 +104,8 @@ impl<'a> Placement<'a> {
         self.layout.chunk_copies(self.copies)
     }
 
-    /// Each piece with its home. `None`: its slot is empty. In a joint layout, copies belong on the old and
-    /// the new homes, and fragments in the old slots.
+    /// Each piece of a chunk with its home, or with `None` if its slot is empty. In a joint layout, copies belong on
+    /// the old and the new homes, and fragments in the old slots.
     pub fn pieces(self) -> impl Iterator<Item = (Piece, Option<NodeId>)> + 'a {
         let Self { layout, partition, .. } = self;
         let copies = self
@@ -122,14 +122,14 @@ impl<'a> Placement<'a> {
         copies.chain(fragments)
     }
 
-    /// The piece that belongs on a member. All others of the chunk are strays there.
+    /// The piece of a chunk that belongs on a member. Any other piece of the chunk is a stray there.
     #[must_use]
     pub fn piece_of(self, node: NodeId) -> Option<Piece> {
         let (piece, _) = self.pieces().find(|(_, home)| *home == Some(node))?;
         Some(piece)
     }
 
-    /// The members that should hold a piece.
+    /// The members that should hold a piece of the chunk.
     pub fn homes(self) -> impl Iterator<Item = NodeId> + 'a {
         self.pieces().filter_map(|(_, home)| home)
     }
@@ -145,7 +145,7 @@ impl<'a> Placement<'a> {
         self.layout.new_homes(self.partition, self.chunk_copies())
     }
 
-    /// Whether a comparison between two members covers these chunks (rule A1).
+    /// Whether a comparison between two members covers the chunks with this placement (rule A1).
     pub(super) fn is_compared_between(self, nodes: [NodeId; 2]) -> bool {
         match self.code {
             Some(_) => nodes.iter().all(|node| self.is_home(*node)),
@@ -156,7 +156,7 @@ impl<'a> Placement<'a> {
     }
 }
 
-/// The members that hold fragments of some code in a partition in which `node` does, that node included.
+/// The members that share a stripe of any code in use with `node` in a partition, including `node` itself.
 pub(crate) fn stripe_peers(layout: &Layout, partition: Partition, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
     let stripes = layout.codes_in_use().map(move |code| layout.slots(partition, code));
     let own = stripes.filter(move |slots| slots.contains(&Some(node)));
@@ -168,8 +168,8 @@ pub(crate) fn are_pieces_moving(layout: &Layout, partition: Partition) -> bool {
     layout.is_moving_chunks() || layout.is_converting_in(partition)
 }
 
-/// The members that a write may go to, and how many of them must sync their piece (rule Q1). Under a raised default
-/// these are three of five, although three keep a copy: three of three could need three hosts (rule T3).
+/// The members that a chunk's write may go to, and how many must sync their piece (rule Q1). With the default raised to
+/// N=5 that is three of five, although only three keep a copy: three of three could need three hosts (rule T3).
 pub(super) fn write_quorum(buckets: &Buckets<'_>, partition: Partition, settings: &BucketSettings) -> Tally {
     if buckets.is_planted(Planted::FallbackNeedsThreeHosts)
         && buckets.layout().follows_raised_default(settings.copies())

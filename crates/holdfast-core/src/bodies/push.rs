@@ -19,20 +19,20 @@ use crate::wire::link::TRANSIT_US_MAX;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
 
-/// A chunk that is being read or sent.
+/// A chunk of this disk that is being read, or sent to another node.
 pub(crate) struct PushChunk {
     pub(crate) header: ChunkHeader,
     body: Option<Bytes>,
-    /// The pieces on this disk, as long as a far home is asked to fetch the chunk.
+    /// This disk's pieces of the chunk, which a distant home is asked to fetch. `None` once that has failed.
     offered: Option<Vec<StoredPiece>>,
-    /// A home whose disk hangs would say for ever that it is fetching, so that counts only until then.
+    /// Until when a home's answer that it is still fetching counts as progress. With a hung disk it would never end.
     patient_until_us: u64,
 }
 
 /// What a home's message means for a chunk that is being sent.
 pub(crate) enum PushReply {
     Ended(Result<(), Refusal>),
-    /// The home is fetching the chunk, or has been sent it now.
+    /// The home is fetching the chunk, or the chunk has just been sent to it.
     UnderWay,
     Unrelated,
 }
@@ -59,8 +59,7 @@ impl PushChunk {
         }))
     }
 
-    /// Takes the result of the read. Returns false if the chunk cannot be read, and then there is
-    /// nothing to send.
+    /// Stores the chunk's bytes that the disk has read. If the read has failed, clears `push` and returns false.
     pub(crate) fn take_body(push: &mut Option<Self>, read: Result<Option<Bytes>, ReadError>) -> bool {
         let Ok(Some(body)) = read else {
             *push = None;
@@ -72,7 +71,7 @@ impl PushChunk {
         true
     }
 
-    /// Names the chunk to a far home, and sends it to any other.
+    /// Asks a distant home to fetch the chunk itself, and sends the chunk's bytes to any other home.
     pub(crate) fn offer(&self, step: &mut ReplicaStep<'_>, op: OpId, home: NodeId) {
         let may_fetch = step.is_far(home) && step.membership().is_known_to_have(home, LEVEL_OF_0_5);
         match &self.offered {

@@ -1,7 +1,7 @@
-//! Reads a range of a chunk from any node that has it (rules D11, Q3). Any node may coordinate.
+//! Reads a range of a chunk from any node that has a copy (rules D11, Q3). Any node may coordinate.
 //!
-//! This is the way to copies. Where the cluster has codes and no copy is found, the chunk may still be
-//! fragments, so `stripe_read.rs` has the last word.
+//! If the cluster has erasure codes and no copy is found, the chunk may still exist as fragments, so the read continues
+//! in `stripe_read.rs`.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -30,16 +30,16 @@ pub(crate) struct ReadChunkOp {
     origin: Origin,
     partition: Partition,
     read: ReadChunk,
-    /// Nodes not asked yet, best last.
+    /// The nodes that have not been asked for the chunk yet, the best one last.
     candidates: Vec<NodeId>,
-    /// The chunk may move to a node that has just answered, so all are asked a second time.
+    /// The layout has changed, so the chunk may have moved to a node that has answered, and all are asked once more.
     may_have_moved: bool,
     /// The nodes that owe an answer, and when each was asked.
     asked: Vec<(NodeId, u64)>,
     /// Nodes that are down or were lost. Each of them may have the chunk.
     away: Vec<NodeId>,
     refusal: Option<Refusal>,
-    /// A node refused for a reason that may pass, so it may have an intact copy.
+    /// A node has refused the read for a transient reason, so it may have an intact copy.
     may_have_copy: bool,
     /// How often another node was asked because the earlier ones were slow.
     hedges: u32,
@@ -120,7 +120,7 @@ impl ReadChunkOp {
             (self.candidates, self.away) = (Self::candidates(step, self.partition, &self.read), Vec::new());
             return self.ask_next(step);
         }
-        // A node without the chunk says nothing about the nodes that could not be asked.
+        // A node's answer that it lacks the chunk is no proof of loss while other nodes could not be asked.
         let is_known = self.away.is_empty() || self.refusal.is_some_and(|refusal| refusal != Refusal::Absent);
         let fault = match self.refusal {
             Some(_) if self.away.is_empty() && !self.may_have_copy => ReadFault::Lost,
@@ -163,7 +163,7 @@ impl ReadChunkOp {
     }
 }
 
-/// A read needs only the replica, so it can run among the operations of any layer above that.
+/// A chunk's read needs only the replica, so it can run among the operations of any higher layer.
 impl<L: Layer> Operation<L> for ReadChunkOp
 where
     for<'a> L::Step<'a>: Parts<'a>,

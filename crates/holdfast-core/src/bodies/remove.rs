@@ -14,11 +14,10 @@ use crate::types::storage::{Space, WriteSeq};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 
-/// The most chunks that one message may name. Each may lie in a segment file of its own, and each of those
-/// is synced while writes wait.
+/// The most chunks that one removal request may name. Each may cost a sync of its own segment file, while writes wait.
 pub(crate) const CHUNKS_AT_ONCE: usize = 64;
 
-/// The first [`CHUNKS_AT_ONCE`] chunks of these ranges.
+/// The partitions and ids of the first [`CHUNKS_AT_ONCE`] chunks in `ranges`.
 fn chunks_in(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) -> Vec<(Partition, ChunkId)> {
     let ids = ranges.iter().flat_map(|range| {
         (range.from..range.to).map(|index| ChunkId {
@@ -31,7 +30,7 @@ fn chunks_in(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) -> Vec<(Partition, C
         .collect()
 }
 
-/// What [`serve_removal`] reads: the hints that the chunks may have.
+/// The rows that must be loaded before [`serve_removal`] runs: the hints that the chunks may have.
 pub(crate) fn load_for_removal(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) -> Load {
     let mut chunks = chunks_in(step, ranges);
     chunks.retain(|(partition, _)| step.hints().index().are_of(*partition));
@@ -39,8 +38,7 @@ pub(crate) fn load_for_removal(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) ->
     chunks.into_iter().map(hint).collect()
 }
 
-/// Removes all pieces of up to [`CHUNKS_AT_ONCE`] chunks from this disk, and the hints for them. The waiter
-/// is told when they are gone.
+/// Removes all pieces of up to [`CHUNKS_AT_ONCE`] chunks from this disk, with their hints, and then notifies `waiter`.
 fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[ChunkRange]) {
     let chunks = chunks_in(step, ranges);
     for (partition, id) in &chunks {
@@ -60,7 +58,7 @@ fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[Chun
     step.chunks_mut().remove(waiter, chunks);
 }
 
-/// Removes chunks for a node that collects garbage, which may be this one. It is answered when they are gone.
+/// Removes chunks for a garbage collector, which may run on this node, and replies when they are gone.
 pub(crate) fn serve_removal(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, ranges: &[ChunkRange]) {
     let counts = ranges
         .iter()
@@ -69,7 +67,7 @@ pub(crate) fn serve_removal(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, 
         let result = Err(Refusal::Malformed);
         return step.reply(from, Message::GcReply { op, result });
     }
-    // The request is repeated while the removal waits for its turn on a busy disk.
+    // Ignore a duplicate request, which the collector sends while the removal is queued on a busy disk.
     if !step.chunks().is_serving(from, op) {
         remove_chunks(step, ChunkWaiter::Member(from, op, WriteSeq(0)), ranges);
     }

@@ -18,7 +18,7 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
 
-/// What [`serve_piece`] reads.
+/// The index entries that must be loaded before [`serve_piece`] runs.
 pub(crate) fn load_for_piece(ask: &PieceRequest) -> Load {
     match ask {
         PieceRequest::Survey { partition, chunk, .. } => Load::chunk(*partition, *chunk),
@@ -63,7 +63,7 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
             step.reply_about_piece(from, op, PieceReply::Confirmed(digests));
         }
         PieceRequest::Make(wanted, held) => {
-            // Only a salvage asks without holding a piece, and it has counted enough of them (rule R6).
+            // Only a salvage asks without holding a piece. It has found enough, so the shortage is over (rule R6).
             if held.is_empty() {
                 step.chunks_mut().pieces_mut().forget_shortage(wanted.id.chunk);
             }
@@ -75,22 +75,22 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
                 members.insert(from);
             }
         }
-        // Anti-entropy decides when damage is repaired.
+        // Anti-entropy handles reports of suspect pieces, because it decides when damage is repaired.
         PieceRequest::Suspect(_) => {}
     }
 }
 
-/// This disk's answer to a survey.
+/// This disk's answer to a survey: which pieces of a chunk it holds, and whether any is changing.
 pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: ChunkId) -> Result<HeldPieces, Refusal> {
     let is_busy = step.chunks().is_changing(chunk);
     let chunk = step.chunks().stored(partition, chunk)?;
     Ok(HeldPieces { chunk, is_busy })
 }
 
-/// Notes the beginning and the end of a refill.
+/// Records the beginning and the end of the refill of this disk's pieces.
 ///
-/// A lost disk answers for its rows again long before it has its pieces. It has them once the other members
-/// have compared their chunks with it.
+/// A replaced disk answers for its rows again long before it has its pieces. It has them once the other members have
+/// compared their chunks with it.
 pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
     if !step.layout().has_codes() && !is_refilling {
@@ -127,15 +127,15 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
 /// of a chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
 fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
-    // A spare is the home of no piece. With hints, a refilling spare counts as a loss, which would block the replacement
-    // of the dead member that it waits for.
+    // A spare's refill waits for nobody, because it is the home of no piece. With hints, a refilling spare counts as a
+    // loss, which would block the replacement of the dead member that it waits for.
     if layout.is_spare_or_drained_spare(step.me()) {
         return None;
     }
     let mut draining = layout.with_role(MemberRole::Leaving);
     draining.retain(|node| !layout.is_spare_or_drained_spare(*node));
     let holders = layout.serving().map(|member| member.id).chain(draining);
-    // An earlier release reports its comparisons only in a cluster with codes.
+    // Do not wait for a member before 0.4.0, which reports its comparisons only in a cluster with erasure codes.
     let never_reports = |node| {
         let facts = step.membership().gossip.facts_of(node);
         !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4)

@@ -27,16 +27,16 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 
-/// Rows of one page. Its strays are dropped together, so a short page frees space sooner.
+/// The rows in one page of the worklist of strays. They are dropped together, so a short page frees space sooner.
 const PAGE_ROWS: usize = 32;
 
-/// The pause after a pass, in milliseconds. While passes drop nothing, it doubles up to 64 times that.
+/// The pause after a pass over the strays, in milliseconds. While passes drop nothing, it doubles up to 64 times that.
 const PAUSE_MS: u64 = 1_000;
 
-/// A pause is at least so many times as long as a pass that dropped nothing.
+/// After a pass over the strays that has dropped nothing, pause for at least this multiple of its duration.
 const IDLE_FACTOR: u64 = 4;
 
-/// A piece of an unknown bucket may be a stray.
+/// Whether the layout does not want this piece on this disk, or the piece's bucket is unknown.
 fn may_be_stray(step: &ReplicaStep<'_>, header: &ChunkHeader, piece: Piece) -> bool {
     let placement = Placement::of_header(step.buckets(), header);
     placement.is_none_or(|placement| placement.piece_of(step.me()) != Some(piece))
@@ -47,7 +47,7 @@ fn may_have_strays(step: &ReplicaStep<'_>, chunk: &StoredChunk) -> bool {
     pieces.any(|stored| may_be_stray(step, &chunk.header, stored.piece))
 }
 
-/// Adds a chunk to the worklist if this piece is a stray. Returns the batch that must be synced before the write
+/// Adds a chunk to the worklist of strays if this piece is one. Returns the batch that must be synced before the write
 /// is acknowledged, or 0 if no row was written.
 pub(crate) fn note_if_stray(step: &mut ReplicaStep<'_>, header: &ChunkHeader, piece: Piece) -> WriteSeq {
     if !step.layout().has_codes() || !may_be_stray(step, header, piece) {
@@ -64,18 +64,18 @@ pub(crate) fn note_if_stray(step: &mut ReplicaStep<'_>, header: &ChunkHeader, pi
     step.disk_mut().write_changes(batch)
 }
 
-/// One pass through the worklist.
+/// One pass through the worklist of strays.
 pub(crate) struct StraysOp {
     id: OpId,
-    /// The key at which the next page begins. `None`: there is none.
+    /// The key at which the next page of the worklist begins, or `None` after the last page.
     from: Option<Vec<u8>>,
     page: Option<PieceHandover>,
-    /// Rows that stay.
+    /// The number of rows that this pass has left on the worklist of strays.
     kept: u64,
-    /// Those of them that a home still waits for, or that this pass could not offer.
+    /// The number of kept strays that a home still waits for, or that this pass could not offer to the homes.
     awaited: u64,
     has_dropped: bool,
-    /// How many rows this node had added when the pass began, and when the page did.
+    /// How many rows this node had added to the worklist when the pass began, and when the current page began.
     added_before: [u64; 2],
     begun_us: u64,
 }
@@ -91,7 +91,7 @@ impl StraysOp {
         {
             return;
         }
-        // What an old copy of a disk holds must not reach the other homes (rule S1).
+        // An unconfirmed disk may be an old copy, whose pieces must not reach the other homes (rule S1).
         let may_pass = step.disk().trust().is_confirmed();
         let list = &mut step.chunks_mut().pieces_mut().strays;
         (list.is_passing, list.next_pass_us) = (may_pass, now.after_ms(PAUSE_MS));
@@ -111,7 +111,7 @@ impl StraysOp {
         }
     }
 
-    /// Removes the rows of chunks without strays, and offers the other chunks to their homes.
+    /// Reads the worklist's next page, removes the rows of chunks without strays, and offers the rest to their homes.
     fn next_page(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         let Some(from) = self.from.take() else {
             return self.finish(step);
@@ -156,11 +156,11 @@ impl StraysOp {
         Progress::Until(step.now().after_ms(1))
     }
 
-    /// The rows of dropped strays stay for the next pass, which sees whether the chunk has others by then.
+    /// Finishes a page of the worklist. Rows of dropped strays stay, so the next pass checks for further strays.
     fn end_page(&mut self, step: &mut ReplicaStep<'_>, outcome: &PageOutcome) {
         (self.page, self.has_dropped) = (None, self.has_dropped || outcome.dropped > 0);
         self.awaited += outcome.left;
-        // A write since the page was read may have made one of these chunks whole.
+        // Keep the rows of abandoned chunks if a stray has arrived since the page was read, as it may complete one.
         if step.chunks().pieces().strays.added == self.added_before[1] {
             let mut batch = Batch::default();
             for (partition, id) in &outcome.abandoned {
@@ -241,7 +241,7 @@ impl Operation<ReplicaLayer> for StraysOp {
         self.advance(step, OperationEvent::OwnChunksRemoved(result))
     }
 
-    /// The next pass begins at once, and the count stays as it is.
+    /// Abandons the pass over the strays without updating their count. The next pass begins at once.
     fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
         if step.is_planted(Planted::ConfirmationsKept) {
             return None;

@@ -23,7 +23,7 @@ pub(crate) struct ReadStripeOp {
     deadline_us: u64,
 }
 
-/// Where a chunk belongs. One of unknown length is taken for a long one.
+/// The placement of the chunk to read. A chunk of unknown length is assumed to be long enough for its erasure code.
 fn placement_of<'a>(step: &ReplicaStep<'a>, read: &ReadChunk) -> Placement<'a> {
     let copies = Placement::of_chunk(step.layout(), read.id, read.settings.copies());
     copies.with_length(read.chunk_length.unwrap_or(u32::MAX), step.config().block_bytes)

@@ -33,7 +33,7 @@ use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::PieceRequest;
 use crate::wire::request::{Answer, WriteChunk};
 
-/// The groups of members that can fail together.
+/// The failure domains of a member: its zone and its host.
 const SITES: [fn(&Member) -> &str; 2] = [|member| &member.zone, |member| &member.host];
 
 pub(crate) struct WriteStripeOp {
@@ -43,9 +43,9 @@ pub(crate) struct WriteStripeOp {
     header: ChunkHeader,
     code: Code,
     w: usize,
-    /// Empty slots are left out.
+    /// The member that is to store each fragment. Empty slots are left out.
     holders: Vec<Holder>,
-    /// The members that were asked to stand in.
+    /// The members that were asked to store the fragment of an absent home.
     stand_ins: Vec<NodeId>,
     /// The fragments in the order of their indexes. The list is empty until the chunk is encoded.
     fragments: Vec<PieceBody>,
@@ -53,9 +53,9 @@ pub(crate) struct WriteStripeOp {
     /// acknowledged, sends the missing fragments again.
     resend_us: u64,
     confirmations: ConfirmationTimes,
-    /// The write waits for congested disks until this time.
+    /// Until when the write waits for congested disks instead of falling back to copies, in monotonic microseconds.
     patient_until_us: u64,
-    /// When half of the client's own deadline has passed.
+    /// When half of the time until the client's deadline has passed, in monotonic microseconds.
     half_time_us: u64,
     deadline_us: u64,
     answered: bool,
@@ -66,7 +66,7 @@ pub(crate) struct WriteStripeOp {
 struct Holder {
     index: usize,
     home: NodeId,
-    /// The home, or its stand-in.
+    /// The member that the fragment is sent to: its home, or that home's stand-in.
     node: NodeId,
     vote: Vote,
     asked_us: u64,
@@ -80,7 +80,7 @@ impl Holder {
             || self.vote == Vote::Asked && (!step.is_unresponsive(self.node) || self.is_worth_waiting_for(step, op))
     }
 
-    /// Copies would send the chunk over the links twice more, so a short silence is no reason for them (rule Z1).
+    /// Whether to wait for a briefly silent holder, as a fallback would cross slow links twice more (rule Z1).
     fn is_worth_waiting_for(&self, step: &ReplicaStep<'_>, op: OpId) -> bool {
         let membership = step.membership();
         let has_far_members = membership.links.farthest_us(|node| step.is_up(node)) > 0;
@@ -179,7 +179,7 @@ impl WriteStripeOp {
         self.has_quorum(step, |holder| holder.may_store(step, self.id))
     }
 
-    /// Seats stand-ins until the quorum is in reach, and returns whether it is. If not, nothing is sent to them.
+    /// Assigns stand-ins until the quorum is in reach, and returns whether it is. If not, nothing is sent to them.
     fn seat_stand_ins(&mut self, step: &mut ReplicaStep<'_>) -> bool {
         let seated_before = self.stand_ins.len();
         while !self.may_succeed(step) {
@@ -195,10 +195,10 @@ impl WriteStripeOp {
         true
     }
 
-    /// Of the members outside the stripe, one whose zone, and then whose host, has the fewest of its fragments.
+    /// Chooses a stand-in outside the stripe: in the zone, and then on the host, with the fewest of its fragments.
     fn next_stand_in(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
         let layout = step.layout();
-        // A member below format level 7 would not put the fragment on its worklist.
+        // Stand-ins need a raised default: a member below format level 7 would not record the fragment as a stray.
         if !layout.has_raised_default() || !self.write.settings.sloppy {
             return None;
         }
@@ -221,7 +221,7 @@ impl WriteStripeOp {
         members.filter(is_usable).min_by_key(fragments_beside)
     }
 
-    /// Sends these members their fragments, unless they have answered or the chunk is not encoded yet.
+    /// Sends fragments to the holders that `is_meant` selects, unless they have answered or encoding is unfinished.
     fn send(&mut self, step: &mut ReplicaStep<'_>, is_meant: impl Fn(NodeId) -> bool) {
         for holder in &mut self.holders {
             if holder.vote == Vote::Asked
@@ -273,7 +273,7 @@ impl WriteStripeOp {
         for holder in &mut self.holders {
             holder.asked_us = step.timeouts_begin_us(self.id, holder.asked_us);
         }
-        // A gateway keeps its deadline, so its write leaves the second half of that to the copies.
+        // A gateway does not extend its deadline, so a forwarded write leaves its second half to a fallback to copies.
         let is_urgent = !self.answered
             && matches!(self.origin, Origin::Forwarded { .. })
             && step.now().mono_us >= self.half_time_us;
@@ -291,7 +291,7 @@ impl WriteStripeOp {
         (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
     }
 
-    /// The copies are counted from zero, because a fragment is no copy.
+    /// Falls back to writing whole copies of the chunk. The fragments stored so far do not count towards their quorum.
     fn fall_back(&self, step: &mut ReplicaStep<'_>) -> Progress {
         step.chunks_mut().pieces_mut().stats.fallback_writes += 1;
         let mut copies = WriteChunkOp::new(step, self.origin, self.left_ms(step), self.write.clone());
@@ -310,7 +310,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
         self.id
     }
 
-    /// The data fragments are slices of the body.
+    /// The memory that an acknowledged write still holds: its fragments, which share their bytes with the body.
     fn straggling_bytes(&self) -> Option<usize> {
         let bytes = || self.fragments.iter().map(|fragment| fragment.bytes.len()).sum();
         self.answered.then(bytes)
@@ -362,7 +362,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
                 }
                 self.note(step, from, Vote::Yes)
             }
-            // Copies would put more than twice the bytes into queues that are all full.
+            // Retry a congested holder, because a fallback to copies would put over twice the bytes into full queues.
             (
                 Message::WriteChunkReply {
                     result: Err(Refusal::Overloaded),
@@ -426,7 +426,8 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
         self.note(step, node, Vote::Down)
     }
 
-    /// All fragments of a quorum are counted under one stamp. After the answer, the handover takes care of them.
+    /// Restarts an unacknowledged write, because all fragments of a quorum must be counted under one layout. After the
+    /// acknowledgement, the handover moves the fragments.
     fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
         let left_ms = self.left_ms(step);
         if !self.answered

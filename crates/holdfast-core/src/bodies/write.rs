@@ -38,11 +38,11 @@ use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Layer, Operation, OperationEvent, Progress};
 use crate::wire::request::{Answer, WriteChunk};
 
-/// Homes that have not answered are sent the chunk again after this long, in milliseconds. It may
-/// wait in a disk's queue, and is expensive to send twice.
+/// Homes that have not answered are sent the chunk again after this long, in milliseconds. That is long because a chunk
+/// may wait in a disk's queue, and is expensive to send twice.
 pub(super) const RESEND_MS: u64 = 5_000;
 
-/// How often to check for homes that have become unresponsive, in milliseconds.
+/// How often a chunk's write checks for homes that have become unresponsive, in milliseconds.
 pub(super) const CHECK_MS: u64 = 500;
 
 /// A write waits for a silent node for at most this fraction of its deadline. Several stand-ins in a row may have disks
@@ -58,9 +58,9 @@ pub(crate) struct WriteChunkOp {
     settings: BucketSettings,
     tally: Tally,
     stand_ins: StandIns,
-    /// The batch with this node's hint for the chunk, or its row in the worklist of strays.
+    /// The batch to sync before this node's own copy counts: its hint, or its row in the worklist of strays.
     owed: WriteSeq,
-    /// When the timeouts begin: at the start, or once the copies have crossed their links (rule Z1).
+    /// When the write's timeouts begin: at its start, or once the copies have crossed their network links (rule Z1).
     begun_us: u64,
     confirmations: ConfirmationTimes,
     /// When the nodes that have not answered are sent the chunk again.
@@ -82,18 +82,18 @@ pub(super) fn header_of(step: &ReplicaStep<'_>, write: &WriteChunk) -> ChunkHead
     }
 }
 
-/// The code of a chunk that is written with these settings. `None`: it keeps copies.
+/// The erasure code of a chunk that is written with these settings, or `None` if it is stored as copies.
 pub(super) fn code_of(step: &ReplicaStep<'_>, header: &ChunkHeader, settings: &BucketSettings) -> Option<Code> {
     let copies = Placement::of_partition(step.layout(), header.partition, settings.copies());
     copies.with_length(header.length, step.config().block_bytes).code()
 }
 
-/// When the holders of one chunk have confirmed their pieces.
+/// How long the holders of one chunk have taken to confirm their pieces, which shows whether another one lags.
 #[derive(Default)]
 pub(super) struct ConfirmationTimes {
-    /// The longest time that a near holder has taken, and that a far one has.
+    /// The longest time that a near holder has taken to confirm its piece, and the longest that a distant one has.
     slowest_us: [Option<u64>; 2],
-    /// When another member first confirmed.
+    /// When the first holder other than this node confirmed its piece, in monotonic microseconds.
     first_us: Option<u64>,
 }
 
@@ -115,9 +115,9 @@ impl ConfirmationTimes {
             .max(deadline_us)
     }
 
-    /// Whether a holder may count as unresponsive: it takes far longer than those that have confirmed, or it is `latest_us`.
-    /// A sudden load delays all holders before any congestion is measured, and other members would be no faster. A far
-    /// holder is compared only with other far ones (rule Z3).
+    /// Whether a holder may count as unresponsive: it takes far longer than those that have confirmed, or `latest_us`
+    /// has passed. The test is relative because a sudden load delays all holders before any congestion is measured. A
+    /// distant holder is compared only with other distant ones (rule Z3).
     pub(super) fn lags(&self, step: &ReplicaStep<'_>, node: NodeId, asked_us: u64, latest_us: u64) -> bool {
         let slowest_us = self.slowest_us[usize::from(step.is_far(node))];
         let outlier_us = slowest_us.map_or(u64::MAX, |took_us| asked_us + OUTLIER_FACTOR * took_us);
@@ -148,12 +148,12 @@ impl WriteChunkOp {
         }
     }
 
-    /// Only a planted fault calls this.
+    /// Counts a home as having stored the chunk. Only a fault that the simulator plants calls this.
     pub(super) fn count_as_stored(&mut self, home: NodeId) {
         self.tally.set(home, Vote::Yes);
     }
 
-    /// Whether some homes of the tally keep no copy in the end. No hint may then promise them one.
+    /// Whether some members that count for the quorum keep their copy only as a stray. Then no hints are written.
     fn leaves_strays(&self, step: &ReplicaStep<'_>) -> bool {
         let copies = self.settings.copies();
         step.layout().chunk_copies(copies) != copies || code_of(step, &self.header, &self.settings).is_some()
@@ -235,7 +235,7 @@ impl WriteChunkOp {
         }
     }
 
-    /// Sends the chunk to stand-ins for homes with this vote that have none yet.
+    /// Sends the chunk to stand-ins for the homes whose vote is `instead_of` and that have no stand-in yet.
     fn ask_stand_ins(&mut self, step: &mut ReplicaStep<'_>, instead_of: Vote) {
         if !self.settings.sloppy {
             return;
@@ -316,7 +316,7 @@ impl WriteChunkOp {
                 QuorumState::Pending => {}
                 QuorumState::Unreachable => {
                     let fault = refused_write(&self.tally, self.refusal);
-                    // No sibling names this chunk, so the failed write has changed nothing.
+                    // Report the failed write as having changed nothing, because no sibling refers to this chunk yet.
                     self.origin.answer(step, unchanged(fault));
                     return Progress::Done;
                 }
@@ -337,7 +337,7 @@ impl WriteChunkOp {
         Progress::Until(check_us.min(self.resend_us).min(self.deadline_us))
     }
 
-    /// A node whose disk is full or fails the write is treated like one that is down: a stand-in takes the chunk.
+    /// Counts a node's answer to the write. A full or failing disk gets a stand-in, like a node that is down.
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
         if result.is_ok() && self.tally.with(Vote::Asked).any(|home| home == from) {
             let begun_us = step.timeouts_begin_us(self.id, self.begun_us);
@@ -362,7 +362,7 @@ impl WriteChunkOp {
     }
 }
 
-/// A write needs only the replica, so it can run among the operations of any layer above that.
+/// A chunk's write needs only the replica, so it can run among the operations of any higher layer.
 impl<L: Layer> Operation<L> for WriteChunkOp
 where
     for<'a> L::Step<'a>: Parts<'a>,
@@ -383,7 +383,7 @@ where
         self.origin.client().filter(|_| !self.answered)
     }
 
-    /// A node that is no home may become a stand-in, and then reads its hint for the chunk.
+    /// Loads this node's hint for the chunk, because a coordinator that is no home may become a stand-in.
     fn load(&self, step: &L::Step<'_>, event: &OperationEvent) -> Load {
         let step = step.replica();
         let is_home = self.tally.homes().any(|home| home == step.me());
@@ -409,7 +409,7 @@ where
         let step = step.replica_mut();
         let me = step.me();
         if result.is_ok() && self.owed != WriteSeq(0) {
-            // A copy that does not belong here counts once the row that says so is on disk, too.
+            // A copy on a non-home counts only once its hint or its row in the worklist of strays is synced, too.
             step.disk_mut().wait(self.owed, SyncWaiter::OwnCopy(self.id));
             return self.next_wake(step);
         }
@@ -440,7 +440,7 @@ where
             return self.judge(step);
         }
         let (mut asked, mut expected) = (self.tally.asked(), self.tally.clone());
-        // Stand-ins get at least half of the time.
+        // Wait for congested homes only during the first half of the time, so that stand-ins get the second half.
         if self.answered || step.now().mono_us < self.begun_us.midpoint(self.deadline_us) {
             step.remove_queued(DiskWork::ChunkWrite, &mut asked, self.begun_us);
         }
@@ -484,7 +484,7 @@ where
     }
 }
 
-/// Why this disk takes no piece now.
+/// The reason why this disk must refuse to store pieces now, if there is one.
 pub(super) fn write_refusal(step: &ReplicaStep<'_>) -> Option<Refusal> {
     if step.disk().is_full() {
         Some(Refusal::DiskFull)
@@ -493,7 +493,7 @@ pub(super) fn write_refusal(step: &ReplicaStep<'_>) -> Option<Refusal> {
     }
 }
 
-/// Stores a chunk that a member has sent. A stand-in first notes which homes it owes the chunk to.
+/// Stores a chunk that a member has sent. A stand-in first writes a hint for the homes that it stands in for.
 pub(crate) fn serve_chunk_write(
     step: &mut ReplicaStep<'_>,
     from: NodeId,

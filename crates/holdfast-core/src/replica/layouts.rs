@@ -28,27 +28,27 @@ const HANDED_OVER_KEY: &[u8] = b"handed-over";
 /// The stage of the handover: what a node must scan next after the layout has changed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum HandoverStage {
-    /// Its hints may name other homes than the present ones.
+    /// The node must redirect its hints, which may name the homes of an earlier layout.
     Hints,
-    /// It may hold rows of which it is no home.
+    /// The node must hand over the rows of which it is no longer a home.
     Rows,
-    /// Homes may lack chunks that it holds.
+    /// The node must offer its chunks to their homes, which may lack them.
     Chunks,
     Done,
 }
 
 pub(crate) struct LayoutState {
-    /// A newer layout, and the batch that stores it.
+    /// A newer layout that awaits its sync before this node adopts it, and the batch that stores it.
     incoming: Option<(Arc<Layout>, WriteSeq)>,
     vote: LayoutVote,
-    /// This node votes although it is filling a lost disk.
+    /// This node may vote on the next layout although it is refilling a lost disk.
     has_vote_back: bool,
 
     handover: HandoverStage,
     /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
     have_homes_changed: bool,
     strays_written: u64,
-    /// When the throttle lets the next chunk come in, in monotonic microseconds.
+    /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
     next_turn_us: u64,
 }
 
@@ -103,7 +103,7 @@ impl LayoutState {
         self.vote.accepted.is_some()
     }
 
-    /// A newer layout that is on disk by now.
+    /// Takes the incoming newer layout, once its batch is synced.
     pub(super) fn take_synced(&mut self, synced: WriteSeq) -> Option<Arc<Layout>> {
         self.incoming
             .take_if(|(_, seq)| *seq <= synced)
@@ -146,7 +146,7 @@ impl Layouts<'_> {
         self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
     }
 
-    /// How often this node has written a row or chunk of which it is no home.
+    /// How often, since the start, this node has written a row or chunk of which it is no home.
     pub(crate) const fn strays_written(&self) -> u64 {
         self.state.strays_written
     }
@@ -156,7 +156,7 @@ impl Layouts<'_> {
         &self.state.vote
     }
 
-    /// Whether this node votes although it is filling a lost disk.
+    /// Whether this node may vote on the next layout although it is refilling a lost disk.
     pub(super) const fn has_vote_back(&self) -> bool {
         self.state.has_vote_back
     }
@@ -188,7 +188,7 @@ impl Layouts<'_> {
         }
     }
 
-    /// Resets the state that was valid only for the previous layout.
+    /// Begins a new layout: resets the vote and the throttle, and sets the stage at which the handover starts.
     pub(crate) fn begin(&mut self, before: &Layout) {
         invariant!(
             self,
@@ -202,7 +202,7 @@ impl Layouts<'_> {
         }
         self.state.vote = LayoutVote::default();
         self.state.has_vote_back = false;
-        // The turns may have been booked under a far lower throttle.
+        // Reset the throttle's queue, because its turns may have been booked at a far lower rate.
         self.state.next_turn_us = 0;
 
         let stage = if !self.layout().keeps_homes_of(before) {
@@ -225,7 +225,7 @@ impl Layouts<'_> {
         }
     }
 
-    /// A write that began on a home may end on a former one. Its row must be handed over, too.
+    /// Restarts the handover of rows if this node writes a row although a layout change has made it a former home.
     pub(super) fn note_if_stray(&mut self, place: &Place, batch: &mut Batch) {
         if self.layout().stamp() != LayoutStamp::FOUNDING && !self.buckets().is_home_of(self.me(), place) {
             self.state.hand_over_again(HandoverStage::Rows, batch);
@@ -239,8 +239,8 @@ impl Layouts<'_> {
         self.disk.write_vote(batch);
     }
 
-    /// Books the next turn for a chunk, and returns how long its sender must wait, in microseconds.
-    /// All members may send to one new member, so only the receiver can keep to its throttle.
+    /// Books a chunk's turn under this node's throttle, and returns how long its sender must wait, in microseconds. All
+    /// members may send to one new member, so only the receiver can enforce its throttle.
     pub(crate) fn book_turn(&mut self, bytes: u64) -> u64 {
         let takes_us = self.layout().move_us(self.me(), bytes.min(CHUNK_BYTES.into()));
         let turn_us = self.state.next_turn_us.max(self.now().mono_us);
@@ -248,7 +248,7 @@ impl Layouts<'_> {
         turn_us - self.now().mono_us
     }
 
-    /// Promises a ballot and accepts its proposal, unless a higher ballot is promised.
+    /// Votes on the next layout: promises a ballot and accepts its proposal, unless a higher ballot is promised.
     pub(super) fn vote_on_layout(&mut self, ballot: Ballot, proposal: Option<&Arc<Layout>>) -> LayoutVote {
         let mut vote = self.state.vote.clone();
         if ballot >= vote.promised {
@@ -270,8 +270,8 @@ impl Layouts<'_> {
         vote
     }
 
-    /// Takes over a voter's promise after a lost disk. Of two voters, the other one belongs to every
-    /// majority, and could never finish its choice without this one.
+    /// Copies a voter's promise for the next layout after a lost disk. If there are only two voters, this node also
+    /// votes during its refill, because the other one could never finish its choice alone.
     pub(crate) fn copy_layout_promise(&mut self, report: &LayoutReport) {
         self.vote_on_layout(report.promised, None);
         self.state.has_vote_back |= report.is_choosing && self.layout().voters().count() == 2;

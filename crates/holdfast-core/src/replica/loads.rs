@@ -26,7 +26,7 @@ use crate::wire::message::{MultipartRange, MultipartRow};
 use crate::wire::request::WantedBodies;
 
 impl Load {
-    /// Reads the rows of this load.
+    /// Reads all rows of this load, so that they are in memory for the step that needs them.
     pub fn run(&self, loader: &mut dyn RowLoader) {
         for read in &self.reads {
             match read {
@@ -52,7 +52,7 @@ impl Load {
         }
     }
 
-    /// The first rows of a range, and these rows of the keys that they belong to.
+    /// A load of the first `rows_max` rows of a range and, for the key of each, of the rows that `rows` selects.
     pub(crate) fn keys_in(space: Space, from: &[u8], to: &[u8], rows_max: usize, rows: KeyRows) -> Self {
         let args = (space, from.to_vec(), to.to_vec(), rows_max, rows);
         Self::scan(args, |&(space, ref from, ref to, rows_max, rows), loader| {
@@ -65,18 +65,18 @@ impl Load {
         })
     }
 
-    /// What a read of these ranges of uploads and parts visits.
+    /// A load of up to `count_max` rows from each of these ranges of uploads and parts.
     pub(crate) fn multipart_ranges(ranges: &[MultipartRange], count_max: u32) -> Self {
         let of_range = |range: &MultipartRange| Self::range(range.space, &range.from, &range.to, count_max as usize);
         ranges.iter().map(of_range).collect()
     }
 
-    /// All rows of a keyspace whose keys begin with a prefix.
+    /// A load of all rows of a keyspace whose keys begin with a prefix.
     pub(crate) fn prefix(space: Space, prefix: &[u8]) -> Self {
         Self::range(space, prefix, &after_prefix(prefix.to_vec()), usize::MAX)
     }
 
-    /// What a merge of these rows of uploads reads.
+    /// The rows that must be loaded before these rows of uploads and parts are merged.
     pub(crate) fn multipart(rows: &[MultipartRow]) -> Self {
         let of_row = |row: &MultipartRow| {
             let own = Self::row(row.space, &row.key);
@@ -155,8 +155,8 @@ fn load_key(loader: &mut dyn RowLoader, place: &Place, rows: KeyRows) {
     }
 }
 
-/// Loads the bodies that are wanted. A change also reads the manifests, whose chunks it may turn
-/// into garbage, and the entries of the registry.
+/// Loads a record's wanted bodies. For a change it also loads the manifests, whose chunks may become garbage, and the
+/// bodies of a registry row.
 fn load_bodies(loader: &mut dyn RowLoader, space: Space, place: &Place, record: &Record, rows: KeyRows) {
     let changes = rows.change != KeyChange::None;
     let is_retry = rows.retried.is_some_and(|id| record.find_request(id).is_some());

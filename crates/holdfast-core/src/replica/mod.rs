@@ -68,7 +68,7 @@ impl Layer for ReplicaLayer {
     type Step<'a> = ReplicaStep<'a>;
 }
 
-/// What a node remembers of its own data between two inputs.
+/// The state in memory that a node keeps about its own data.
 pub(crate) struct Replica {
     buckets: RegistryCache,
     chunks: ChunkWork,
@@ -85,7 +85,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Reads what the disk remembers. The batch gets what changes with this start.
+    /// Reads the replica's state from the disk at a start, and adds the changes of this start to `batch`.
     pub(crate) fn start(config: &NodeConfig, storage: &dyn Storage, batch: &mut Batch) -> Result<Self, ReadError> {
         let (identity, bound) = identify(config, storage, batch)?;
         continue_log(storage, identity.boot, config.started_ms, batch);
@@ -102,13 +102,13 @@ impl Replica {
             rows: RowCache::default(),
             loads: Loads::default(),
             checks: SelfChecks::default(),
-            // Operation ids of different runs must not meet, so that a late reply to an earlier run finds no
-            // operation. Boots are counted anew on a new disk, hence the run.
+            // Operation ids must differ between process runs, so that a late reply to an earlier run finds no
+            // operation. The run's id is included because a new disk counts its starts anew.
             last_op: OpId((identity.boot & 0xff) << 56 | (run & 0xffff) << 40),
         })
     }
 
-    /// A newer layout that is on disk by now.
+    /// Takes the incoming newer layout, once it is synced.
     pub(crate) fn take_synced_layout(&mut self) -> Option<Arc<Layout>> {
         self.layouts.take_synced(self.disk.synced())
     }

@@ -25,14 +25,14 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, RecordCopy};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 
-/// A page of old records. The default is an empty last page, for an old copy that has been deleted.
+/// A page of the records that a rollback has put aside. The default is an empty last page, for a deleted old copy.
 #[derive(Clone, Default, Debug)]
 pub struct OldRecords {
     rows: MovedRows,
     pub next: Option<OldRecordsCursor>,
 }
 
-/// Rows that no node uses any more. They may be damaged.
+/// Read access to the rows of a store that no node uses any more, and that may be damaged.
 pub trait OldRows {
     fn row(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError>;
 
@@ -85,7 +85,7 @@ impl OldRecords {
         }
         let next = match page.get(PAGE_ROWS_MAX - 1) {
             Some((last, _)) => Some((cursor.copy_index, after_key(last))),
-            // This copy was still refilling after an earlier rollback, so the copy before it must be read too.
+            // This old store was still refilling after an earlier rollback, so the store before it must be read too.
             None => (old.row(Space::Meta, ROLLED_BACK_KEY) != Ok(None)).then(|| (cursor.copy_index + 1, Vec::new())),
         };
         let next = next.map(|(copy_index, from)| OldRecordsCursor { copy_index, from });
@@ -105,7 +105,7 @@ fn read_record(old: &dyn OldRows, key: &[u8], row: &[u8]) -> Result<(Place, Reco
     Ok((place, RecordCopy { record, bodies }))
 }
 
-/// Merges one page. The next one is read only after the sync, which bounds the memory.
+/// Merges one page of old records. The next page is read only after the sync, which bounds the memory.
 pub(crate) struct OldRecordsOp {
     id: OpId,
     page: OldRecords,
@@ -125,7 +125,7 @@ impl OldRecordsOp {
     }
 
     fn merge(&mut self, step: &mut ReplicaStep<'_>) {
-        // A sound home may have returned since the page was read, so each attempt checks the records again.
+        // Filter the old records at each attempt, because a home with complete data may have returned meanwhile.
         (self.page.rows.records).retain(|(place, _)| step.disk().takes_old_record(place));
         match step.rows_mut().merge_moved(&self.page.rows) {
             Ok(()) => {
@@ -159,7 +159,7 @@ impl Operation<ReplicaLayer> for OldRecordsOp {
         self.timer(step)
     }
 
-    /// A merge that fails, as on a full disk, is retried.
+    /// Merges the page of old records, or retries a merge that has failed, as on a full disk.
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if !self.is_merged {
             self.merge(step);

@@ -28,12 +28,12 @@ use crate::types::time::Now;
 use crate::wire::effect::Effect;
 use crate::wire::message::{RecordCopy, Refusal};
 
-/// The whole replica while it handles one input.
+/// Access to all parts of the replica while the node handles one input.
 pub(crate) struct ReplicaStep<'a> {
     hints: Hints<'a>,
 }
 
-/// A layer that is built on the replica.
+/// The accessors by which a higher layer reaches each part of the replica.
 pub(crate) trait Parts<'a> {
     fn replica(&self) -> &ReplicaStep<'a>;
 
@@ -202,7 +202,7 @@ impl<'a> ReplicaStep<'a> {
 }
 
 impl ReplicaStep<'_> {
-    /// Replaces a record that cannot be read, or those of its bodies that cannot.
+    /// Replaces a damaged record, or only the damaged bodies of an intact one, with a copy from the other homes.
     pub(crate) fn write_over_damage(&mut self, place: &Place, copy: &RecordCopy) -> Result<(), Refusal> {
         if let Ok(Some(own)) = self.rows().read_copy(place)
             && !self.is_planted(Planted::RepairOverwritesRecord)

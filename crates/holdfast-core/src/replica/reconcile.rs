@@ -25,13 +25,13 @@ use crate::wire::format::record::decode_row;
 use crate::wire::format::rows::{decode, encode, encode_counts};
 use crate::wire::request::ObjectCount;
 
-/// Rows that are in memory at once. A body has up to 32 KiB.
+/// The most rows that the reconciliation holds in memory at once. A body row has up to 32 KiB.
 const PAGE_ROWS: usize = 256;
 
 #[derive(Default)]
 pub struct Reconciled {
     pub registry: Registry,
-    /// The objects and versions that each bucket has kept.
+    /// The objects and versions of each bucket that have survived the salvage.
     pub counts: BTreeMap<BucketId, ObjectCount>,
     /// Keys whose record names a body that is gone. They fail to read, or they were deleted. In the system bucket
     /// their records are removed, because an unreadable entry would keep the whole registry in doubt.
@@ -93,7 +93,7 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
         {
             return Ok(Batch::default());
         }
-        // A body key ends with the tick of its write. An earlier body is only left over from an overwrite.
+        // A body newer than its record proves a lost record, while an older one is left over from an overwrite.
         let tick = key.last_chunk().map_or(u64::MAX, |tick| u64::from_be_bytes(*tick));
         if tick > record.tick_max().0 {
             found.without_record.insert(place.object_key());
@@ -101,7 +101,7 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
         Ok(removal(Space::Bodies, key))
     })?;
     rewrite(storage, Space::Registers, &mut forget_lost_commit)?;
-    // Longer keys count siblings, which the scrub corrects.
+    // Delete only the buckets' counts. Longer keys count siblings, which the scrub corrects.
     rewrite(storage, Space::Counts, &mut |_, key, _| {
         let is_of_bucket = key.len() == BUCKET_PREFIX_BYTES;
         Ok(if is_of_bucket {
@@ -115,7 +115,7 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
         batch.put(Space::Counts, count_key(partition, bucket), encode_counts(count));
         *found.counts.entry(bucket).or_default() += count;
     }
-    // The disk has forgotten writes of its actor, so it goes on under a new one (rule D2).
+    // Delete the identity: the disk has lost writes of its actor, so it must go on under a new one (rule D2).
     for key in [IDENTITY_KEY, ROLLED_BACK_KEY] {
         batch.remove(Space::Meta, key.to_vec());
     }
@@ -123,7 +123,8 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
     Ok(found)
 }
 
-/// An acceptor refuses rounds while its record lacks the last commit (rule C6), and no other home can supply that.
+/// Lowers an acceptor state's committed tick to that of the surviving record. The acceptor would otherwise refuse
+/// rounds (rule C6), and no other home can supply the lost commit.
 fn forget_lost_commit(storage: &dyn Storage, key: &[u8], row: &[u8]) -> Result<Batch, ReadError> {
     let mut batch = Batch::default();
     let record = storage.get(Space::Rows, key)?.and_then(|row| decode_row(row).ok());
@@ -152,7 +153,7 @@ fn removal(space: Space, key: &[u8]) -> Batch {
     batch
 }
 
-/// Returns the changes that a row calls for, given its key and value.
+/// A function that returns the corrections for one row, given its key and value.
 type RowJudge<'a> = dyn FnMut(&dyn Storage, &[u8], &[u8]) -> Result<Batch, ReadError> + 'a;
 
 /// Visits every row of a keyspace, and writes the changes that the visitor returns.

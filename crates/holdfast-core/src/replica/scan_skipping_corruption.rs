@@ -1,5 +1,5 @@
-//! Scans rows and skips damage. [`Storage::scan`] ends at the first damaged row, as it must where a gap
-//! could be taken for an answer. Garbage collection and handoff take what there is.
+//! Scans rows and skips damage, for work such as garbage collection and handoff that can do with the intact rows.
+//! [`Storage::scan`] instead ends at the first damaged row, as it must where a gap could be taken for an answer.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use crate::types::storage::{ReadError, Space, Storage, Visit};
 /// A key that sorts above every real key.
 pub(crate) const END: [u8; 32] = [0xff; 32];
 
-/// What a visitor is given at a key.
+/// What a scan that skips damage has found at a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ScannedRow<'row> {
     Sound(&'row [u8]),
@@ -28,7 +28,7 @@ pub(crate) fn scan_skipping_corruption(
 ) -> Result<(), ReadError> {
     let (mut from, mut by_partition) = (from.to_vec(), false);
     loop {
-        // A scan may fail because of damage far ahead, so each partition is scanned alone.
+        // After an unlocated failure, scan each partition alone, because the damage may lie far ahead.
         let next = next_partition(&from);
         let until = next.as_deref().filter(|next| by_partition && *next < to).unwrap_or(to);
         let mut stops = false;
@@ -66,7 +66,7 @@ pub(crate) fn scan_skipping_corruption(
     }
 }
 
-/// The beginning of the partition after that of a key.
+/// The first key of the partition that follows the partition of `key`.
 pub(crate) fn next_partition(key: &[u8]) -> Option<Vec<u8>> {
     let partition = key.first_chunk().map_or(0, |first| u16::from_be_bytes(*first));
     partition.checked_add(1).map(|next| next.to_be_bytes().to_vec())

@@ -27,48 +27,48 @@ use crate::wire::message::{Envelope, Message, MessageHeader, MultipartRow, OpId}
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 
-/// The pause before a load that was refused is asked for again, in milliseconds.
+/// The pause before a load of rows that was refused is retried, in milliseconds.
 pub(crate) const LOAD_AGAIN_MS: u64 = 100;
 
 /// A disk is stalled if a load has waited this long, in microseconds. A busy hard disk takes a tenth of it.
 const STALLED_US: u64 = 1_000_000;
 
-/// A get repeats its request no sooner than this, in microseconds.
+/// No get resends its request sooner than this, in microseconds, so younger requests are not searched for duplicates.
 const RESENT_AFTER_US: u64 = 10_000;
 
-/// An operation has at least this long once its bytes have arrived, in microseconds. That leaves time for a stand-in.
+/// An operation's deadline is at least this many microseconds after its bytes arrived, leaving time for a stand-in.
 const AFTER_TRANSIT_US: u64 = 20_000_000;
 
-/// Chunks for stand-ins that may wait for a load. Each holds up to 4 MiB.
+/// The most chunk writes that may wait for their hint rows to be loaded. Each holds up to 4 MiB.
 const CHUNKS_WAITING_MAX: usize = 32;
 
 /// The time and the outbox of one input. Every part of the replica, and every layer, is built on it.
 pub(crate) struct Io<'a> {
     /// The time. This node's clock, corrected by the other members' clocks if it is far off (rule S4).
     pub(crate) now: Now,
-    /// What this node's clock shows. Only gossip, which judges the clock, may use it.
+    /// This node's uncorrected clock. Only gossip, which judges the clock, may use it.
     pub(crate) clock: Now,
     /// When the records in this input were read, in Unix milliseconds: now, unless a member sent them (rule G2).
     pub(crate) content_ms: u64,
-    /// The class of the operation or message that is being handled.
+    /// The disk priority (client or background) of the operation or message that is being handled.
     pub(crate) class: DiskClass,
     pub(crate) config: &'a NodeConfig,
     pub(crate) membership: &'a mut Membership,
-    /// Only the replica touches the disk. Higher layers ask its parts.
+    /// This node's disk. Only the replica accesses it, and higher layers call the replica's parts.
     pub(super) storage: &'a mut dyn Storage,
     pub(super) last_op: &'a mut OpId,
     pub(super) loads: &'a mut Loads,
     pub(super) checks: &'a mut SelfChecks,
-    /// The rows that are in memory during this input.
+    /// The load that has just completed, whose rows are in memory during this input.
     pub(super) loaded: Option<Arc<Load>>,
     pub(crate) effects: &'a mut Vec<Effect>,
     /// Operations of the replica that begin at the end of the input.
     pub(crate) spawned: Vec<Box<dyn Operation<ReplicaLayer>>>,
-    /// Operations whose own copy was on disk already when they asked.
+    /// The operations that waited for a batch which was synced already, and are notified at the end of the input.
     pub(crate) own_synced: Vec<OpId>,
-    /// What this node has sent to itself, as a home or a coordinator. It arrives at the end of the input.
+    /// The messages that this node has sent to itself. They are delivered at the end of the input.
     pub(crate) own_messages: VecDeque<Envelope>,
-    /// The rows for which the present operation wants to be suspended.
+    /// The rows that must be loaded before the current operation can continue.
     pub(crate) awaited: Option<Load>,
     pub(crate) follow_ups: FollowUps,
 }
@@ -90,7 +90,6 @@ impl Io<'_> {
         }
     }
 
-    /// The disk, for reading.
     pub(crate) fn storage(&self) -> &dyn Storage {
         self.storage
     }
@@ -103,7 +102,7 @@ impl Io<'_> {
         }
     }
 
-    /// A write is not repeated while it is on its way, unless it may name further homes for a stand-in (rules Z1, H1).
+    /// Suppresses the resend of a write that is still in transit, unless it may add homes to a hint (rules Z1, H1).
     fn is_worth_sending(&mut self, to: NodeId, message: &Message) -> bool {
         let stands_for = match message {
             Message::Write(write) => write.stands_for.len(),
@@ -121,8 +120,8 @@ impl Io<'_> {
         self.loads.waiters.insert(token, (waiter, load, self.now.mono_us));
     }
 
-    /// Loads rows for a member's request. The request is dropped, as the network may do, if the same one
-    /// waits already or if it would hold one chunk too many in memory.
+    /// Loads rows for a member's request. The request is dropped, as the network may do, if a duplicate waits already
+    /// or if too many chunks are waiting in memory.
     pub(crate) fn load_for_request(&mut self, from: NodeId, envelope: Envelope, load: Load) {
         let is_chunk = |envelope: &Envelope| matches!(envelope.message, Message::WriteChunk { .. });
         let waiting = self
@@ -133,7 +132,7 @@ impl Io<'_> {
                 LoadWaiter::Request(by, waiting) => Some((*by, &**waiting, *begun_us)),
                 _ => None,
             });
-        // Only a request that has waited long can have been sent again.
+        // Look for duplicates only among the requests that have waited long enough to be resent.
         let mut old = waiting
             .clone()
             .take_while(|(.., begun_us)| begun_us + RESENT_AFTER_US <= self.now.mono_us);
@@ -158,7 +157,7 @@ impl Io<'_> {
         Some(waiter)
     }
 
-    /// Gives gossip a datagram, and the disk on which it keeps the marks of maintenance.
+    /// Passes a datagram to gossip, together with the disk on which gossip stores which members are in maintenance.
     pub(crate) fn pass_to_gossip(&mut self, from: NodeId, bytes: &[u8]) {
         self.membership
             .gossip
@@ -166,7 +165,7 @@ impl Io<'_> {
         self.membership.store_levels(&self.config.layout, self.storage);
     }
 
-    /// Sets or removes a member's mark of maintenance, on disk and in gossip.
+    /// Marks or unmarks a member as being in maintenance, on disk and in gossip.
     pub(crate) fn mark_maintenance(&mut self, node: NodeId, on: bool) {
         self.membership
             .gossip
@@ -204,7 +203,7 @@ pub(crate) trait Step<'a> {
         !cfg!(feature = "planted") || self.config().planted.is_none() || self.io().checks.despite_planted_fault
     }
 
-    /// The last check before a deletion. Returns false, and reports that, if the caller must keep the data.
+    /// The last safety check before a deletion. If it fails, reports that and tells the caller to keep the data.
     #[must_use]
     fn permits_deletion(&mut self, check: DeletionCheck, is_safe: bool, key: impl FnOnce() -> Vec<u8>) -> bool {
         if is_safe || !self.checks_invariants() {
@@ -216,8 +215,8 @@ pub(crate) trait Step<'a> {
         false
     }
 
-    /// Whether a time by any member's clock is two message lives ago: one for the message, and one
-    /// for the difference between clocks (rule G2).
+    /// Whether a time from any member's clock is more than two message lifetimes ago: one for the message, and one for
+    /// the difference between clocks (rule G2).
     fn is_outlived(&self, unix_ms: u64) -> bool {
         unix_ms.saturating_add(2 * self.config().message_life_ms) < self.now().wall_ms
     }
@@ -229,7 +228,7 @@ pub(crate) trait Step<'a> {
         self.io().membership
     }
 
-    /// The half of a single machine that serves reads, if the other half is down (rule T5).
+    /// The half of a single machine's disks that serves reads, if the other half is down (rule T5).
     fn half<'s>(&'s self) -> Option<&'s Half>
     where
         'a: 's,
@@ -242,7 +241,7 @@ pub(crate) trait Step<'a> {
         self.membership().is_up(node)
     }
 
-    /// Whether a member owes an answer and says nothing, so that it is asked last.
+    /// Whether a member has stayed silent after a request, so that it is asked last.
     fn is_unresponsive(&self, node: NodeId) -> bool {
         self.membership().is_unresponsive(self.now(), node)
     }
@@ -259,7 +258,7 @@ pub(crate) trait Step<'a> {
         self.io_mut().membership.response_times.of_mut(work)
     }
 
-    /// Notes that a member has carried out a request that was sent at `asked_us`.
+    /// Records a member's response time for a request that was sent at `asked_us`.
     fn measure(&mut self, work: DiskWork, node: NodeId, asked_us: u64) {
         let now_us = self.now().mono_us;
         self.response_times(work).measure(node, asked_us, now_us);
@@ -271,7 +270,7 @@ pub(crate) trait Step<'a> {
         self.response_times(work).is_queued(work, node, asked_us, now_us)
     }
 
-    /// Removes the members that are only queued. Returns whether there were some, and no others.
+    /// Removes from `late` the members that only congested disks delay. Returns whether that has emptied the list.
     fn remove_queued(&mut self, work: DiskWork, late: &mut Vec<NodeId>, asked_us: u64) -> bool {
         let was_empty = late.is_empty();
         late.retain(|node| !self.is_queued(work, *node, asked_us));
@@ -291,7 +290,7 @@ pub(crate) trait Step<'a> {
         self.distance_to(node) <= Distance::SameHost
     }
 
-    /// Whether the pings to a member show a link between sites (rule Z3).
+    /// Whether the ping times show that a member is at another site (rule Z3).
     fn is_far(&self, node: NodeId) -> bool {
         self.membership().links.far_us(node) > 0
     }
@@ -312,7 +311,7 @@ pub(crate) trait Step<'a> {
         self.membership().links.last_transit_us(op, self.now().mono_us) == Some(self.now().mono_us)
     }
 
-    /// Whether bytes of an operation are on their way, or have been within this time.
+    /// Whether an operation's bytes are in transit on the network, or were within the last `within_ms`.
     fn was_in_transit(&self, op: OpId, within_ms: u64) -> bool {
         let transit_us = self.membership().links.last_transit_us(op, self.now().mono_us);
         transit_us.is_some_and(|transit_us| self.now().mono_us < transit_us + within_ms * 1_000)
@@ -325,14 +324,14 @@ pub(crate) trait Step<'a> {
         *last
     }
 
-    /// Whether the rows of a load are in memory, so that a step may read them (rule Q5). A load serves one
-    /// step, because the same scan may reach further rows once that step has written.
+    /// Whether the rows of a load are in memory, so that a step may read them (rule Q5). A load serves one step,
+    /// because the same scan may reach further rows once that step has written.
     fn take_loaded(&mut self, load: &Load) -> bool {
         let is_same = |loaded: &mut Arc<Load>| **loaded == *load;
         load.is_empty() || self.io_mut().loaded.take_if(is_same).is_some() || self.is_planted(Planted::RowsNotLoaded)
     }
 
-    /// Whether a load has waited so long that other homes should coordinate writes.
+    /// Whether a load of rows has waited so long for this disk that other homes should coordinate writes.
     fn is_disk_stalled(&self) -> bool {
         self.io()
             .loads
@@ -340,7 +339,7 @@ pub(crate) trait Step<'a> {
             .is_some_and(|begun_us| begun_us + STALLED_US <= self.now().mono_us)
     }
 
-    /// Suspends the present operation unless these rows are in memory. It must return the result at once,
+    /// Suspends the current operation unless these rows are in memory. The operation must return the result at once,
     /// and its `timer` must lead back to this call.
     #[must_use]
     fn await_rows(&mut self, load: Load) -> Option<Progress> {
@@ -351,8 +350,8 @@ pub(crate) trait Step<'a> {
         Some(Progress::Until(self.now().mono_us))
     }
 
-    /// Whether work that is due, and belongs to no operation, has its rows in memory. If not they are
-    /// loaded, and the work is still due at the end of that input.
+    /// Whether the rows for periodic work outside any operation are in memory. If not, this starts their load, and the
+    /// work runs when the load has completed.
     fn has_loaded_due_work(&mut self, load: Load) -> bool {
         let is_loaded = self.take_loaded(&load);
         if !is_loaded && self.io().loads.due_work_us <= self.now().mono_us {
@@ -362,7 +361,7 @@ pub(crate) trait Step<'a> {
         is_loaded
     }
 
-    /// Loads rows for an operation, which goes on meanwhile. `Operation::own_loaded` follows.
+    /// Loads rows for an operation without suspending it. `Operation::own_loaded` is called when they are in memory.
     fn load_for(&mut self, op: OpId, load: Load) {
         self.io_mut().begin_load(LoadWaiter::Operation(op), load);
     }
@@ -372,13 +371,13 @@ pub(crate) trait Step<'a> {
         self.io_mut().effects.push(effect);
     }
 
-    /// Has the runtime encode or rebuild for an operation. `Operation::coded` follows.
+    /// Asks the runtime to encode or rebuild fragments for an operation. `Operation::coded` receives the result.
     fn code(&mut self, op: OpId, stripe: Stripe, task: CodingTask) {
         let planted = self.config().planted;
         self.emit(Effect::Code(op, Box::new(CodingJob { stripe, task, planted })));
     }
 
-    /// Sends to a member, which may be this node.
+    /// Sends a message to a member, which may be this node.
     fn send(&mut self, to: NodeId, message: Message, about: About) {
         let envelope = self.io().envelope(message, about);
         self.io_mut().post(to, envelope);
@@ -403,13 +402,13 @@ pub(crate) trait Step<'a> {
     }
 }
 
-/// Of members that serve a request equally well, the nearest is asked first (rule Q7).
+/// How far away a member is. Of members that serve a request equally well, the nearest is asked first (rule Q7).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Distance {
     ThisNode,
     SameHost,
     SameZone,
-    /// The round trip in coarse steps, so that noise does not order equal zones.
+    /// Another zone, with its round-trip time in coarse steps, so that noise does not order equally distant zones.
     OtherZone(u64),
 }
 
@@ -420,13 +419,13 @@ pub(crate) struct SelfChecks {
     pub(crate) despite_planted_fault: bool,
 }
 
-/// The loads that the runtime has not answered yet.
+/// The loads of rows that the runtime has not completed yet.
 #[derive(Default)]
 pub(crate) struct Loads {
-    /// Each with the time at which it began, in monotonic microseconds.
+    /// Each pending load with its waiter and its start time, in monotonic microseconds.
     waiters: BTreeMap<LoadToken, (LoadWaiter, Arc<Load>, u64)>,
     last: LoadToken,
-    /// Due work asks for no load before this time, so that it has one under way at most.
+    /// Periodic work starts no load before this time. It is `u64::MAX` while one runs, so that there is at most one.
     due_work_us: u64,
 }
 
@@ -435,8 +434,8 @@ impl Loads {
         self.waiters.len()
     }
 
-    /// When the oldest load for a request began, in monotonic microseconds. Background work reads much at
-    /// once, and may take long on a sound disk.
+    /// When the oldest pending load for a client's request began, in monotonic microseconds. Background loads do not
+    /// count, because they read much at once and may take long on a sound disk.
     pub(crate) fn oldest_us(&self) -> Option<u64> {
         let is_for_request = |waiter: &LoadWaiter| matches!(waiter, LoadWaiter::Operation(_) | LoadWaiter::Request(..));
         self.waiters
@@ -445,21 +444,21 @@ impl Loads {
             .map(|(_, (.., begun_us))| *begun_us)
     }
 
-    /// When work that is due at this time can ask for its rows. `None`: it waits for a load.
+    /// When periodic work that is due at `due_us` may start its load, or `None` while such a load is running.
     pub(crate) fn delay_due_work(&self, due_us: u64) -> Option<u64> {
         (self.due_work_us != u64::MAX).then_some(due_us.max(self.due_work_us))
     }
 }
 
-/// Who waits for a load.
+/// The operation, work or request that waits for a load of rows.
 pub(crate) enum LoadWaiter {
-    /// An operation that has asked for it, and handles other events meanwhile.
+    /// An operation that has asked for the load, and handles other events meanwhile.
     Operation(OpId),
     /// An operation that is suspended, because its next event reads these rows.
     Suspended(OpId),
-    /// Work that is checked at the end of every input.
+    /// Periodic work outside any operation, which is checked at the end of every input.
     DueWork,
-    /// A member's request. To its sender the wait is a delay in the network.
+    /// A member's request, which is served after the load. To its sender the wait looks like network delay.
     Request(NodeId, Box<Envelope>),
 }
 
@@ -467,7 +466,7 @@ pub(crate) enum LoadWaiter {
 /// end of the input.
 #[derive(Default)]
 pub(crate) struct FollowUps {
-    /// Homes that are owed hints.
+    /// The homes for which a hinted handoff must begin.
     pub(crate) handoffs: Vec<NodeId>,
     /// Keys whose copy on this disk is damaged.
     pub(crate) read_repairs: Vec<Place>,
@@ -477,7 +476,7 @@ pub(crate) struct FollowUps {
     pub(crate) catch_up: Vec<NodeId>,
 }
 
-/// What a message is about, for its header.
+/// The fields of a message's header that its sender chooses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct About {
     pub(crate) settings_version: u64,
@@ -488,7 +487,7 @@ pub(crate) struct About {
 }
 
 impl About {
-    /// A header that says only when the records were read.
+    /// Header fields that only say when the message's records were read, so that the message can expire (rule G2).
     pub(crate) fn as_of(content_ms: u64) -> Self {
         Self {
             content_ms: Some(content_ms),

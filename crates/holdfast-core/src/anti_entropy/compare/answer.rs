@@ -1,5 +1,4 @@
-//! What this node and a peer should both hold in a range, of rows or chunks, and the answer to the
-//! peer's comparison (rule A1).
+//! Answers a peer's comparison, and computes which rows or chunks of a range both nodes should hold (rule A1).
 
 use alloc::vec::Vec;
 
@@ -17,17 +16,17 @@ use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, RangeRows, Refusal};
 
-/// Rows listed in one answer. A longer list is cut, and says where.
+/// The most rows that one answer to a comparison lists. A longer list is truncated, and names its end.
 const ROWS_MAX: usize = 1_000;
 
-/// A range with at most this many rows is listed. A larger one is cut into pieces.
+/// A comparison lists the rows of a differing range if there are at most this many. A larger range is split.
 const LISTED_AT_ONCE: u64 = 32;
 
-/// Pieces in one answer.
+/// The most subranges in one answer to a comparison.
 const PIECES_MAX: usize = 16;
 
-/// Fingerprints of what this node and a peer should both hold in a range, in pieces, each with
-/// its end. A peer can ask about the pieces in turn. Damaged pieces are unknown.
+/// Splits a range into subranges that a peer can then ask about. Returns the end of each, and the fingerprint of what
+/// both nodes should hold in it. A damaged subrange has an unknown fingerprint.
 pub(crate) fn shared_pieces(
     step: &mut ReplicaStep<'_>,
     peer: NodeId,
@@ -40,7 +39,7 @@ pub(crate) fn shared_pieces(
     }
 }
 
-/// What [`shared_pieces`] reads.
+/// The rows that must be loaded before [`shared_pieces`] runs.
 pub(crate) fn load_for_pieces(step: &ReplicaStep<'_>, peer: NodeId, what: ComparisonSubject, range: &KeyRange) -> Load {
     match what {
         ComparisonSubject::Rows(space) => step.fingerprints().load_for_pieces(space, range),
@@ -48,7 +47,7 @@ pub(crate) fn load_for_pieces(step: &ReplicaStep<'_>, peer: NodeId, what: Compar
     }
 }
 
-/// What [`shared_range`] reads. `rows_max` does not apply to chunks, whose lists have a limit of their own.
+/// The rows that must be loaded before [`shared_range`] runs. Lists of chunks have their own limit, not `rows_max`.
 pub(crate) fn load_for_range(
     step: &ReplicaStep<'_>,
     peer: NodeId,
@@ -62,7 +61,7 @@ pub(crate) fn load_for_range(
     }
 }
 
-/// What [`serve_compare`] reads. That is nothing if the fingerprints in memory are equal, as they usually are.
+/// The rows that must be loaded before [`serve_compare`] runs: none if the fingerprints in memory are equal, as usual.
 pub(crate) fn load_for_answer(
     step: &ReplicaStep<'_>,
     peer: NodeId,
@@ -80,7 +79,7 @@ pub(crate) fn load_for_answer(
     if step.fingerprints().known_shared(peer, space, range) == Some(theirs) {
         return pieces;
     }
-    // A list, or the one segment that is cut into pieces.
+    // The load must cover either a list of rows, or the one segment that is split into subranges.
     let rows_max = ROWS_MAX.max(SEGMENT_ROWS_MAX as usize);
     pieces.and(load_for_range(step, peer, what, range, rows_max))
 }
@@ -101,7 +100,7 @@ fn load_for_chunk_answer(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange,
     }
 }
 
-/// The sum of [`shared_pieces`].
+/// The fingerprint of what this node and `peer` should both hold in a range: the sum of [`shared_pieces`].
 pub(crate) fn shared_fingerprint(
     step: &mut ReplicaStep<'_>,
     peer: NodeId,
@@ -112,8 +111,8 @@ pub(crate) fn shared_fingerprint(
     Ok(together(pieces.into_iter().map(|(_, piece)| piece)))
 }
 
-/// Answers a comparison of what this node and `peer` should both hold in a range (rule A1).
-/// `None`: this step has only read sums of chunks, and the request must be loaded and served again.
+/// Answers a comparison of what this node and `peer` should both hold in a range (rule A1). Returns `None` if this step
+/// has only computed fingerprints of chunks, and the request must be loaded and served again.
 pub(crate) fn serve_compare(
     step: &mut ReplicaStep<'_>,
     peer: NodeId,
@@ -133,7 +132,7 @@ pub(crate) fn serve_compare(
         }
         let unread = segments_to_read(step, peer, range, true);
         if !unread.is_empty() {
-            // Other comparisons read the same segments. If they always came first, this request would get no answer.
+            // Answer as soon as a part of the range is read, or other comparisons of these segments could starve us.
             if split_at_unread(step, peer, range).is_none() {
                 step.chunks_mut().read_segments(&unread);
             }
@@ -143,11 +142,11 @@ pub(crate) fn serve_compare(
     Some(compare_range(step, peer, what, range, theirs))
 }
 
-/// The peer would not wait until this node has read the sums of a long range. So the answer splits off what is still
-/// unread and marks it as unknown, which makes the peer ask again.
+/// Answers for the part of a range whose chunk fingerprints are computed, because the peer would time out before a long
+/// range is read. The rest is marked as unknown, which makes the peer ask again.
 fn split_at_unread(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Comparison> {
     let mut unread = *segments_to_read(step, peer, range, true).first()?;
-    // An earlier release would read the rest of the partition again after each split within it.
+    // Split only between partitions for a peer before 0.4.0, which would reread a partition's rest after each split.
     if !step.membership().is_known_to_have(peer, LEVEL_OF_0_4) {
         unread.after = None;
     }
@@ -170,7 +169,7 @@ fn compare_range(
     let pieces = shared_pieces(step, peer, what, range)?;
     let own = together(pieces.iter().map(|(_, piece)| *piece));
     if own.is_unknown() {
-        // Damaged pieces are told apart, so the asker can compare the rest.
+        // Split a range with damage into subranges, so that the asker can still compare the intact ones.
         return if pieces.len() > 1 {
             Ok(Comparison::Pieces(in_groups(pieces, range)))
         } else {
@@ -180,10 +179,9 @@ fn compare_range(
     if own == theirs {
         return Ok(Comparison::Equal);
     }
-    // If the asker lacks a good part of the rows, all pieces would differ, so the rows are
-    // listed.
+    // If the asker lacks over a quarter of the rows, all subranges would differ, so the rows are listed instead.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    // The asker only sends chunks, so it skips the pieces in which it has none. A list would name them all.
+    // Avoid long lists of chunks: the asker only sends its own, so it skips the subranges in which it has none.
     let listed_max = theirs.count.saturating_mul(LISTED_AT_ONCE).min(ROWS_MAX as u64);
     let may_list = what != ComparisonSubject::Chunks || own.count <= listed_max;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
@@ -194,14 +192,14 @@ fn compare_range(
         return Ok(Comparison::Pieces(in_groups(pieces, range)));
     }
     let listed = shared_range(step, peer, what, &range.from, &range.to, usize::MAX)?;
-    // The pieces must cover the range, and there must be at least two.
+    // List the rows if they cannot be split into at least two subranges that cover the whole range.
     if listed.to != range.to || listed.rows.len() as u64 <= LISTED_AT_ONCE {
         return Ok(Comparison::Rows(listed));
     }
     Ok(Comparison::Pieces(in_groups(rows_in_pieces(step, &listed.rows), range)))
 }
 
-/// Cuts the rows of a range into about [`PIECES_MAX`] pieces.
+/// Groups the rows of a range into about [`PIECES_MAX`] subranges, and returns the end and the fingerprint of each.
 fn rows_in_pieces(step: &ReplicaStep<'_>, rows: &[(Vec<u8>, Digest)]) -> Vec<(Vec<u8>, Fingerprint)> {
     let size = rows.len().div_ceil(PIECES_MAX).max(LISTED_AT_ONCE as usize / 2);
     let hash = step.config().fingerprint_key;
@@ -230,7 +228,7 @@ pub(crate) fn shared_range(
     }
 }
 
-/// Joins neighbouring pieces until there are few. The last ends where the range does.
+/// Merges neighbouring subranges until at most [`PIECES_MAX`] are left. The last one ends where `range` does.
 pub(crate) fn in_groups(pieces: Vec<(Vec<u8>, Fingerprint)>, range: &KeyRange) -> Vec<(Vec<u8>, Fingerprint)> {
     let size = pieces.len().div_ceil(PIECES_MAX).max(1);
     let group = |pieces: &[(Vec<u8>, Fingerprint)]| {

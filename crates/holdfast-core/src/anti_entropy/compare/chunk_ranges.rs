@@ -1,4 +1,4 @@
-//! Chooses the ranges in which a comparison asks about chunks, and has their sums read first (rule A1).
+//! Chooses the ranges in which a comparison asks about chunks, and first computes their fingerprints (rule A1).
 
 use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::compare::{CompareOp, PAUSE_MS};
@@ -13,10 +13,10 @@ use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::operation::Progress;
 
-/// Partitions in one question.
+/// The most partitions that one request of a chunk comparison covers.
 const PARTITIONS_PER_QUESTION: u16 = 256;
 
-/// A question takes no further partition once it has this many chunks, whose 2,000 sums are added under the core's lock.
+/// A comparison's request takes no further partition at this many chunks, which cost 2,000 additions under the lock.
 const CHUNKS_PER_QUESTION: u64 = 1 << 20;
 
 fn range_of(first: u16, end: u16) -> KeyRange {
@@ -24,7 +24,7 @@ fn range_of(first: u16, end: u16) -> KeyRange {
 }
 
 impl CompareOp {
-    /// Spends this step on sums that a range lacks. `None`: it has them all.
+    /// Spends this step on computing the missing chunk fingerprints of a range. Returns `None` if none is missing.
     pub(super) fn read_chunk_sums(&self, step: &mut AntiEntropyStep<'_>, range: &KeyRange) -> Option<Progress> {
         step.chunks_mut().drop_outdated_sums();
         let spans = segments_to_read(step.replica(), self.peer, range, false);
@@ -41,12 +41,12 @@ impl CompareOp {
         Some(Progress::Until(step.now().after_ms(PAUSE_MS)))
     }
 
-    /// Takes the next partitions whose sums have been read as the range of a question.
+    /// Queues the next partitions whose chunk fingerprints are known as the range of one comparison request.
     pub(super) fn next_chunk_range(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let first = self.partition;
         let end = (step.layout().partition_count() as u16).min(first.saturating_add(PARTITIONS_PER_QUESTION));
         let reading = self.read_chunk_sums(step, &range_of(first, end));
-        // An earlier release may read all chunks of a question in one step.
+        // A peer before 0.4.0 may read all chunks of a request in one step, so it gets smaller ranges.
         let keeps_sums = step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
         let count_max = if keeps_sums {
             CHUNKS_PER_QUESTION
@@ -54,7 +54,7 @@ impl CompareOp {
             CHUNKS_PER_STEP as u64
         };
         let (may_share, mut count) = (may_share_chunks(step.replica(), self.peer), 0_u64);
-        // An operation that waits for a load must come back for the same one.
+        // Do not advance while a load is pending, because a resumed operation must ask for the same load again.
         while step.io().awaited.is_none() && count < count_max && self.partition < end {
             let partition = Partition(self.partition);
             if may_share(&partition) {

@@ -26,13 +26,13 @@ use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
 use crate::wire::operation::{OperationEvent, Progress, RESEND_MS};
 
-/// Pause while too many repairs are running, in milliseconds.
+/// How long a comparison pauses while too many repairs are running, in milliseconds.
 pub(super) const REPAIR_WAIT_MS: u64 = 20;
 
-/// Rows of uploads and parts that are sent before the next pause.
+/// The most rows of uploads and parts that a comparison sends between two pauses, or fetches in one request.
 pub(super) const MULTIPART_ROWS_AT_ONCE: usize = 64;
 
-/// Work that a difference makes necessary.
+/// The work that a comparison must do for a row or chunk that differs.
 pub(super) enum Task {
     Repair(Place),
     PushMultipart(Space, Vec<u8>),
@@ -58,8 +58,7 @@ impl Task {
     }
 }
 
-/// Digests of this node's rows under some keys, read one by one because the range cannot be
-/// scanned.
+/// The digests of this node's rows under `keys`, read one by one because damage prevents a scan of their range.
 pub(super) fn read_singly<'k>(
     step: &AntiEntropyStep<'_>,
     what: ComparisonSubject,
@@ -72,7 +71,7 @@ pub(super) fn read_singly<'k>(
         .collect()
 }
 
-/// The work for a row that the member lacks or has otherwise.
+/// The task for a row or chunk of this node that the peer lacks or holds in a different version.
 pub(super) fn task_for_own(what: ComparisonSubject, key: &[u8]) -> Option<Task> {
     match what {
         ComparisonSubject::Rows(Space::Rows) => Place::parse(key).map(|(place, _)| Task::Repair(place)),
@@ -82,7 +81,7 @@ pub(super) fn task_for_own(what: ComparisonSubject, key: &[u8]) -> Option<Task> 
 }
 
 impl CompareOp {
-    /// Plans the work for rows that differ.
+    /// Compares the peer's list of a range with this node's rows, and queues a task for each difference.
     pub(super) fn note_difference(
         &mut self,
         step: &mut AntiEntropyStep<'_>,
@@ -107,7 +106,7 @@ impl CompareOp {
                 self.pending
                     .push((KeyRange::new(cut.to.clone(), range.to.clone()), None));
             }
-            // If the range can be split, the parts that the disk can read are still compared.
+            // If an unreadable range can be split, the parts that the disk can read are still compared.
             match &rows {
                 Err(Refusal::Io) if own.is_unknown() => self.failed_reads += 1,
                 Err(_) if what != ComparisonSubject::Chunks || self.split(step, range) => {}
@@ -148,10 +147,10 @@ impl CompareOp {
         step.anti_entropy.differences += found;
     }
 
-    /// Notes which rows this node lacks. While it refills a lost disk, such rows keep it from
-    /// answering for that disk (rule S2). Chunks do not, because a reader asks every node that may
-    /// have one. Missing rows of uploads are fetched then, and also in a repair on demand, which
-    /// does not wait until the member compares and sends them.
+    /// Records which of the peer's rows this node lacks. During a refill, such rows keep this node abstaining (rule
+    /// S2). Missing chunks do not, because a reader asks every node that may have one. Missing rows of uploads are
+    /// fetched during a refill, and in a repair on demand, which does not wait until the peer's own comparison sends
+    /// them.
     pub(super) fn note_missing(
         &mut self,
         step: &AntiEntropyStep<'_>,
@@ -201,8 +200,8 @@ impl CompareOp {
         Progress::Until(step.now().after_ms(RESEND_MS))
     }
 
-    /// Writes the fetched rows. A row that is missing, or cannot be written, differs again in the
-    /// next comparison.
+    /// Writes the upload rows fetched from the peer. A row that is missing or fails differs again in the next
+    /// comparison.
     pub(super) fn take_fetched(
         &mut self,
         step: &mut AntiEntropyStep<'_>,
@@ -220,7 +219,7 @@ impl CompareOp {
         self.work(step)
     }
 
-    /// Does the planned work, then compares the next range.
+    /// Runs the comparison's queued tasks, then compares the next range.
     pub(super) fn work(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         while let Some(task) = self.tasks.pop_front() {
             if let Some(suspended) = step.await_rows(task.load()) {
@@ -231,7 +230,7 @@ impl CompareOp {
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
             match task {
-                // With a guessed N, the repair could leave the record on a member that is no home, for ever.
+                // Skip keys of unknown buckets: with a guessed N, a repair could leave a record on a non-home for ever.
                 Task::Repair(place)
                     if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() =>
                 {
@@ -280,9 +279,9 @@ impl CompareOp {
         self.next(step)
     }
 
-    /// Sends a row of an upload or part. Nobody confirms it: a lost row differs again in the next
-    /// comparison. A part is sent together with its upload. A member that has forgotten both would
-    /// otherwise take the part for one of an upload that is open elsewhere.
+    /// Sends a row of an upload or part, unconfirmed: a lost row differs again in the next comparison. A part is sent
+    /// together with its upload. A member that has collected both would otherwise assume that the part belongs to an
+    /// upload that is open elsewhere.
     pub(super) fn push_multipart(&self, step: &mut AntiEntropyStep<'_>, space: Space, key: Vec<u8>) {
         let upload = (space == Space::Parts).then(|| (Space::Uploads, upload_key_of(&key).to_vec()));
         let rows: Vec<MultipartRow> = upload
@@ -302,7 +301,7 @@ impl CompareOp {
         step.anti_entropy.repair.note_sent();
     }
 
-    /// Has the member make its pieces of the coded chunks. Copies are sent afterwards.
+    /// Asks the peer to make its pieces of the erasure-coded chunks. Plain copies are queued to be sent later.
     fn name_chunks(&mut self, step: &mut AntiEntropyStep<'_>, chunks: Vec<(Partition, ChunkId)>) -> Progress {
         let mut coded = Vec::new();
         for (partition, id) in chunks {
@@ -346,7 +345,7 @@ impl CompareOp {
         Progress::Until(step.now().mono_us)
     }
 
-    /// Begins to read a chunk that is to be sent. `None`: it is gone, or the member may be no home of it.
+    /// Begins to read a chunk that the peer lacks. `None` if the chunk is gone, or the peer may not be its home.
     pub(super) fn begin_push(
         &mut self,
         step: &mut AntiEntropyStep<'_>,
@@ -354,8 +353,8 @@ impl CompareOp {
         id: ChunkId,
     ) -> Option<Progress> {
         let header = self.count_failure(step.chunks().header(partition, id))?;
-        // The list may rest on a guessed N: damage can hide a bucket, and a rolled-back disk has its chunks before it
-        // knows their buckets. Nothing would remove the copy from a member that is no home.
+        // Recheck that the peer is a home, because nothing would remove a copy from a non-home. The comparison may have
+        // guessed N: damage can hide a bucket, and a rolled-back disk has its chunks before it knows their buckets.
         let may_guess = !step.disk().trust().is_filling() && !step.buckets().may_have_forgotten(header.owner.bucket);
         if !Placement::of_header(step.buckets(), &header).map_or(may_guess, |known| known.is_home(self.peer)) {
             return None;
@@ -396,7 +395,7 @@ impl CompareOp {
         }
         self.is_peer_full = result == Err(Refusal::DiskFull);
         if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys() {
-            // Its full disk would refuse one body after the other.
+            // End the comparison, because the peer's full disk would refuse every further chunk.
             return self.finish(step);
         }
         self.work(step)

@@ -40,32 +40,30 @@ use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRang
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::piece_message::PieceRequest;
 
-/// Pause after a range that needs no question, in milliseconds, so that other work gets its turn.
+/// A comparison's pause after a range that needs no request, in milliseconds, so that other work gets its turn.
 const PAUSE_MS: u64 = 1;
 
 /// Pause before a node is asked again that has not read its own disk yet, in milliseconds.
 const NOT_READ_WAIT_MS: u64 = 500;
 
-/// An unanswered question is repeated this often before the comparison ends. The next one begins
-/// soon.
+/// A comparison resends an unanswered request this often before it gives up. The next comparison begins soon.
 const ATTEMPTS_MAX: u32 = 20;
 
 /// I/O errors leave this many comparisons in a row incomplete. A bad sector gives the same error for ever, so later
 /// ones no longer prolong a refill. This disk then counts as damaged instead (rules E8, T1).
 const FAILED_COMPARISONS_MAX: u8 = 3;
 
-/// A range in which this node has more rows than this is split before its rows are listed, if it
-/// can be. A member that lost its disk lacks all of them.
+/// A comparison splits a range with more local rows than this before listing it, because a peer that has lost its disk
+/// lacks all of them.
 const LISTED_ROWS_MAX: u64 = 4_096;
 
-/// Chunks are compared in every tenth comparison with a member, in the first one after an absence,
-/// and while it is refilling, because every chunk in transit is a difference to search for.
-/// In between, a reader finds a missing chunk on another node.
+/// Chunks are compared only in every tenth comparison with a member, because each chunk in transit shows as a
+/// difference. They are also compared after an absence and during a refill. In between, a reader finds a missing chunk
+/// on another node.
 const CHUNKS_EVERY: u8 = 10;
 
-/// What is compared, in this order. An object's record comes before its chunks: a reader asks the
-/// whole preference list for a chunk that it knows of, but cannot ask for a key that it has never
-/// heard of.
+/// What a comparison covers, in order. Records come before chunks: a reader asks the whole preference list for a chunk
+/// that it knows of, but cannot ask for a key that it has never heard of.
 pub(crate) const STAGES: [ComparisonSubject; 4] = [
     ComparisonSubject::Rows(Space::Rows),
     ComparisonSubject::Rows(Space::Uploads),
@@ -79,38 +77,37 @@ pub(crate) struct CompareOp {
     stage: usize,
     /// The next partition whose chunks have not been compared.
     partition: u16,
-    /// Ranges still to be compared, the next one last, with the member's fingerprint if it has told
-    /// it.
+    /// A stack of the ranges still to be compared, each with the peer's fingerprint if the peer has sent it.
     pending: Vec<(KeyRange, Option<Fingerprint>)>,
-    /// The range of the last question, and this node's fingerprint of it.
+    /// The range of the last comparison request, and this node's fingerprint of it.
     asked: (KeyRange, Fingerprint),
-    /// The member was asked whether its records show all its siblings (rule X1).
+    /// The peer has yet to answer whether all siblings that it holds are in its records (rule X1).
     awaits_comparable: bool,
-    /// The last question has not been answered.
+    /// The peer has not answered the last comparison request yet.
     awaits_reply: bool,
     tasks: VecDeque<Task>,
-    /// The chunk being sent.
+    /// The chunk that is being sent to the peer.
     pushing: Option<PushChunk>,
     /// The coded chunks of which the member is making its pieces.
     naming: Option<PieceHandover>,
     /// Rows of uploads and parts to fetch from the member: while this node refills a lost disk
     /// (rule S2), and in a repair on demand.
     to_fetch: Vec<MultipartRange>,
-    /// How many of these rows, counted from the end, are in the current request.
+    /// How many rows at the end of `to_fetch` the current fetch request asks for.
     fetch_count: usize,
     /// Rows of uploads and parts that were sent since the last pause.
     pushed: usize,
     attempts: u32,
     /// When the comparison began, in monotonic microseconds.
     begun_us: u64,
-    /// Rows that the member has and this node lacks or has otherwise (rule S2). `None`: there are
-    /// too many, or they are not all known.
+    /// The peer's rows that this node lacks or holds in a different version (rule S2). `None` if there are too many, or
+    /// not all are known.
     missing: Option<BTreeSet<MissingRow>>,
     /// Some range was not compared or not repaired, because the member could not answer or did not
     /// accept something. Damage on the member's disk does not count: the member asks this node for
     /// everything there.
     is_partial: bool,
-    /// I/O errors on this node's own chunks, their index entries, or their sums.
+    /// The I/O errors that this comparison has met on this node's chunks, their index entries, or their fingerprints.
     failed_reads: u64,
     /// A corrupt index entry has hidden chunks of this node, which the member may lack.
     has_corrupt_index: bool,
@@ -118,7 +115,8 @@ pub(crate) struct CompareOp {
     is_peer_full: bool,
     /// Hints or strays were undelivered at the start, so this comparison cannot complete a refill (rule E8).
     precedes_deliveries: bool,
-    /// The member was not known to be refilling at the start, so the step of a conversion may be left out (rule E9).
+    /// A conversion was running and the peer was not known to be refilling at the start, so the comparison may skip the
+    /// partitions that are being converted (rule E9).
     may_skip_step: bool,
 }
 
@@ -161,7 +159,7 @@ impl CompareOp {
         STAGES.get(self.stage).copied()
     }
 
-    /// Compares the next range: asks about it unless it is known to be equal.
+    /// Compares the next range: sends its fingerprint to the peer, unless the two are known to be equal.
     fn next(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let Some(what) = self.what() else {
             return self.finish(step);
@@ -194,7 +192,7 @@ impl CompareOp {
         if own.is_unknown() {
             return self.next_damaged(step, what, range);
         }
-        // They are equal, or there are no chunks here to send. The member sends its own.
+        // Skip the range if the fingerprints are equal, or if this node has no chunks to send. The peer sends its own.
         if theirs == Some(own) || what == ComparisonSubject::Chunks && own.count == 0 {
             return Progress::Until(step.now().after_ms(PAUSE_MS));
         }
@@ -202,9 +200,8 @@ impl CompareOp {
         self.ask(step)
     }
 
-    /// Handles a range that this node cannot read completely. The range is split, so that the
-    /// damage is apart from the rest, and then read once more. What stays damaged is compared row
-    /// by row with what the member has.
+    /// Compares a range that this node cannot read completely. The range is split to isolate the damage, and then read
+    /// once more. What stays damaged is compared row by row with the peer's list.
     fn next_damaged(&mut self, step: &mut AntiEntropyStep<'_>, what: ComparisonSubject, range: KeyRange) -> Progress {
         if self.split(step, &range) {
             return Progress::Until(step.now().after_ms(PAUSE_MS));
@@ -242,8 +239,7 @@ impl CompareOp {
         Progress::Until(step.now().after_ms(RESEND_MS))
     }
 
-    /// Continues with the next partitions of chunks, or with the next subject. Rows are compared in
-    /// one range.
+    /// Continues with the next partitions of chunks, or with the next stage. Each stage of rows is a single range.
     fn next_partitions(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let partitions = step.layout().partition_count() as u16;
         if self.what() != Some(ComparisonSubject::Chunks) || self.partition >= partitions || !self.are_chunks_due(step)
@@ -266,8 +262,8 @@ impl CompareOp {
     }
 
     fn are_chunks_due(&self, step: &AntiEntropyStep<'_>) -> bool {
-        // Every home would send a new home the same chunks that the handover is sending. A conversion
-        // takes weeks, so it pauses comparisons only in the partitions of its step (rule E9).
+        // Skip chunks during a handover, or every home would send a new home the chunks that the handover is sending. A
+        // conversion takes weeks, so it pauses comparisons only in the partitions of its step (rule E9).
         let layout = step.layout();
         let is_only_converting = layout.has_codes() && !layout.is_moving_chunks();
         if !layout.is_joint() && !is_only_converting && step.layouts().handover() != HandoverStage::Done {
@@ -288,10 +284,10 @@ impl CompareOp {
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
         }
-        // Under a new id, a repeated answer finds no operation and cannot settle another range.
+        // Take a new operation id, so that a duplicate answer is dropped instead of settling another range.
         self.id = step.new_op();
         let (range, own) = core::mem::take(&mut self.asked);
-        // A list of chunks limits itself.
+        // Only a range of rows needs splitting for its length, because a list of chunks has a limit of its own.
         let is_too_long = own.count > LISTED_ROWS_MAX && self.what() != Some(ComparisonSubject::Chunks);
         match result {
             Ok(Comparison::Equal) => self.next(step),
@@ -305,7 +301,7 @@ impl CompareOp {
                 }
                 self.note_difference(step, &listed, own, rows);
                 if self.what() == Some(ComparisonSubject::Chunks) {
-                    // This step has read its share of the index.
+                    // Pause, because listing the chunks has used up the index reads that one step may make.
                     return Progress::Until(step.now().after_ms(PAUSE_MS));
                 }
                 self.work(step)
@@ -319,8 +315,8 @@ impl CompareOp {
                 self.pending.push((range, None));
                 Progress::Until(step.now().after_ms(NOT_READ_WAIT_MS))
             }
-            // The member cannot read its disk here. It asks this node for records by itself. Which
-            // of the other rows it lacks is unknown, so it gets all of them.
+            // This range is damaged on the peer, which fetches records by itself. Which rows of uploads and parts it
+            // lacks is unknown, so it is sent all of them.
             Err(Refusal::Damaged) if matches!(self.what(), Some(ComparisonSubject::Rows(space)) if space != Space::Rows) => {
                 self.push_all(step, &range, own)
             }
@@ -332,7 +328,7 @@ impl CompareOp {
         }
     }
 
-    /// Sends all rows of a range to a member that cannot tell which of them it has.
+    /// Sends all rows of a range to a peer whose damage hides which of them it has.
     fn push_all(&mut self, step: &mut AntiEntropyStep<'_>, range: &KeyRange, own: Fingerprint) -> Progress {
         if own.is_unknown() || own.count > LISTED_ROWS_MAX && self.split(step, range) {
             return self.next(step);
@@ -363,8 +359,8 @@ impl CompareOp {
         can
     }
 
-    /// Adds the pieces of a range. Pieces that do not lie in order within the range are ignored,
-    /// because splitting them could go on without end.
+    /// Queues the subranges of a range for comparison. Ignores them unless they lie in order within the range, because
+    /// splitting could otherwise go on without end.
     fn push_pieces(&mut self, range: KeyRange, pieces: Vec<(Vec<u8>, Option<Fingerprint>)>) {
         if pieces.len() < 2 {
             return;
@@ -384,8 +380,8 @@ impl CompareOp {
         self.pending.extend(pending.into_iter().rev());
     }
 
-    /// Has the comparison repeated after an I/O error, or else marks this disk as damaged (rule E8). Returns whether
-    /// it met no error.
+    /// Schedules a repeat of a comparison that met I/O errors or, if they last, marks this disk as damaged (rule E8).
+    /// Returns whether the comparison met no error.
     fn record_read_errors(&mut self, step: &mut AntiEntropyStep<'_>) -> bool {
         let mut is_lasting = self.has_corrupt_index;
         if self.failed_reads > 0 {
@@ -447,7 +443,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
         true
     }
 
-    /// An answer that differs is compared with this node's rows, and fetched rows are merged with them.
+    /// Loads the local rows that a differing answer is compared with, or that fetched rows are merged with.
     fn load(&self, step: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
         let (OperationEvent::Reply(_, message), Some(what), (range, _)) = (event, self.what(), &self.asked) else {
             return Load::NONE;
@@ -466,7 +462,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
             }
             _ => return Load::NONE,
         };
-        // A longer range is split, unless it has grown since the question.
+        // A range above `LISTED_ROWS_MAX` rows is split, not listed. Twice that covers growth since the request.
         let rows_max = 2 * LISTED_ROWS_MAX as usize;
         let listed = KeyRange::new(range.from.clone(), to.clone());
         let list = load_for_range(step.replica(), self.peer, what, &listed, rows_max);

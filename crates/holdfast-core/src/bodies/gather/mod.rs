@@ -39,41 +39,41 @@ use crate::wire::request::LAST_RESORT_READ;
 pub(super) use plan::Source;
 pub(super) use survey::GatherFault;
 
-/// A read is sent again after this multiple of its timeout, in case it was lost. If not, its holder joins the two.
+/// A piece's read is resent after this multiple of its timeout, in case it was lost. The holder merges duplicates.
 const RESEND_AFTER_HEDGES: u64 = 6;
 
-/// A plan with several reads waits this long for a survey to find a better one, in microseconds.
+/// How long a plan that needs several reads waits for a running survey to find a better one, in microseconds.
 const PATIENCE_US: u64 = 100_000;
 
-/// What is to be gathered.
+/// The range of a chunk that is to be gathered from its pieces.
 pub(super) struct Wanted {
     pub(super) partition: Partition,
     pub(super) chunk: ChunkId,
     pub(super) bucket: BucketId,
-    /// `None`: a survey tells it.
+    /// The length of the whole chunk, or `None` until a survey of the members has reported it.
     pub(super) chunk_length: Option<u32>,
-    /// Cut short at the end of the chunk.
+    /// The wanted bytes of the chunk. A range that extends beyond the chunk's end is truncated.
     pub(super) range: Range<u32>,
-    /// A parity fragment that would do instead of the range.
+    /// A parity fragment that the caller accepts instead of the range, if a member has it.
     pub(super) or_parity: Option<Piece>,
     pub(super) with_checksums: bool,
-    /// How long a read may take at least before others are tried, in milliseconds.
+    /// The shortest time before a slow read is hedged by reads of other pieces, in milliseconds.
     pub(super) hedge_ms: u64,
 }
 
 pub(super) struct Gathered {
     pub(super) bytes: Bytes,
-    /// The bytes are [`Wanted::or_parity`], and not the range.
+    /// The gathered bytes are the parity fragment [`Wanted::or_parity`], and not the wanted range.
     pub(super) is_parity: bool,
     pub(super) was_rebuilt: bool,
-    /// Present if [`Wanted::with_checksums`] is set.
+    /// The chunk's header and checksums, if [`Wanted::with_checksums`] is set.
     pub(super) record: Option<(ChunkHeader, PieceChecksums)>,
 }
 
-/// A read that was sent.
+/// A read of a piece that was sent to its holder, and its answer once that has arrived.
 struct SentRead {
     fetch: Fetch,
-    /// When it was sent first, and last.
+    /// When the read was first sent and when it was last sent, in monotonic microseconds.
     asked_us: u64,
     sent_us: u64,
     judge_again_us: u64,
@@ -86,15 +86,15 @@ pub(super) struct Gather {
     sources: Vec<Source>,
     /// Pieces that are damaged, or cannot be read.
     unusable: Vec<(NodeId, Piece)>,
-    /// Some of them may be sound.
+    /// Some unusable pieces may be sound, so a failure does not prove that the chunk is lost.
     has_doubts: bool,
     has_met_conflict: bool,
-    /// Members that are avoided as long as others will do.
+    /// The slow members, whose pieces are read only if the other members' pieces do not suffice.
     slow: Vec<NodeId>,
     hedges: u32,
     reads: Vec<SentRead>,
     survey: Survey,
-    /// The plan whose bytes are being put together.
+    /// The plan whose fragments the codec is assembling.
     assembling: Option<Plan>,
     mismatched: Vec<Vec<(NodeId, Piece)>>,
 }
@@ -102,7 +102,7 @@ pub(super) struct Gather {
 type Outcome = Option<Result<Gathered, GatherFault>>;
 
 impl Gather {
-    /// Nothing is sent before [`OperationEvent::Start`].
+    /// Prepares to gather a range from `sources`. Nothing is sent before [`OperationEvent::Start`].
     pub(super) fn new(step: &ReplicaStep<'_>, op: OpId, wanted: Wanted, mut sources: Vec<Source>) -> Self {
         sources.sort_by_key(|source| step.distance_to(source.node));
         let is_slow = |node: &NodeId| is_avoided(step, *node);
@@ -122,8 +122,8 @@ impl Gather {
         }
     }
 
-    /// Has the members offer the pieces on read-only disks, too (rule R6). Such a disk may be slow, which must not count
-    /// against the member that answers for it.
+    /// Asks the members to offer the pieces on read-only disks, too (rule R6). Such a disk may be slow, which must not
+    /// count against the member that answers for it.
     pub(super) const fn use_read_only_disks(&mut self) {
         self.survey.request = LAST_RESORT_READ;
     }
@@ -132,7 +132,7 @@ impl Gather {
         self.survey.request == LAST_RESORT_READ
     }
 
-    /// Does without a piece, also if a survey finds it.
+    /// Excludes a member's piece from all plans, even if a survey finds it.
     pub(super) fn exclude(&mut self, node: NodeId, piece: Piece) {
         self.unusable.push((node, piece));
         self.forget(node, piece);
@@ -165,7 +165,7 @@ impl Gather {
         read.sent_us + self.timeout_us() * RESEND_AFTER_HEDGES
     }
 
-    /// When a read may count as slow, or is sent again if it does already.
+    /// When an unanswered read may count as slow or, if its member is slow already, when the read is resent.
     fn due_us(&self, read: &SentRead) -> u64 {
         if self.slow.contains(&read.fetch.node) {
             return self.resend_us(read);
@@ -185,7 +185,7 @@ impl Gather {
         self.survey.is_running() && now_us < self.survey.begun_us + PATIENCE_US
     }
 
-    /// Returns the result once there is one.
+    /// Handles one event, and returns the gathered bytes or the fault once the gathering has ended.
     pub(super) fn handle(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Outcome {
         let (op, name) = (self.op, self.name());
         match event {
@@ -289,7 +289,7 @@ impl Gather {
             Err(Refusal::Absent | Refusal::Overloaded) => {
                 self.forget(node, piece);
                 self.survey.note_disturbance();
-                // While pieces move, the other homes probably lack theirs, too.
+                // Start a survey at once: while pieces are moving, the other homes probably lack their pieces, too.
                 if !self.survey.has_begun() && are_pieces_moving(step.layout(), self.wanted.partition) {
                     self.survey.begin(step, self.op, self.name());
                 }
@@ -301,7 +301,8 @@ impl Gather {
         }
     }
 
-    /// Pieces of earlier passes stay. If they are gone, reading them shows that pieces are moving.
+    /// Adds the pieces that a member has reported in a survey. Pieces from earlier passes stay, because a failed read
+    /// of one shows that pieces are moving.
     fn take_held(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, held: HeldPieces) {
         if held.is_busy {
             self.survey.note_disturbance();
@@ -341,7 +342,7 @@ impl Gather {
             // The member has replaced this piece, so the blocks that were read from the old one must not be used.
             Some(at) if differs(&self.sources[at]) => self.exclude(node, piece),
             Some(at) => self.sources[at] = source,
-            // All members of a host offer the same read-only disks, and a plan considers only a few sources of parity.
+            // Skip duplicates: all members of a host offer the same read-only disks, and a plan tries few sources.
             None if self.uses_read_only_disks() && self.sources.iter().any(is_equal) => {}
             None => {
                 self.sources.push(source);
@@ -356,7 +357,7 @@ impl Gather {
         }
     }
 
-    /// An empty range asks whether the chunk exists. So no byte is read of the pieces that would give all of it.
+    /// Whether the wanted range is empty, which only asks if the chunk exists. The pieces are then probed, not read.
     fn is_probe(&self) -> bool {
         self.wanted.range.start >= self.wanted.range.end.min(self.wanted.chunk_length.unwrap_or(0))
     }
@@ -387,7 +388,7 @@ impl Gather {
         Some(plan)
     }
 
-    /// The read that covers a fetch, an answered one if there is any.
+    /// The read already sent that covers the bytes of `fetch`, preferably one that has been answered.
     fn read_for(&self, fetch: &Fetch) -> Option<&SentRead> {
         let covers = |read: &&SentRead| {
             let Fetch { node, piece, range } = &read.fetch;
@@ -427,7 +428,7 @@ impl Gather {
         self.assemble(step, plan)
     }
 
-    /// A chunk is short only if nothing else explains why there is no plan.
+    /// Explains why no plan exists. The chunk counts as lost only if no holder is down and no piece may yet be sound.
     fn explain_shortage(&self, step: &ReplicaStep<'_>) -> GatherFault {
         let holders = self.sources.iter().map(|source| source.node);
         let away: Vec<NodeId> = holders.filter(|node| !step.is_up(*node)).collect();
@@ -445,7 +446,7 @@ impl Gather {
             id: self.piece_id(fetch.piece),
             from: fetch.range.start,
             length: fetch.range.end - fetch.range.start,
-            // Whatever is rebuilt comes partly from parity, so healthy reads need no list.
+            // Reads of parity also fetch the checksums: every rebuild uses parity, and healthy reads need none.
             with_checksums: self.wanted.with_checksums || fetch.piece.is_parity() && !self.is_probe(),
         };
         self.survey.send(step, fetch.node, self.op, PieceRequest::Read(range));
@@ -462,7 +463,7 @@ impl Gather {
         });
     }
 
-    /// Ends, or has the bytes put together, once all reads of a plan are answered.
+    /// Once all reads of a plan are answered, returns the bytes of its only read, or has the codec assemble them.
     fn assemble(&mut self, step: &mut ReplicaStep<'_>, plan: Plan) -> Outcome {
         let slice_of = |fetch: &Fetch| {
             let read = self.read_for(fetch)?;
@@ -495,7 +496,7 @@ impl Gather {
         answers.find_map(|slice| slice.record.as_ref())
     }
 
-    /// Has the parity made again that gave wrong bytes where other parity gave the right ones (rule E4).
+    /// Builds the result, and reports as suspect the parity that gave wrong bytes where other parity did not (rule E4).
     fn finish(&self, step: &mut ReplicaStep<'_>, plan: &Plan, bytes: Bytes) -> Gathered {
         invariant!(
             step,
@@ -526,7 +527,7 @@ impl Gather {
     }
 }
 
-/// Reports bytes that have failed their check (rule E4).
+/// Reports that encoded or rebuilt bytes of a chunk do not match its checksums (rule E4).
 pub(super) fn note_mismatch(step: &mut ReplicaStep<'_>, bucket: BucketId, chunk: ChunkId) {
     step.chunks_mut().pieces_mut().stats.mismatches += 1;
     step.tell(ClusterEvent::CodingMismatch { bucket, chunk });

@@ -8,28 +8,28 @@ use core::ops::Range;
 use crate::types::erasure::{ChecksumsDigest, Code, Piece, Stripe};
 use crate::types::ids::NodeId;
 
-/// A piece on a member.
+/// A piece of a chunk, and the member from which it can be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Source {
     pub(crate) node: NodeId,
     pub(crate) piece: Piece,
-    /// `None`: only the layout says that the member holds this piece.
+    /// The digest of the piece's checksums, or `None` if only the layout says that the member holds the piece.
     pub(crate) digest: Option<ChecksumsDigest>,
 }
 
-/// A read of a piece.
+/// A planned read of a byte range of one member's piece.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Fetch {
     pub(super) node: NodeId,
     pub(super) piece: Piece,
-    /// Offsets in the piece.
+    /// The bytes to read, as offsets in the piece and not in the chunk.
     pub(super) range: Range<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Plan {
     pub(super) fetches: Vec<Fetch>,
-    /// How the bytes are put together. `None`: the only fetch has them.
+    /// The stripe from which the fetched bytes are assembled, or `None` if a single fetch returns the result.
     pub(super) stripe: Option<Stripe>,
 }
 
@@ -41,7 +41,7 @@ impl Plan {
         }
     }
 
-    /// The parity from which blocks are rebuilt.
+    /// The parity fragments from which this plan rebuilds missing blocks.
     pub(super) fn parity(&self) -> Vec<(NodeId, Piece)> {
         let is_input = |fetch: &&Fetch| self.stripe.is_some() && fetch.piece.is_parity();
         let parity = self.fetches.iter().filter(is_input);
@@ -59,14 +59,14 @@ impl Source {
     }
 }
 
-/// A choice of parity is tried this often, because the fault may lie in this node's memory.
+/// A rebuild tries each set of parity fragments this often, because a mismatch may come from this node's memory.
 const ATTEMPTS_MAX: usize = 2;
 
-/// What is wanted, and what has gone wrong so far.
+/// Plans the reads of a chunk's range, and avoids the parity that has given wrong bytes.
 pub(super) struct Planner<'a> {
-    /// A range within the chunk. It is empty only if the chunk is.
+    /// The wanted range within the chunk. It is empty only if the chunk is.
     pub(super) range: Range<u32>,
-    /// A parity fragment that would do instead of the range.
+    /// A parity fragment that the caller accepts instead of the range, if a member has it.
     pub(super) or_parity: Option<Piece>,
     pub(super) chunk_length: u32,
     pub(super) block_bytes: u32,
@@ -75,8 +75,8 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// The plan with the fewest reads. Of equal sources it takes the first. It never combines pieces with
-    /// different checksums, and prefers the list that most pieces have (rule E4).
+    /// Returns the plan with the fewest reads, and takes the first of equal sources. It never combines pieces with
+    /// different checksums, and prefers the checksums that most pieces have (rule E4).
     pub(super) fn plan(&self, sources: &[Source]) -> Option<Plan> {
         let digests: BTreeSet<_> = sources.iter().filter_map(|source| source.digest).collect();
         if digests.len() < 2 {
@@ -144,11 +144,11 @@ impl Planner<'_> {
         })
     }
 
-    /// So many different parity fragments, of the choice that has failed least often.
+    /// Chooses `count` different parity fragments: the set that has given wrong bytes least often.
     fn choose_parity(&self, code: Code, sources: &[Source], count: usize) -> Option<Vec<Source>> {
         let is_parity =
             |source: &&Source| matches!(source.piece, Piece::Fragment(of) if of.code() == code && of.is_parity());
-        // A fragment has a second source only while it moves.
+        // Eight sources of parity are enough, because a fragment has a second source only while it moves.
         let parity: Vec<&Source> = sources.iter().filter(is_parity).take(8).collect();
         let choice = |bits: u32| {
             let chosen = (0..parity.len()).filter(|at| bits >> at & 1 == 1);

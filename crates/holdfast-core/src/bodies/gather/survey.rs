@@ -1,7 +1,7 @@
-//! Asks all members which pieces of a chunk they hold, and says when the chunk is short (rule E7).
+//! Asks all members which pieces of a chunk they hold, and decides when too few exist to rebuild it (rule E7).
 //!
-//! One pass proves nothing: a home may answer before it makes its piece, and the holder of a stray after it has
-//! dropped that. In the second pass under the same stamp, the home has its piece.
+//! One pass proves nothing: a home may answer before it makes its piece, and the holder of a stray after it has dropped
+//! that. In a second pass under the same layout, the home has its piece.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -15,21 +15,21 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::RESEND_MS;
 use crate::wire::piece_message::PieceRequest;
 
-/// A member counts as away after so many questions without an answer.
+/// A survey counts a member as away after this many unanswered requests.
 const QUESTIONS_MAX: u32 = 4;
 
-/// The pause after a pass in which pieces were changing, in milliseconds. It doubles each time.
+/// A survey's pause after a pass during which pieces were changing, in milliseconds. It doubles each time.
 const PAUSE_MS: u64 = 25;
 
-/// The search ends after so many such passes.
+/// A survey gives up after this many passes during which pieces were changing.
 const DISTURBED_PASSES_MAX: u32 = 8;
 
-/// Why a range cannot be gathered.
+/// Why a range of a chunk cannot be read from its pieces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum GatherFault {
     /// All members have answered, and together they hold no intact copy and too few intact fragments.
     Short,
-    /// These members may hold what is missing.
+    /// These members are unreachable, and may hold the missing pieces.
     Away(Vec<NodeId>),
     /// Some pieces cannot be read or do not fit together, and may yet be sound.
     Unreadable,
@@ -39,24 +39,24 @@ pub(crate) enum GatherFault {
 
 #[derive(Default)]
 pub(super) struct Survey {
-    /// The request id in the header of all questions and reads.
+    /// The request id that all survey requests and reads of pieces carry in their header.
     pub(super) request: RequestId,
-    /// 0: none has begun.
+    /// The number of the survey's current pass, or 0 before the first.
     pass: u32,
-    /// Empty between two passes.
+    /// The members that have yet to answer the survey's current pass. Empty between two passes.
     awaited: BTreeSet<NodeId>,
     questions: u32,
     away: Vec<NodeId>,
-    /// A piece has changed during this pass, or since it.
+    /// A piece of the chunk has changed during or since the survey's latest pass.
     is_disturbed: bool,
-    /// The last pass has ended, and is not judged yet.
+    /// The survey's latest pass has ended, and its result has not been evaluated yet.
     is_over: bool,
     disturbed_passes: u32,
-    /// Undisturbed passes in a row, and those of them that every member has answered.
+    /// The consecutive passes during which no piece changed, and how many of them in a row every member has answered.
     calm_passes: u32,
     complete_passes: u32,
     pub(super) begun_us: u64,
-    /// When to ask again, or to begin the next pass, in monotonic microseconds.
+    /// When the survey resends its requests or begins its next pass, in monotonic microseconds.
     pub(super) wake_us: Option<u64>,
 }
 
@@ -93,7 +93,7 @@ impl Survey {
         step.send(to, Message::Piece { op, ask: Box::new(ask) }, about);
     }
 
-    /// Repeats the unanswered questions, or ends a pause.
+    /// Resends the survey's unanswered requests, or ends the pause between two passes.
     pub(super) fn timer(&mut self, step: &mut ReplicaStep<'_>, op: OpId, chunk: (Partition, ChunkId)) {
         if self.wake_us.take_if(|wake_us| *wake_us <= step.now().mono_us).is_none() || !self.is_running() {
             return;
@@ -106,7 +106,7 @@ impl Survey {
         }
     }
 
-    /// Returns whether the answer was awaited.
+    /// Records a member's answer to a survey. Returns false if the answer is a duplicate or belongs to another pass.
     pub(super) fn note_answer(&mut self, node: NodeId, pass: u32) -> bool {
         let is_awaited = pass == self.pass && self.awaited.remove(&node);
         if is_awaited && self.awaited.is_empty() {
@@ -121,12 +121,12 @@ impl Survey {
         }
     }
 
-    /// A piece was changing, or was not there when it was read. The answers so far prove nothing.
+    /// Notes that a piece was changing or missing when it was read, so that the survey's answers so far prove nothing.
     pub(super) const fn note_disturbance(&mut self) {
         self.is_disturbed = true;
     }
 
-    /// Answers of two layouts prove nothing together, and a member drops a question with an older stamp.
+    /// Restarts the survey: answers under two layouts prove nothing together, and members drop requests of the old one.
     pub(super) fn layout_changed(&mut self, step: &mut ReplicaStep<'_>, op: OpId, chunk: (Partition, ChunkId)) {
         if self.has_begun() {
             (self.calm_passes, self.complete_passes) = (0, 0);
@@ -134,7 +134,7 @@ impl Survey {
         }
     }
 
-    /// Goes on searching, because the pieces that are known are not enough. Returns the fault once that is futile.
+    /// Continues the survey because the known pieces are not enough. Returns a fault once further passes are futile.
     pub(super) fn search(
         &mut self,
         step: &mut ReplicaStep<'_>,

@@ -33,20 +33,20 @@ use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{OperationEvent, RESEND_MS};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
 
-/// The chunks of one page.
+/// The most chunks in one page that is offered to their homes.
 pub(crate) const CHUNKS_MAX: usize = 128;
 
-/// A question is asked this often before its member is left to the next page. That takes most of a minute, because
+/// A request is sent this often before its member is skipped for this page. That takes most of a minute, because
 /// clients go first at the member's disk, and one unfinished page repeats a whole walk.
 const QUESTIONS_MAX: u32 = 16;
 
-/// The pause between two questions doubles up to this, in milliseconds.
+/// The limit of the exponential backoff between two sendings of a request, in milliseconds.
 const QUESTION_PAUSE_MS_MAX: u64 = 3_000;
 
-/// Pieces that a busy home is asked to make at once, so that it fetches one while it syncs another.
+/// The fewest pieces that a busy home is asked to make at once, so that it fetches one while it syncs another.
 const WINDOW_MIN: usize = 2;
 
-/// The first window of a page. Many members may ask the same home, so the window only grows as pieces are made.
+/// The pieces that a home is first asked to make at once. Many members may ask it, so this grows only with success.
 const WINDOW_FIRST: usize = 8;
 
 /// A home that is making a piece is asked again after this long, in milliseconds.
@@ -55,40 +55,40 @@ const MAKE_WAIT_MS: u64 = 3_000;
 /// The pause after a home has said that it is busy, in milliseconds. It doubles up to 64 times that.
 const BUSY_PAUSE_MS: u64 = 20;
 
-/// A home that is busy this often in a row is left to the next page.
+/// A home that answers that it is busy this often in a row is skipped for the rest of the page.
 const REFUSALS_MAX: u32 = 30;
 
-/// Whether a chunk has nothing to do with codes: it belongs on its homes as copies, and this disk has only that.
+/// Whether a chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
 pub(crate) fn is_plain_copy(placement: Placement<'_>, chunk: &StoredChunk) -> bool {
     placement.code().is_none() && chunk.pieces.iter().all(|stored| stored.piece == Piece::Copy)
 }
 
-/// How far to go.
+/// How much of the work on a page of chunks a [`PieceHandover`] does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
     /// All homes make their pieces, and strays are dropped.
     Everything,
-    /// No piece is made, but their bytes are counted.
+    /// No piece is made. Only the bytes of the missing pieces are counted.
     Count,
-    /// This home makes its pieces, and nothing is dropped.
+    /// Only the given home makes its pieces, and no stray is dropped.
     Home(NodeId),
 }
 
-/// What has become of a page.
+/// The result of offering one page of chunks to their homes.
 #[derive(Default)]
 pub(crate) struct PageOutcome {
-    /// Chunks that must be offered again.
+    /// The number of chunks that are unfinished, and must be offered to their homes again.
     pub(crate) left: u64,
-    /// The keys of those chunks, for the report of a repair.
+    /// The object keys of the unfinished chunks, for the report of a repair on demand.
     pub(crate) left_keys: Vec<ObjectKey>,
-    /// A home that holds up some of them.
+    /// A home that keeps some of the page's chunks from being finished.
     pub(crate) waits_for: Option<NodeId>,
     /// Bytes of the pieces that homes still lack.
     pub(crate) lacking_bytes: u64,
     pub(crate) made: u64,
     pub(crate) made_bytes: u64,
     pub(crate) dropped: u64,
-    /// Short chunks that nothing names. The sweep collects them (rule D10).
+    /// The chunks that have too few pieces left and belong to no object or upload. The sweep collects them (rule D10).
     pub(crate) abandoned: Vec<(Partition, ChunkId)>,
 }
 
@@ -102,7 +102,7 @@ enum Stage {
 
 /// How a home has lately answered requests to make pieces.
 struct Pace {
-    /// Pieces that the home is asked to make at once.
+    /// How many pieces the home is asked to make at once.
     window: usize,
     silences: u32,
     refusals: u32,
@@ -127,10 +127,10 @@ pub(crate) struct PieceHandover {
     stamp: LayoutStamp,
     offers: Vec<Offer>,
     stage: Stage,
-    /// The members that owe an answer to the question of this stage, and how often they were asked.
+    /// The members that have yet to answer the current stage's request, and how often that request was sent.
     awaited: BTreeSet<NodeId>,
     questions: u32,
-    /// The members that were asked and will not answer.
+    /// The members that were given up in the current stage, because they are down, silent or refusing.
     silent: BTreeSet<NodeId>,
     paces: BTreeMap<NodeId, Pace>,
     outcome: PageOutcome,
@@ -139,7 +139,7 @@ pub(crate) struct PieceHandover {
 }
 
 impl PieceHandover {
-    /// Nothing is sent before the first event, whichever that is. The id must be a new one.
+    /// Prepares to offer `chunks` to their homes. Nothing is sent before the first event. `op` must be a new id.
     pub(crate) fn new(step: &ReplicaStep<'_>, op: OpId, chunks: Vec<StoredChunk>, scope: Scope) -> Self {
         let (count, mut offers) = (chunks.len(), Vec::new());
         for chunk in chunks {
@@ -173,7 +173,7 @@ impl PieceHandover {
         }
     }
 
-    /// Returns the outcome once the page is finished.
+    /// Handles one event, and returns the outcome once the page of chunks is finished.
     pub(crate) fn handle(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Option<PageOutcome> {
         match (self.stage, event) {
             (Stage::Drop, OperationEvent::OwnChunksRemoved(result)) => {
@@ -207,7 +207,7 @@ impl PieceHandover {
             self.stage = Stage::Make;
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
-            // Not earlier, because a shortage would keep the other homes from trying.
+            // Mark unreadable chunks as short only now, because that mark would have kept the other homes from trying.
             for offer in self.offers.iter_mut().filter(|offer| offer.is_unreadable) {
                 offer.is_unreadable = offer.shortage.is_none();
                 offer.shortage = Some(Shortage::Unexplained);
@@ -223,7 +223,7 @@ impl PieceHandover {
         None
     }
 
-    /// Asks the question of this stage when that is due. Returns whether no further answer is awaited.
+    /// Sends or resends the current stage's request if that is due. Returns whether no further answer is awaited.
     fn has_asked_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
         if self.questions == 0 || self.wake_us <= step.now().mono_us {
             let pause_ms = QUESTION_PAUSE_MS_MAX.min(RESEND_MS << self.questions);
@@ -251,7 +251,7 @@ impl PieceHandover {
         step.send(node, Message::GcRequest { op, ask }, About::default());
     }
 
-    /// Leaves the rest of this page for a member to the next time.
+    /// Stops waiting for a member, and leaves its pieces of this page to a later attempt.
     fn give_up(&mut self, node: NodeId) {
         self.awaited.remove(&node);
         self.silent.insert(node);
@@ -271,7 +271,7 @@ impl PieceHandover {
         }
     }
 
-    /// Keeps every home at work. Returns whether none has anything left to make.
+    /// Asks each home to make its next missing pieces. Returns whether no home has anything left to make.
     fn has_made_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
         let is_open = |state| matches!(state, HomeState::Lacks | HomeState::Making(_));
         let open = self.offers.iter().filter(|offer| offer.shortage.is_none());
@@ -282,7 +282,7 @@ impl PieceHandover {
         due.is_none()
     }
 
-    /// Returns when this home needs attention again. `None`: it is given up.
+    /// Asks a home to make its next pieces. Returns when to check on it again, or `None` if it is given up.
     fn ask_to_make(&mut self, step: &mut ReplicaStep<'_>, node: NodeId) -> Option<u64> {
         let (now_us, pace) = (step.now().mono_us, self.paces.entry(node).or_default());
         if pace.silences >= QUESTIONS_MAX || pace.refusals >= REFUSALS_MAX || !step.is_up(node) {
@@ -313,7 +313,7 @@ impl PieceHandover {
                 continue;
             }
             if home.state != HomeState::Lacks {
-                // The home has a long queue or is silent. Only the first piece counts, so a round counts once.
+                // The home has a long queue or is silent. Only the first piece counts, so one batch is one timeout.
                 (pace.window, pace.silences) = (WINDOW_MIN, pace.silences + u32::from(making == 1));
             }
             (home.state, wake_us) = (
@@ -349,20 +349,21 @@ impl PieceHandover {
                 pace.refusals += 1;
                 HomeState::Lacks
             }
-            // It would refuse one piece after the other.
+            // Give up a home that is full or abstains, because it would refuse every further piece.
             MakeOutcome::Refused(Refusal::DiskFull | Refusal::Abstains) => return self.give_up(from),
             MakeOutcome::Short => {
-                // The page may last until a salvage has supplied the chunk, so the note must not wait for its end.
+                // Record the shortage now, because by the page's end a salvage may have supplied the chunk.
                 step.chunks_mut().pieces_mut().note_short(chunk);
                 offer.shortage = Some(Shortage::Unexplained);
                 HomeState::Unknown
             }
-            // A member that died during an upload must not keep a refill from ending, which its removal waits for.
+            // An unreachable chunk may be from an upload whose member died. It must not block a refill, for which that
+            // member's removal waits.
             MakeOutcome::Refused(Refusal::Absent) if matches!(self.scope, Scope::Home(_)) => {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown
             }
-            // A leaving member waits in any case: the errors may pass, and an upload may yet name the chunk.
+            // Only a serving member may skip an unreadable chunk: the errors may end, and an upload may yet name it.
             MakeOutcome::Refused(Refusal::Damaged) if step.layout().is_serving(step.me()) => {
                 offer.is_unreadable = true;
                 HomeState::Unknown
@@ -377,7 +378,7 @@ impl PieceHandover {
         }
     }
 
-    /// The parts of the short chunks. Nothing names those of a bucket that is gone.
+    /// The keys and parts of the chunks with too few pieces, except in deleted buckets, where nothing names them.
     fn short_parts(&self, step: &ReplicaStep<'_>) -> Vec<(Place, PartId)> {
         let short = self.offers.iter().filter(|offer| offer.shortage.is_some());
         let headers = short.map(|offer| &offer.chunk.header);
@@ -404,11 +405,11 @@ impl PieceHandover {
             let asked = place.map_or_else(Vec::new, |place| key_homes(step, &place));
             let silent_count = asked.iter().filter(|home| self.silent.contains(home)).count();
             if offer.is_out_of_reach {
-                // Nothing is dropped or abandoned for this, so a majority of the key's homes will do.
+                // An unreachable chunk is never dropped or abandoned here, so a majority of the key's homes will do.
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && 2 * silent_count < asked.len().max(1);
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.is_unreadable {
-                // It may become readable, so it is not abandoned.
+                // An unreadable chunk may become readable again, so it is not abandoned.
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && silent_count == 0;
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.shortage == Some(Shortage::Named) {

@@ -1,4 +1,4 @@
-//! One chunk of this disk, what its homes have answered, and what follows from that (rules E6 to E8).
+//! Tracks the homes' answers about one chunk of this disk, and decides which strays may be dropped (rules E6 to E8).
 
 use alloc::vec::Vec;
 
@@ -12,12 +12,12 @@ use crate::types::storage::{StoredChunk, StoredPiece};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum HomeState {
-    /// It has not answered, or cannot make its piece now.
+    /// The home has not answered, or cannot make its piece now.
     Unknown,
     Lacks,
-    /// It was asked to make its piece at this monotonic time, in microseconds.
+    /// The home was asked to make its piece at this monotonic time, in microseconds.
     Making(u64),
-    /// It has its piece, but abstains.
+    /// The home has its piece, but cannot confirm it because it abstains.
     Holds,
     Confirmed(ChecksumsDigest),
 }
@@ -28,28 +28,28 @@ pub(super) struct Home {
     pub(super) state: HomeState,
 }
 
-/// What is known of a chunk that is short (rule E7).
+/// Whether any object or upload still needs a chunk that has too few pieces left to be rebuilt (rule E7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shortage {
-    /// Not all homes of the key have said whether they name the part.
+    /// Not all homes of the key have answered whether an object or upload refers to the chunk's part.
     Unexplained,
     Named,
-    /// It is left over from an upload that failed, or an object that was deleted.
+    /// The chunk is left over from an upload that failed, or an object that was deleted.
     Unnamed,
 }
 
 pub(super) struct Offer {
     pub(super) chunk: StoredChunk,
-    /// Empty slots are left out.
+    /// The chunk's homes and their answers. Empty slots are left out.
     pub(super) homes: Vec<Home>,
     pub(super) shortage: Option<Shortage>,
-    /// The shortage is not certain, because members are away.
+    /// The chunk's missing pieces may still exist, because some members are away.
     pub(super) is_out_of_reach: bool,
-    /// The shortage is not certain, because pieces cannot be read or do not fit together.
+    /// The chunk may not be lost: some of its pieces exist, but cannot be read or do not fit together.
     pub(super) is_unreadable: bool,
     own_piece: Option<Piece>,
     has_empty_slot: bool,
-    /// So many pieces give the chunk back.
+    /// The number of pieces that are needed to rebuild the chunk: 1 for copies.
     k: usize,
 }
 
@@ -89,14 +89,14 @@ impl Offer {
         matches!(home.state, HomeState::Confirmed(digest) if digest == stored.digest || ignores_lists)
     }
 
-    /// Whether a home holds a piece with other checksums than one of this disk (rule E4).
+    /// Whether a home has confirmed a piece whose checksums differ from those of a piece on this disk (rule E4).
     pub(super) fn has_conflict(&self, step: &ReplicaStep<'_>) -> bool {
         let is_confirmed = |home: &&Home| matches!(home.state, HomeState::Confirmed(_));
         let mut confirmed = self.homes.iter().filter(is_confirmed);
         confirmed.any(|home| self.chunk.pieces.iter().any(|own| !Self::confirms(step, home, own)))
     }
 
-    /// The strays that all homes have confirmed (rule E6).
+    /// This disk's strays of the chunk that may be dropped, because all homes have confirmed their pieces (rule E6).
     pub(super) fn droppable(&self, step: &ReplicaStep<'_>) -> Vec<PieceId> {
         let may_drop = |stray: &&StoredPiece| {
             let confirming = || self.homes.iter().filter(|home| Self::confirms(step, home, stray));
@@ -109,7 +109,7 @@ impl Offer {
         strays.map(|stray| self.chunk.header.piece_id(stray.piece)).collect()
     }
 
-    /// Whether the chunk is complete without this piece, by the placement as it is now.
+    /// Whether all homes of the current placement have confirmed their pieces, without counting this disk's `stray`.
     pub(super) fn is_complete_without(&self, step: &ReplicaStep<'_>, stray: Piece) -> bool {
         let confirmed = self.chunk.digest_of(stray).map(HomeState::Confirmed);
         let is_held = |(piece, node): (Piece, Option<NodeId>)| {
@@ -122,7 +122,7 @@ impl Offer {
             .is_some_and(|placement| placement.pieces().all(is_held))
     }
 
-    /// The first home that has not confirmed, or that does not even hold its piece.
+    /// The first home that lacks its piece or, with `needs_confirmation`, has not confirmed it.
     pub(super) fn awaited_home(&self, needs_confirmation: bool) -> Option<NodeId> {
         let is_awaited = |home: &&Home| match home.state {
             HomeState::Confirmed(_) => false,
@@ -132,10 +132,10 @@ impl Offer {
         self.homes.iter().find(is_awaited).map(|home| home.node)
     }
 
-    /// Whether this member must not report its handover yet (rule E8).
+    /// Whether this chunk keeps this member from reporting its handover as done (rule E8).
     ///
-    /// Waiting helps no short chunk, no conflict and no empty slot. A serving member keeps its pieces, so
-    /// they hold up only a member that would take them along.
+    /// Waiting cannot mend missing pieces, conflicting checksums or an empty slot. A serving member keeps its pieces,
+    /// so those problems hold up only a leaving member, whose pieces would be lost.
     pub(super) fn holds_up_handover(&self, step: &ReplicaStep<'_>) -> bool {
         let is_leaving = !step.layout().is_serving(step.me());
         match self.shortage {

@@ -43,14 +43,13 @@ const FINISH_AFTER_MS: u64 = 10_000;
 /// The most overdue rounds that a home begins to finish at once.
 const FINISHED_AT_ONCE: usize = 256;
 
-/// Acceptor states are small, so they are read once a day. Undetected corruption plus a lost disk would cost
-/// two copies.
+/// The time between two scrubs of the small acceptor states: undetected corruption plus a lost disk costs two copies.
 const SCRUB_EVERY_MS: u64 = 24 * 3_600_000;
 
-/// With more acceptor states than this, the scrub pauses for more than a day, up to the interval of the disk's scrub.
+/// The scrub's pause grows by a day for each this many acceptor states, up to the interval of the disk's scrub.
 const SCRUBBED_PER_DAY: u64 = 100_000;
 
-/// Acceptor states that the scrub reads in a second.
+/// The number of acceptor states that the scrub reads per second.
 const SCRUBBED_AT_ONCE: usize = 2_000;
 
 /// What a node keeps in memory of its acceptor states.
@@ -61,27 +60,27 @@ pub(crate) struct AcceptorIndex {
     check_us: u64,
     /// When the scrub of acceptor states resumes, and at which key.
     scrub: Option<(u64, Vec<u8>)>,
-    /// The acceptor states that the present scrub has read in earlier steps.
+    /// The number of acceptor states that the running scrub has read in its earlier steps.
     scrubbed: u64,
     /// Keys whose damaged acceptor state is being replaced, with the operation that may do so.
     rejoining: BTreeMap<Place, OpId>,
     /// Keys whose acceptor state is known to be damaged, with the result of the last failed repair and its layout.
     damaged: BTreeMap<Place, Option<(LayoutStamp, RegisterDamage)>>,
-    /// When failed repairs are retried, in monotonic microseconds. That needs no timer, because gossip wakes the node.
+    /// When failed repairs of acceptor states are retried, in monotonic microseconds. Gossip wakes the node for that.
     retry_us: u64,
     receipt_expiry: ReceiptExpiry,
 }
 
 #[derive(Default)]
 struct Unfinished {
-    /// `(accepted, committed)`. `None`: unknown, so that only the end of this entry counts.
+    /// The key's accepted and committed ballots. If they are unknown, readers wait until this entry is removed.
     ballots: Option<(Ballot, Ballot)>,
     due_us: u64,
-    /// The key's rounds have been unfinished only in this run, and have not been overdue yet.
+    /// The key's round became unfinished after this process started, and has never been overdue.
     is_recent: bool,
 }
 
-/// A round that a strict read waits for (rule C5).
+/// An unfinished round that a read of a strict bucket waits for (rule C5).
 pub(crate) struct AwaitedRound {
     pub(crate) place: Place,
     ballot: Option<Ballot>,
@@ -103,7 +102,7 @@ impl AcceptorIndex {
         self.unfinished.len()
     }
 
-    /// A repair that has failed in an earlier layout may succeed in this one.
+    /// The worst damage of any acceptor state. A repair that failed in an earlier layout counts as still under way.
     pub(crate) fn worst_damage(&self, layout: LayoutStamp) -> Option<RegisterDamage> {
         let each = self.damaged.values().map(|failure| match failure {
             Some((stamp, damage)) if *stamp == layout => *damage,
@@ -183,19 +182,19 @@ impl Acceptor<'_> {
             state.committed <= state.accepted && state.accepted <= state.promised,
             "rule C1: a home has promised what it accepts, and accepted what it commits"
         );
-        // A copy that was begun before this vote would not contain the vote.
+        // Cancel any copying of this key's state from other homes, because that copy would lack this vote.
         self.state.rejoining.remove(place);
         self.state.damaged.remove(place);
         batch.put(Space::Registers, place.row_key(), encode(state, 128));
     }
 
-    /// Adds the proposal that an acceptor state has accepted to a batch.
+    /// Adds an accepted proposal to a batch, and tracks the key's round as unfinished.
     fn put_proposal(&mut self, place: &Place, state: &AcceptorState, proposal: &Proposal, batch: &mut Batch) {
         batch.put(Space::Proposals, place.row_key(), encode(proposal, 512));
         self.note_unfinished(place, Some((state.accepted, state.committed)));
     }
 
-    /// Adds a marker to a batch: this home may lack a chosen value, and has no proposal that holds it.
+    /// Adds a marker to a batch which says that this home may lack a chosen value, and has no proposal that holds it.
     fn put_lost_proposal(&mut self, place: &Place, batch: &mut Batch) {
         batch.put(Space::Proposals, place.row_key(), Bytes::new());
         self.note_unfinished(place, None);
@@ -226,7 +225,7 @@ impl Acceptor<'_> {
         }
     }
 
-    /// A damaged record is replaced by that of the other homes, which may not have the last commit.
+    /// Marks a key's round as unfinished if its damaged record was replaced by a copy that may lack the last commit.
     pub(super) fn note_healed(&mut self, place: &Place, healed: &Record, batch: &mut Batch) {
         let is_covered =
             |state: AcceptorState| state.is_unfinished() || state.committed_tick <= round_tick(healed.context());
@@ -248,7 +247,7 @@ impl Acceptor<'_> {
     }
 
     /// Whether an unfinished proposal could resurrect what this record has deleted, so that its tombstone must stay.
-    /// For the null version that holds once the key has taken part in a round (rule C7). Any other version can return
+    /// For the null version that is true once the key has taken part in a round (rule C7). Any other version can return
     /// only through a proposal that contains it, and each home checks its own proposal (rule V10).
     pub(super) fn may_bring_back(&self, place: &Place, record: &Record) -> bool {
         if !place.version.is_null() {
@@ -266,8 +265,8 @@ impl Acceptor<'_> {
         self.read_decoded(Space::Proposals, &place.row_key())
     }
 
-    /// Whether reads of a bucket may have to wait for rounds. An unknown bucket may be strict. The verification of an
-    /// import must not miss a copy that a home has only accepted (rule M4).
+    /// Whether reads of a bucket may have to wait for unfinished rounds: it is strict, unknown, or being imported. An
+    /// import's verification must not miss a copy that a home has only accepted (rule M4).
     pub(crate) fn may_delay_reads(&self, bucket: BucketId) -> bool {
         let may_be_strict = || {
             bucket == SYSTEM_BUCKET
@@ -302,8 +301,8 @@ impl Acceptor<'_> {
         places.filter_map(|place| self.unfinished_round(place)).collect()
     }
 
-    /// Whether this round, or a later one, is committed here. An acceptor state that was copied from other
-    /// homes may report a commit that the record lacks.
+    /// Whether this round, or a later one, is committed on this node. A damaged acceptor state does not count, because
+    /// one that was copied from other homes may report a commit that the record lacks.
     pub(crate) fn is_finished(&self, round: &AwaitedRound) -> bool {
         self.state.unfinished.get(&round.place).is_none_or(|now| {
             round
@@ -344,7 +343,7 @@ impl Acceptor<'_> {
         let scrub = self.state.scrub.get_or_insert_default();
         let (_, from) = core::mem::replace(scrub, next_scrub);
         let (mut rows, mut damaged) = (0, Vec::new());
-        // What a failing disk hides from this scrub is left for the next one.
+        // Ignore a failed scan. The next scrub reads the acceptor states that this one has missed.
         let _ = scan_skipping_corruption(
             self.rows.io().storage,
             Space::Registers,
@@ -379,7 +378,7 @@ impl Acceptor<'_> {
         if self.state.unfinished.is_empty() || now.mono_us < self.state.check_us {
             return Vec::new();
         }
-        // The time of the check stays the same while the rows are loaded, and so do the keys.
+        // Use the scheduled time and not the present one, so that the overdue keys stay the same while their rows load.
         let check_us = self.state.check_us;
         let is_overdue = |round: &Unfinished| !abstains && round.due_us <= check_us;
         let overdue = self.state.unfinished.iter().filter(|(_, round)| is_overdue(round));

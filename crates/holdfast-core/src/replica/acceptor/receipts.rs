@@ -1,4 +1,4 @@
-//! The receipts on this node's disk: what rounds have decided about each request lately (rule C8).
+//! Stores receipts: the outcomes of recent requests in rounds, which let a retry get the same answer (rule C8).
 //!
 //! Each receipt is a row of its own, so a round costs the same however busy its key has been.
 
@@ -20,19 +20,19 @@ use crate::wire::load::Load;
 /// for longer.
 const RECEIPT_LIFE_MS: u64 = 15 * 60_000;
 
-/// The most rows that one step of the expiry scans.
+/// The most receipts that one step of their expiry scans.
 const ROWS_AT_ONCE: usize = 1_000;
 
-/// The pause between two steps of the expiry, in milliseconds.
+/// The pause between two steps of the expiry of receipts, in milliseconds.
 const PAUSE_MS: u64 = 20;
 
 /// The walk that removes old receipts.
 #[derive(Default)]
 pub(crate) struct ReceiptExpiry {
-    /// When the next step is due, in monotonic microseconds.
+    /// When the next step of the expiry of receipts is due, in monotonic microseconds.
     next_us: Option<u64>,
     from: Vec<u8>,
-    /// Rows whose age cannot be read. They are old enough when the next walk meets them.
+    /// The keys of damaged receipts, whose age is unknown. They have expired when the next walk meets them.
     damaged: BTreeSet<Vec<u8>>,
 }
 
@@ -81,7 +81,7 @@ impl Acceptor<'_> {
         }
         let expiry = &mut self.state.receipt_expiry;
         let (from, mut batch, mut rows) = (core::mem::take(&mut expiry.from), Batch::default(), 0);
-        // What a failing disk hides from this walk is left for the next one.
+        // Ignore a failed scan. The next walk expires the receipts that this one has missed.
         let _ = scan_skipping_corruption(self.rows.io().storage, Space::Receipts, &from, &END, &mut |key, row| {
             if rows == ROWS_AT_ONCE {
                 expiry.from = key.to_vec();
@@ -109,7 +109,7 @@ impl Acceptor<'_> {
     }
 }
 
-/// The receipt in a row, unless the row is damaged.
+/// Decodes a scanned row as a receipt, or returns `None` if the row is damaged.
 pub(super) fn decode_scanned(row: &ScannedRow<'_>) -> Option<ReceiptRow> {
     match row {
         ScannedRow::Sound(row) => decode("receipt", row).ok(),

@@ -33,14 +33,14 @@ use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::round_message::{AcceptorCopy, AcceptorCursor, AcceptorPage, RoundReply, RoundRequest};
 
-/// The most rows that are scanned for one page. With the longest keys and receipts they fit a message.
+/// The most acceptor states or receipts scanned for one page. Even the longest keys and receipts then fit a message.
 const PAGE_ROWS_MAX: usize = 256;
 
-/// How long a home waits before it copies, in lifetimes of a vote. One would do if all clocks ran at the
-/// same speed.
+/// How long a home waits before it copies lost acceptor states, in lifetimes of a vote. One would do if all clocks ran
+/// at the same speed.
 const VOTE_LIVES_TO_WAIT: u64 = 3;
 
-/// A member is skipped after this many unanswered requests.
+/// A source of acceptor states is skipped after this many unanswered requests.
 const RESENDS_MAX: u32 = 20;
 
 /// Time between two attempts to repair a damaged acceptor state, in milliseconds.
@@ -52,19 +52,19 @@ const REMEMBERED_MAX: usize = 1_024;
 /// Copies acceptor states and receipts from one member after the other.
 pub(crate) struct RejoinOp {
     id: OpId,
-    /// The members still to copy from. The first one is being asked.
+    /// The members from which acceptor states must still be copied. The first one is being asked.
     sources: VecDeque<NodeId>,
     cursor: AcceptorCursor,
     resends: u32,
     wake_us: u64,
-    /// `None`: the whole disk was lost.
+    /// The one damaged acceptor state that is being repaired, or `None` if all are copied because the disk was lost.
     damaged: Option<DamagedState>,
 }
 
-/// An acceptor state that is written only when enough homes have been heard.
+/// The repair of one damaged acceptor state, which is written only once enough other homes have sent theirs.
 struct DamagedState {
     place: Place,
-    /// The first id of the operation, under which it may replace the acceptor state.
+    /// The operation's first id. The repair may replace the acceptor state only while `rejoining` still holds this id.
     permit: OpId,
     sources_missing: usize,
     /// The sources that may still help in a later attempt: they have not answered, and are not being removed.
@@ -86,7 +86,7 @@ impl RejoinOp {
         step.io_mut().spawned.push(Box::new(op));
     }
 
-    /// Replaces the acceptor state of a key if it is damaged.
+    /// Begins to repair a key's acceptor state from other homes, if it is damaged and no repair is running.
     pub(super) fn spawn_if_needed(step: &mut Acceptor<'_>, place: &Place, n: u8) {
         if step.state.rejoining.contains_key(place) || !step.is_state_damaged(place) {
             return;
@@ -101,7 +101,7 @@ impl RejoinOp {
     fn spawn_for_key(step: &mut Acceptor<'_>, place: &Place, n: u8) {
         let id = step.new_op();
         step.state.rejoining.insert(place.clone(), id);
-        // Every majority of a joint layout includes one of the old homes.
+        // Copy from the old homes, because every majority of a joint layout includes one of them.
         let sources: VecDeque<NodeId> = step
             .layout()
             .old_homes(place.partition, place.copies(n))
@@ -197,7 +197,7 @@ impl RejoinOp {
         }
     }
 
-    /// If too few homes were heard, the next round of the key or the next retry begins another attempt.
+    /// Writes the repaired acceptor state if enough homes have answered. If not, the next round or retry tries again.
     fn finish(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         let is_permitted =
             |damaged: &DamagedState| step.acceptor().state.rejoining.get(&damaged.place) == Some(&damaged.permit);
@@ -293,7 +293,7 @@ impl Operation<ReplicaLayer> for RejoinOp {
 }
 
 impl AcceptorCursor {
-    /// The rows among which the next page lies.
+    /// The keyspace and the key range in which the next page of acceptor states or receipts lies.
     fn range(&self) -> (Space, Vec<u8>, Vec<u8>) {
         let first = self.only.as_ref().map(Place::row_key);
         let to = first.clone().map_or_else(|| END.to_vec(), after_prefix);
@@ -306,7 +306,7 @@ impl AcceptorCursor {
         (space, from, to)
     }
 
-    /// What the next page reads.
+    /// The rows that must be loaded before the next page of acceptor states or receipts is read.
     pub(super) fn load(&self) -> Load {
         let (space, from, to) = self.range();
         Load::keys_in(space, &from, &to, PAGE_ROWS_MAX, KeyRows::ROUNDS)
@@ -314,7 +314,7 @@ impl AcceptorCursor {
 }
 
 impl AcceptorPage {
-    /// What a merge of this page reads.
+    /// The rows that must be loaded before this page of acceptor states is merged.
     pub(crate) fn load(&self) -> Load {
         self.states
             .iter()
@@ -324,13 +324,13 @@ impl AcceptorPage {
 }
 
 impl Acceptor<'_> {
-    /// Copies all acceptor states that a member holds for this node, which has lost its disk. The forgotten
-    /// votes have expired while the disk was filled, so no further wait is needed.
+    /// Copies all acceptor states that a member holds for this node, which has lost its disk. The forgotten votes have
+    /// expired during the refill, so no further wait is needed.
     pub(crate) fn copy_all_from(&mut self, source: NodeId) {
         RejoinOp::spawn_for_disk(self, source);
     }
 
-    /// Known damage lowers the budget (rule T1), so a failed repair must not wait for the key's next round.
+    /// Retries failed repairs of acceptor states. Known damage lowers the budget (rule T1), so it cannot await a round.
     pub(crate) fn retry_repairs_if_due(&mut self) {
         if self.now().mono_us < self.state.retry_us {
             return;
@@ -356,7 +356,7 @@ impl Acceptor<'_> {
         self.disk_mut().write_changes(batch);
     }
 
-    /// A new home waits for the damaged acceptor states of a page, so they cannot be left to the next round.
+    /// Repairs the damaged acceptor states in a page at once, because a new home is waiting to copy them.
     pub(super) fn repair_states_of(&mut self, page: &AcceptorPage) {
         for (place, _) in &page.states {
             if self.is_state_damaged(place)
@@ -385,8 +385,8 @@ impl Acceptor<'_> {
         }
     }
 
-    /// An acceptor state that the source cannot read becomes a damaged one here. So it holds up its own
-    /// key, and not the whole disk.
+    /// Merges a source's acceptor state into this node's. If either is unreadable, the state is stored as damaged, so
+    /// that it blocks only its own key and not the refill of the whole disk.
     fn merge_state(&mut self, place: &Place, theirs: Option<AcceptorCopy>, batch: &mut Batch) {
         if let (Ok(mut own), Some(theirs)) = (self.read_state_copy(place), theirs) {
             own.merge(theirs);
@@ -398,8 +398,8 @@ impl Acceptor<'_> {
 
     fn adopt_state(&mut self, place: &Place, copy: &AcceptorCopy, batch: &mut Batch) {
         self.put_state(place, &copy.state, batch);
-        // The acceptor state will tell rounds that these are stored here, and its source may have failed
-        // before it came to its receipts.
+        // Store the receipts that the state lists: rounds will rely on them, and its source may fail before sending
+        // them.
         for receipt in &copy.state.receipts {
             self.put_receipt(place, *receipt, batch);
         }
@@ -416,7 +416,7 @@ impl Acceptor<'_> {
         }
     }
 
-    /// The next acceptor states or receipts of keys of which a member is a home.
+    /// Reads the next page of acceptor states or receipts, for the keys of which `member` is a home.
     pub(super) fn read_page(&self, member: NodeId, cursor: &AcceptorCursor) -> Result<AcceptorPage, Refusal> {
         let (space, from, to) = cursor.range();
         let receipts = AcceptorCursor {
@@ -456,7 +456,7 @@ impl Acceptor<'_> {
             }
             let copy = self.read_state_copy(&place).ok();
             if copy.as_ref().is_some_and(|copy| copy.unfinished.is_some()) {
-                // A proposal can be as large as the rest of the page.
+                // End the page after an unfinished proposal, which can be as large as all its other rows.
                 rows = PAGE_ROWS_MAX;
             }
             page.states.push((place, copy));
@@ -465,14 +465,14 @@ impl Acceptor<'_> {
         if is_hidden { Err(Refusal::Damaged) } else { Ok(page) }
     }
 
-    /// How many homes a key has, by its acceptor state or its bucket. A guess would make a false majority,
-    /// which is harmless only in a past bucket: that takes no new objects.
+    /// The N of a key, from its acceptor state or its bucket. It is never guessed, as that could give a false majority.
+    /// That would be harmless only in a deleted bucket, which takes no new objects.
     pub(crate) fn n_of_key(&self, place: &Place) -> Option<u8> {
         let noted = self
             .read_state(place)
             .ok()
             .map(|state| state.n)
-            // The registry has more homes by now if members have joined.
+            // Ignore the stored N of a registry key, because the registry has more homes by now if members have joined.
             .filter(|n| *n > 0 && place.bucket != SYSTEM_BUCKET);
         noted.or_else(|| Some(self.buckets().known_n(place.bucket)?.n))
     }

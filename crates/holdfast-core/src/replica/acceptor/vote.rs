@@ -25,10 +25,10 @@ use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 use crate::wire::round_message::{PrepareReply, Proposal, RoundId, RoundReply, RoundRequest};
 
-/// A reply, and the batch that must be synced before it leaves.
+/// An acceptor's reply, and the batch that must be synced before the reply is sent.
 type Voted = Result<(RoundReply, WriteSeq), Refusal>;
 
-/// How a home reads the versions that a round asks for. A proposal may need any of their bodies.
+/// Builds the read of the versions that a round asks for. It includes all bodies, because a proposal may need any.
 fn versions_read(round: &RoundId, question: &VersionQuestion) -> VersionsRead {
     VersionsRead {
         held: Held::AsHome,
@@ -41,7 +41,7 @@ fn versions_read(round: &RoundId, question: &VersionQuestion) -> VersionsRead {
 }
 
 impl RoundRequest {
-    /// What a home reads in order to answer.
+    /// The rows that must be loaded before a home answers this request of a round.
     pub(in crate::replica) fn load(&self) -> Load {
         match self {
             Self::Prepare {
@@ -82,7 +82,7 @@ impl RoundRequest {
 }
 
 impl Acceptor<'_> {
-    /// Asks a home, which may be this node.
+    /// Sends a round's request to a home, which may be this node.
     pub(crate) fn ask_home(&mut self, home: NodeId, op: OpId, ask: &RoundRequest, about: About) {
         self.send(
             home,
@@ -153,8 +153,9 @@ impl Acceptor<'_> {
             .reply_when_synced(seq, from, Message::RoundReply { op, result });
     }
 
-    /// A proposal counts as a repair: it may be chosen already, and readers wait for it. Deletions
-    /// and changes of the registry may use the last of the reserve.
+    /// Refuses to vote if this node is no home, or its disk has no room. A proposal may use as much of the disk's
+    /// reserve as a repair, because it may be chosen already, and readers wait for it. Deletions and changes of the
+    /// registry may use the last of the reserve.
     fn refuse_round(&self, round: &RoundId, proposal: Option<&Proposal>) -> Result<(), Refusal> {
         if !self
             .layout()
@@ -240,8 +241,8 @@ impl Acceptor<'_> {
         Ok((RoundReply::Stored, self.disk_mut().write_vote(batch)))
     }
 
-    /// A chosen value is valid on any disk, so a home stores it even if its answer cannot count for a
-    /// quorum.
+    /// Stores a chosen value. It is valid on any disk, so even an abstaining home stores it, but then refuses to
+    /// confirm.
     fn commit(&mut self, round: &RoundId, proposal: &Proposal, settings_version: u64) -> Voted {
         self.refuse_round(round, Some(proposal))?;
         if self.disk().trust().is_condemned() {
@@ -295,8 +296,8 @@ impl Acceptor<'_> {
         Ok((RoundReply::Stored, seq))
     }
 
-    /// Whether a round has replaced the sibling of a put that is still under way. The put is shown
-    /// nothing then, because it would write once more, above the round's sibling (rule C4).
+    /// Whether a round has replaced the sibling of a put that is still under way. The reply to the put then hides the
+    /// unknown siblings, or its second fan-out would overwrite the round's result (rule C4).
     pub(crate) fn is_replaced_by_round(&self, dot: Dot, record: &Record) -> bool {
         round_tick(record.context()) > dot.tick
             && record.context().covers(dot)

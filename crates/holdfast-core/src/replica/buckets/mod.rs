@@ -23,15 +23,15 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, majority};
 use crate::wire::message::Refusal;
 
-/// The registry as this node's rows hold it.
+/// The registry in memory, as decoded from this node's rows.
 pub(crate) struct RegistryCache {
     registry: Arc<Registry>,
     history: RegistryHistory,
-    /// How many rows of the registry could not be read in this run.
+    /// How many rows of the registry were unreadable since this process started.
     entries_unreadable: u64,
     /// Rows of the registry that are damaged here, and are fetched from other members.
     entries_damaged: Vec<Place>,
-    /// Damage hides the registry's rows behind it until it is repaired.
+    /// Damage has cut the scan of the registry short, so the rows behind it are unknown until it is repaired.
     is_registry_cut: bool,
 }
 
@@ -70,7 +70,7 @@ impl Buckets<'_> {
         &self.state.registry
     }
 
-    /// The time that the cluster has last stored (rule J2).
+    /// The trusted time, which the cluster has last stored in the registry (rule J2).
     pub(crate) fn trusted_time(&self) -> Option<TrustedTime> {
         if self.is_planted(Planted::SweptByOwnClock) {
             return Some(TrustedTime::at(self.now().wall_ms));
@@ -129,14 +129,13 @@ impl Buckets<'_> {
         bucket.map_or(0, |bucket| bucket.versions.changed_in)
     }
 
-    /// The place of a chunk's owner, if its bucket is known. Only the bucket says how its keys are
-    /// spread.
+    /// The place of the object that owns a chunk, or `None` if its bucket, which defines the sharding, is unknown.
     pub(crate) fn place_of(&self, owner: &ObjectKey) -> Option<Place> {
         let bucket = self.state.registry.bucket_by_id(owner.bucket)?;
         Some(self.place(&bucket.settings, owner))
     }
 
-    /// The old N of all buckets, and of those that this node has not heard of yet.
+    /// The values of N that buckets use, and the default N for unknown buckets. In a joint layout, the old values.
     pub(super) fn copies_in_use(&self) -> BTreeSet<u8> {
         self.registry()
             .quorums(self.layout())
@@ -147,8 +146,8 @@ impl Buckets<'_> {
             .collect()
     }
 
-    /// The highest N of any bucket; in a joint layout, the highest old one. Two members that are not both
-    /// among so many homes of a partition have nothing in common there but the registry.
+    /// The highest N of any bucket; in a joint layout, the highest old one. Two members that are not both among that
+    /// many homes of a partition have nothing in common there but the registry.
     pub(crate) fn n_max(&self) -> u8 {
         let settings = self.registry().all_bucket_settings();
         settings
@@ -163,7 +162,7 @@ impl Buckets<'_> {
         known_n(self.registry(), id)
     }
 
-    /// The present layout and registry, for a load that decides which rows to skip.
+    /// A snapshot of the layout and the registry, so that a load on another thread can decide which rows to skip.
     pub(crate) fn homes(&self) -> BucketHomes {
         BucketHomes {
             layout: self.config().layout.clone(),
@@ -181,8 +180,8 @@ impl Buckets<'_> {
         Place::of_object(settings, key, self.layout().partition_bits())
     }
 
-    /// A tally that needs this many answers from each set of homes. No client can make a strict bucket do
-    /// with less than a majority. The registry's majority comes from the layout alone (rule B2).
+    /// A quorum tally that needs `wanted` answers from each set of homes. No client can make a strict bucket do with
+    /// less than a majority. The registry's majority comes from the layout alone (rule B2).
     pub(crate) fn tally(&self, partition: Partition, settings: &BucketSettings, wanted: u8) -> Tally {
         let overruled = self
             .layout()
@@ -205,7 +204,7 @@ impl Buckets<'_> {
         tally.on_hosts_at_most(self.layout().hosts_max(settings.copies()))
     }
 
-    /// The count of a write's answers, which may have to come from two zones (rule Z2).
+    /// The quorum tally of a write, whose answers may have to come from two zones (rule Z2).
     pub(crate) fn write_tally(&self, partition: Partition, settings: &BucketSettings) -> Tally {
         let tally = self.tally(partition, settings, settings.w);
         tally.with_zone_rule(self.layout().settings().zones.rule)
@@ -215,20 +214,20 @@ impl Buckets<'_> {
         Copies::of(bucket, self.n_of(bucket))
     }
 
-    /// The N of a bucket's row. Homes are looked up by [`Self::copies_of`].
+    /// The N that a bucket's registry row stores. To look up homes, use [`Self::copies_of`].
     pub(crate) fn n_of(&self, bucket: BucketId) -> u8 {
         self.registry().n_of(bucket)
     }
 }
 
-/// What tells the homes of a bucket's keys without the node.
+/// A snapshot of the layout and the registry, from which a key's homes can be computed without the node.
 #[derive(Clone, Eq)]
 pub(crate) struct BucketHomes {
     pub(crate) layout: Arc<Layout>,
     registry: Arc<Registry>,
 }
 
-/// Keys and settings are left out, or a scan would be loaded again after every change of one.
+/// Ignores access keys and cluster settings, or every change of one would make a scan load its rows again.
 impl PartialEq for BucketHomes {
     fn eq(&self, other: &Self) -> bool {
         let has_same_buckets = || (self.registry.all_bucket_settings()).eq(other.registry.all_bucket_settings());

@@ -20,15 +20,14 @@ use crate::wire::format::record::decode_row;
 use crate::wire::format::rows::{EntryRow, decode_entry_row};
 
 impl Buckets<'_> {
-    /// Applies a changed row of the system bucket to the registry in memory. The visible sibling
-    /// may have been here before, beside a newer sibling, so its body is read from the disk, where
-    /// this batch is already visible.
+    /// Applies a changed row of the system bucket to the registry in memory. The visible sibling's body is read from
+    /// the disk, where this batch is already visible, because that sibling may have arrived in an earlier write.
     pub(in crate::replica) fn apply_to_registry(&mut self, place: &Place, record: &Record) {
         self.state.entries_damaged.retain(|damaged| damaged != place);
         if self.state.is_registry_cut
             && let Ok(read) = RegistryCache::read(self.config(), self.io().storage)
         {
-            // What the damage had hidden may be damaged itself.
+            // Take the new list of damaged rows too, because the rows that were hidden may be damaged themselves.
             self.state.is_registry_cut = read.is_registry_cut;
             self.state.entries_damaged = read.entries_damaged;
             (self.state.registry, self.state.history) = (read.registry, read.history);
@@ -61,8 +60,7 @@ impl Buckets<'_> {
         self.state.is_damaged()
     }
 
-    /// Whether damage may be why this node does not know a bucket. It does not know either how many
-    /// homes the bucket's keys have, so it cannot tell whether it is one.
+    /// Whether a bucket is unknown and registry damage may be the reason. This node then cannot tell if it is a home.
     pub(crate) fn may_have_forgotten(&self, bucket: BucketId) -> bool {
         let is_known = bucket == SYSTEM_BUCKET || self.state.registry.bucket_by_id(bucket).is_some();
         !is_known && self.is_registry_damaged() && !self.state.registry.is_past(bucket)
@@ -79,7 +77,7 @@ impl Buckets<'_> {
 }
 
 impl RegistryCache {
-    /// Reads the rows of the system bucket. Damaged rows are left out: other homes hold them.
+    /// Builds the registry from the rows of the system bucket. Damaged rows are skipped, because other homes hold them.
     pub(in crate::replica) fn read(config: &NodeConfig, storage: &dyn Storage) -> Result<Self, ReadError> {
         let settings = system_settings(config.layout.members().len());
         let place = Place::of(&settings, "", config.layout.partition_bits());

@@ -1,10 +1,10 @@
-//! The key of a chunk in comparisons and hints. Keys sort as the chunks of a disk do.
+//! Encodes the key that names a chunk in comparisons and hints. The keys sort as a disk's chunk index does.
 
 use alloc::vec::Vec;
 
 use crate::types::ids::{ChunkId, PartId, Partition};
 
-/// Length of `[partition][part id][index]`.
+/// The length of a chunk's key, `[partition][part id][index]`.
 const CHUNK_KEY_BYTES: usize = 2 + 16 + 4;
 
 /// The key of a chunk in a comparison.
@@ -16,7 +16,7 @@ pub(crate) fn chunk_key(partition: Partition, id: ChunkId) -> Vec<u8> {
     key
 }
 
-/// The last chunk of a partition before a key. `None`: the key may come before all of them.
+/// The highest possible chunk id of a partition that sorts before a key, or `None` if there is none.
 pub(crate) fn last_chunk_before(partition: Partition, from: &[u8]) -> Option<ChunkId> {
     from.strip_prefix(&partition.0.to_be_bytes())?;
     let mut key = from.to_vec();

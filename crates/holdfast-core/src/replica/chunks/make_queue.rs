@@ -1,6 +1,6 @@
-//! The pieces that this node was asked to make (rule E5), and which of them may begin.
+//! Queues the pieces that this node was asked to make (rule E5), and limits how many are made at once.
 //!
-//! A waiting request holds no body, so many can wait. They begin in order, and no asker starves.
+//! A waiting request holds no body, so many can wait. They begin in order, and no requester starves.
 //!
 //! **Invariant**: a lane holds at most [`READING_MAX`] chunks and [`BEGUN_BYTES_MAX`] of new pieces (promise P8).
 
@@ -14,19 +14,19 @@ use crate::types::storage::StoredPiece;
 use crate::wire::message::OpId;
 use crate::wire::piece_message::WantedPiece;
 
-/// Pieces that a lane makes at once. Those that wait for the disk share one sync.
+/// The most pieces that one lane of the queue makes at once. Those that wait for the disk share one sync.
 pub(crate) const BEGUN_MAX: usize = 32;
 
-/// Limits the memory of those pieces, and how long a client's write can wait behind them.
+/// The most bytes of pieces that a lane makes at once. Bounds memory, and how long a client's write waits behind them.
 const BEGUN_BYTES_MAX: u64 = 32 << 20;
 
-/// Pieces for which a lane reads at once. That keeps the sources busy, and more would only lengthen their queues.
+/// The most pieces whose sources a lane reads at once. That keeps the sources busy; more would lengthen their queues.
 const READING_MAX: usize = 8;
 
-/// Requests that wait in a lane. All members of a large cluster may ask one new disk.
+/// The most requests to make a piece that wait in one lane. All members of a large cluster may ask one new disk.
 const WAITING_MAX: usize = 2_048;
 
-/// Repairs have a lane of their own, so that they never wait for the throttle of a move.
+/// The two queues of pieces to make. Repairs have their own, so that they never wait for the throttle of a move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MakeLane {
     Repairs,
@@ -36,11 +36,11 @@ pub(crate) enum MakeLane {
 pub(crate) struct MakeRequest {
     pub(crate) wanted: WantedPiece,
     pub(crate) piece_bytes: u64,
-    /// The pieces of the chunk on this disk and on the asker's.
+    /// The pieces of the chunk that this disk holds, and those that the requesting member holds.
     pub(crate) held: Vec<(NodeId, StoredPiece)>,
     /// The layout in which the piece belongs on this disk.
     pub(crate) stamp: LayoutStamp,
-    /// A damaged piece goes first, because clients may be reading it.
+    /// The request replaces a damaged piece, and jumps the queue because clients may be reading that piece.
     pub(crate) is_urgent: bool,
 }
 
@@ -64,7 +64,7 @@ impl MakeQueue {
         self.askers.contains_key(&id)
     }
 
-    /// Adds an asker to an earlier request for the piece. Returns false if there is none.
+    /// Adds a requester to a pending request for the same piece. Returns false if there is none.
     pub(crate) fn join(&mut self, id: PieceId, asker: (NodeId, OpId)) -> bool {
         self.askers.get_mut(&id).map(|askers| askers.insert(asker)).is_some()
     }
@@ -83,7 +83,7 @@ impl MakeQueue {
         }
     }
 
-    /// Takes the next request, if the limits allow it to begin.
+    /// Takes the next waiting request for a piece, if the lane's limits allow it to begin.
     pub(crate) fn begin_next(&mut self, lane: MakeLane) -> Option<MakeRequest> {
         let lane = &mut self.lanes[lane as usize];
         let bytes = lane.waiting.front()?.piece_bytes + lane.begun.values().sum::<u64>();
@@ -101,7 +101,7 @@ impl MakeQueue {
         self.lanes[lane as usize].reading.remove(&id);
     }
 
-    /// Forgets a piece that has begun, and returns its askers.
+    /// Removes a finished or failed piece from the queue, and returns the operations that wait for the answer.
     pub(crate) fn finish(&mut self, lane: MakeLane, id: PieceId) -> BTreeSet<(NodeId, OpId)> {
         self.end_reading(lane, id);
         self.lanes[lane as usize].begun.remove(&id);

@@ -28,23 +28,21 @@ use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, ScrubRequest, Storage, StoredChunk, WriteSeq};
 use crate::wire::message::OpId;
 
-/// Who waits for a chunk.
+/// The operation that waits for the disk to read, write or remove a chunk.
 #[derive(Clone, Copy)]
 pub(crate) enum ChunkWaiter {
-    /// An operation of a member. It is answered once this batch, which says which homes the chunk
-    /// is owed to, is synced, too.
+    /// Another member's operation. Its reply also waits for the sync of this batch, which holds the chunk's hint.
     Member(NodeId, OpId, WriteSeq),
-    /// An operation of this node.
     Own(OpId),
 }
 
-/// A write or removal that the disk has not answered yet.
+/// A write or removal of pieces that the disk has not completed yet.
 struct Change {
-    /// `None`: all pieces of the chunk.
+    /// The pieces that are written or removed. A piece of `None` means all pieces of its chunk.
     pieces: Vec<(Partition, ChunkId, Option<Piece>)>,
-    /// The commit deadline of the chunk that is written. `None`: this is a removal.
+    /// The commit deadline of the chunk that is being written, or `None` for a removal.
     deadline_ms: Option<u64>,
-    /// The layout in which it began.
+    /// The layout in which the write or removal began.
     stamp: LayoutStamp,
 }
 
@@ -54,7 +52,7 @@ impl Change {
     }
 }
 
-/// Chunk operations that the disk has not answered yet, and the fingerprints.
+/// The chunk operations that the disk has not completed yet, and the fingerprints of its chunks.
 #[derive(Default)]
 pub(crate) struct ChunkWork {
     last_token: u64,
@@ -110,7 +108,7 @@ impl Chunks<'_> {
         &mut self.state.pieces
     }
 
-    /// Drops what was valid only for the previous layout.
+    /// Drops the state about missing pieces and strays that was valid only for the previous layout.
     pub(crate) fn forget_layout(&mut self) {
         if self.layout().has_codes() {
             self.state.pieces.forget_layout();
@@ -147,7 +145,7 @@ impl Chunks<'_> {
         self.io_mut().storage.write_piece(token, header, body);
     }
 
-    /// Like [`Self::write`], for a home of the chunk. If this node is none when the write ends, it hands the copy over.
+    /// Like [`Self::write`], for a home of the chunk. A node that is no home when the write ends hands the copy over.
     pub(crate) fn write_as_home(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
         let of = (header.partition, header.owner.bucket);
         self.write(waiter, header, body);
@@ -161,7 +159,7 @@ impl Chunks<'_> {
         self.io_mut().storage.remove_chunks(token, chunks);
     }
 
-    /// Removes these pieces, and leaves the others of their chunks.
+    /// Removes single pieces from this disk, and keeps any other pieces of their chunks.
     pub(crate) fn remove_pieces(&mut self, waiter: ChunkWaiter, ids: Vec<PieceId>) {
         let pieces = ids.iter().map(|id| (id.partition, id.chunk, Some(id.piece)));
         let token = self.begin_change(waiter, pieces.collect(), None);
@@ -174,7 +172,7 @@ impl Chunks<'_> {
         token
     }
 
-    /// `None`: the read has joined another, so the disk is not asked.
+    /// Registers a chunk's read and returns its token, or `None` if it has joined an equal pending read.
     fn begin_or_join_read(&mut self, waiter: ChunkWaiter, read: MemberRead) -> Option<ChunkToken> {
         let ChunkWaiter::Member(node, op, _) = waiter else {
             return Some(self.begin_read(waiter, read.range()));
@@ -215,7 +213,7 @@ impl Chunks<'_> {
         self.io_mut().storage.read_piece(token, range);
     }
 
-    /// Has the disk take the next step of a scrub.
+    /// Asks the store to check the next batch of chunks for a scrub.
     pub(crate) fn scrub(&mut self, op: OpId, request: ScrubRequest) {
         let token = self.state.token(ChunkWaiter::Own(op), DiskClass::Background);
         self.io_mut().storage.scrub_chunks(token, request);
@@ -231,12 +229,12 @@ impl Chunks<'_> {
         self.state.reads.values().any(|(range, _)| range.id == id)
     }
 
-    /// Returns who waited, once the disk has answered.
+    /// Removes and returns the waiter of a chunk operation that the disk has completed.
     pub(crate) fn take_waiter(&mut self, token: ChunkToken) -> Option<ChunkWaiter> {
         self.state.waiting.remove(&token)
     }
 
-    /// Returns what was read, once the disk has answered.
+    /// Removes a read that the disk has completed, and returns the range that it asked for.
     pub(crate) fn take_read(&mut self, token: ChunkToken) -> Option<PieceRange> {
         self.state.reads.remove(&token).map(|(range, _)| range)
     }

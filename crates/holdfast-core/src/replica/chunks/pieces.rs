@@ -1,5 +1,5 @@
-//! What this node remembers of its pieces between two inputs: damage, work in flight, and the worklist of
-//! strays. `bodies` decides what follows from it.
+//! This node's state in memory about its pieces: damage, work in flight, and the worklist of strays. The module
+//! `bodies` acts on it.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -15,23 +15,22 @@ use crate::types::ids::{ChunkId, NodeId};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
 
-/// Damaged pieces that are remembered, and as many that could not be made. The next read or comparison finds
-/// the others again.
+/// The most damaged pieces, and the most unmade ones, that are remembered. Reads and comparisons find the rest again.
 const REMEMBERED_MAX: usize = 16_384;
 
-/// The state of [`Space::Strays`].
+/// The counts and the schedule of the worklist of strays, whose rows are in [`Space::Strays`].
 #[derive(Default)]
 pub(crate) struct Worklist {
-    /// Its rows. Rows are written without a look at the disk, so only the end of a pass makes this exact.
+    /// The number of rows on the worklist. Rows are added without a read, so it is exact only at the end of a pass.
     pub(crate) count: u64,
-    /// Rows of the last pass for which no home waits. They stay beside an empty slot, a conflict or a short stripe.
+    /// The rows of the last pass that no home waits for. An empty slot, a conflict or missing pieces keep them listed.
     pub(crate) unawaited: u64,
-    /// Rows that were written in this run.
+    /// The number of rows that were added to the worklist since this process started.
     pub(crate) added: u64,
-    /// When the next pass may begin, in monotonic microseconds.
+    /// When the next pass over the strays may begin, in monotonic microseconds.
     pub(crate) next_pass_us: u64,
     pub(crate) is_passing: bool,
-    /// Passes in a row that have dropped nothing.
+    /// The number of consecutive passes that have dropped no stray.
     pub(crate) idle_passes: u32,
 }
 
@@ -85,7 +84,7 @@ impl PieceWork {
         }
     }
 
-    /// When the next pass through the worklist is due, in monotonic microseconds.
+    /// When the next pass through the worklist of strays is due, in monotonic microseconds.
     pub(crate) fn next_pass_us(&self) -> Option<u64> {
         (self.strays.count > 0 && !self.strays.is_passing).then_some(self.strays.next_pass_us)
     }
@@ -141,7 +140,7 @@ impl PieceWork {
         self.short.remove(&chunk);
     }
 
-    /// A piece was written or removed. `None`: all pieces of the chunk were removed.
+    /// Clears the known problems of a piece that was written or removed. `None` means all pieces of the chunk.
     pub(crate) fn forget(&mut self, chunk: ChunkId, piece: Option<Piece>) {
         if piece.is_none() {
             self.forget_shortage(chunk);
@@ -158,7 +157,7 @@ impl PieceWork {
         }
     }
 
-    /// In another layout other pieces belong here, and strays may have other homes.
+    /// Forgets the unmade pieces and rechecks the strays at once, because a new layout gives pieces other homes.
     pub(super) fn forget_layout(&mut self) {
         self.unmade.clear();
         self.strays.unawaited = 0;
@@ -167,7 +166,7 @@ impl PieceWork {
 }
 
 impl Worklist {
-    /// Ends the pause before the next pass, because a home may be able to confirm now.
+    /// Ends the pause before the next pass over the strays, because a home may be able to confirm its piece now.
     pub(crate) const fn hurry(&mut self) {
         (self.next_pass_us, self.idle_passes) = (0, 0);
     }
@@ -183,7 +182,7 @@ fn remember(set: &mut BTreeSet<(ChunkId, Piece)>, id: PieceId) -> bool {
 }
 
 impl Chunks<'_> {
-    /// Up to `count_max` keys of the worklist, from this one on. Its rows are empty, so a damaged one serves as well.
+    /// Up to `count_max` keys of the worklist of strays, starting at `from`. Damaged rows count, as rows have no value.
     pub(crate) fn stray_keys(&self, from: &[u8], count_max: usize) -> Result<Vec<Vec<u8>>, ReadError> {
         let mut keys = Vec::new();
         scan_skipping_corruption(self.io().storage(), Space::Strays, from, &END, &mut |key, row| {

@@ -13,10 +13,10 @@ use crate::types::ids::{ChunkId, NodeId};
 use crate::types::storage::ChunkToken;
 use crate::wire::message::OpId;
 
-/// Further readers get a read of their own, so the limit of the disk's queue also bounds those who wait here.
+/// The most readers that share one disk read. Further ones get their own, so the disk queue's limit bounds them too.
 const READERS_MAX: usize = 8;
 
-/// A read, by the message that answers it. A client must not wait for a read of background work.
+/// What must be equal for two reads to be shared. It includes the class, so no client waits for a background read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MemberRead {
     Chunk(PieceRange, DiskClass),
@@ -31,7 +31,7 @@ impl MemberRead {
 }
 
 struct SharedRead {
-    /// `None`: the chunk has changed since the read began.
+    /// The read that others may join, or `None` if the chunk has changed since the read began.
     read: Option<MemberRead>,
     first: (NodeId, OpId),
     joined: Vec<(NodeId, OpId)>,
@@ -51,7 +51,7 @@ impl SharedReads {
         self.0.insert((chunk, token), SharedRead { read, first, joined });
     }
 
-    /// Returns whether a read that has begun will answer this one.
+    /// Joins `reader` to an equal pending read, and returns whether one will answer it.
     pub(super) fn join(&mut self, read: MemberRead, reader: (NodeId, OpId)) -> bool {
         for shared in self
             .of_chunk(read.range().id.chunk)
@@ -72,7 +72,7 @@ impl SharedReads {
         self.of_chunk(chunk).for_each(|shared| shared.read = None);
     }
 
-    /// Returns the readers that have joined the first.
+    /// Ends a shared read, and returns the readers that have joined it after the first.
     pub(super) fn end(&mut self, chunk: ChunkId, token: ChunkToken) -> Vec<(NodeId, OpId)> {
         self.0
             .remove(&(chunk, token))

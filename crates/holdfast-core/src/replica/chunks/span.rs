@@ -12,7 +12,7 @@ use crate::types::place::{after_key, after_prefix};
 use crate::types::storage::{ReadError, StoredChunk};
 use crate::wire::load::Load;
 
-/// Entries that are requested from the store at a time. A walk may read this many beyond the end of its span.
+/// The chunk index entries that one call to the store returns. A walk may read this many beyond the end of its span.
 pub(crate) const PAGE_CHUNKS: usize = 128;
 
 pub(super) const LAST_ID: ChunkId = ChunkId {
@@ -28,10 +28,10 @@ pub(crate) struct ChunkSpan {
     pub(crate) last: ChunkId,
 }
 
-/// What a walk has read.
+/// The chunks that a walk through the chunk index has read, and where it stopped.
 pub(crate) struct Walked {
     pub(crate) chunks: Vec<StoredChunk>,
-    /// The part of the span for which the budget did not suffice, or the error that ended the walk.
+    /// The part of the span that is unread because the limit of entries was reached, or the error that ended the walk.
     pub(crate) rest: Result<Option<ChunkSpan>, ReadError>,
 }
 
@@ -73,7 +73,7 @@ impl ChunkSpan {
         }
     }
 
-    /// The exclusive end.
+    /// The exclusive end of this span of chunks, as a comparison key.
     pub(crate) fn end_key(self) -> Vec<u8> {
         if self.last == LAST_ID {
             after_prefix(self.partition.0.to_be_bytes().to_vec())
@@ -110,7 +110,7 @@ impl ChunkSpan {
 }
 
 impl Load {
-    /// What [`Chunks::walk`] reads of these spans, one after the other, with one budget.
+    /// The index entries that [`Chunks::walk`] reads for these spans in order, up to `budget` entries in total.
     pub(crate) fn spans(spans: Vec<ChunkSpan>, budget: usize) -> Self {
         if spans.is_empty() {
             return Self::NONE;
@@ -127,7 +127,7 @@ impl Load {
 }
 
 impl Chunks<'_> {
-    /// Reads the entries of a span, and subtracts their number from the budget.
+    /// Reads up to `budget` entries of the chunk index in a span, and subtracts their number from `budget`.
     pub(crate) fn walk(&self, span: ChunkSpan, budget: &mut usize) -> Walked {
         span.walk(budget, |after, count| self.list(span.partition, after, count))
     }

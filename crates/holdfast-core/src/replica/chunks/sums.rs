@@ -23,23 +23,23 @@ use crate::types::storage::{ChunkToken, IndexEntry, ReadError, StoredChunk};
 /// The most index entries that one step of a comparison reads, because it holds the core's lock.
 pub(crate) const CHUNKS_PER_STEP: usize = 4_096;
 
-/// Chunks of a new segment.
+/// The number of chunks in a newly cut segment of the chunk index.
 const SEGMENT_CHUNKS: usize = 512;
 
-/// A segment that has grown beyond this is cut before a part of it is summed. Its whole sum stays valid.
+/// A segment with more chunks is split before a part of it is fingerprinted. Its whole fingerprint stays valid.
 pub(crate) const SEGMENT_CHUNKS_MAX: usize = 2 * SEGMENT_CHUNKS;
 
 /// The pieces that one fingerprint covers. Either all of them belong on this disk or none does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PieceClass {
-    /// Buckets with the same homes share a class. With many buckets there would otherwise be a sum for each chunk.
+    /// The number of copies, in place of the bucket. With many buckets, each chunk would otherwise be its own class.
     pub(crate) copies: Copies,
     pub(crate) piece: Piece,
     /// The highest k of a code in use for which the chunks are long enough, or 0.
     pub(crate) k_max: u8,
 }
 
-/// A fingerprint for each class that has pieces. There are mostly one or two.
+/// One fingerprint for each class of pieces in a segment. Most segments have one or two classes.
 #[derive(Default)]
 pub(crate) struct ClassSums(pub(crate) Vec<(PieceClass, Fingerprint)>);
 
@@ -70,21 +70,21 @@ impl ClassSums {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SumState {
     Unread,
-    /// The last read failed. The next comparison tries again.
+    /// The last read of the segment has failed. The next comparison tries again.
     Unreadable,
-    /// The sums are kept current, but only to be checked against the next read.
+    /// The segment must be read again. Its fingerprints are kept current only to be checked against that read.
     Doubted,
     Known,
 }
 
-/// The chunks after those of the previous segment, up to `last`.
+/// A range of the chunk index with its fingerprints: the chunks after the previous segment, up to `last`.
 pub(crate) struct ChunkSegment {
     last: ChunkId,
     state: SumState,
     sums: ClassSums,
-    /// The last operation that had begun when the segment was read.
+    /// The last chunk operation that had begun when the segment was read. The read may include changes up to that one.
     read_at: ChunkToken,
-    /// How many chunks it has at most. The sums count pieces, of which a chunk may have several.
+    /// An upper bound on the segment's chunks. The fingerprints count pieces, of which a chunk may have several.
     chunks_max: usize,
 }
 
@@ -129,11 +129,11 @@ pub(crate) struct Overlap<'a> {
 pub(crate) struct ChunkSums {
     /// The segments of a partition are in order, and the last one ends at [`LAST_ID`].
     segments: BTreeMap<Partition, Vec<ChunkSegment>>,
-    /// The class in which each bucket is counted.
+    /// The number of copies under which each bucket's pieces are counted in the fingerprints.
     copies: BTreeMap<BucketId, Copies>,
-    /// The k of each code that the classes distinguish.
+    /// The k of each erasure code that was in use when the fingerprints were computed.
     ks: Vec<u8>,
-    /// Sums that did not match the index when it was read again.
+    /// The number of segments whose fingerprints did not match the chunk index when it was read again.
     pub(crate) wrong: u64,
 }
 
@@ -144,7 +144,7 @@ impl ChunkSums {
         segments.get_mut(at)
     }
 
-    /// The index entries of a chunk may have changed in an unknown way.
+    /// Marks a chunk's segment as unread, because the chunk's index entries may have changed in an unknown way.
     pub(super) fn forget(&mut self, partition: Partition, id: ChunkId) {
         if let Some(segment) = self.segment_of(partition, id) {
             segment.state = SumState::Unread;
@@ -177,7 +177,7 @@ impl Chunks<'_> {
         self.layout().common_copies(self.buckets.copies_of(bucket))
     }
 
-    /// Drops all sums if the layout or the registry now sorts pieces into other classes. Returns whether it did.
+    /// Drops all chunk fingerprints if the layout or the registry has changed their classes. Returns whether it did.
     pub(crate) fn drop_outdated_sums(&mut self) -> bool {
         let ks = Vec::from_iter(self.layout().codes_in_use().map(|code| code.k()));
         let mut counted = self.state.sums.copies.iter();
@@ -192,7 +192,7 @@ impl Chunks<'_> {
         is_outdated
     }
 
-    /// Has the next comparisons read all segments again, and count the sums that were wrong.
+    /// Makes the next comparisons reread the whole chunk index, and count the fingerprints that were wrong.
     pub(crate) fn doubt_sums(&mut self) {
         let segments = self.state.sums.segments.values_mut().flatten();
         for segment in segments.filter(|segment| segment.is_counted()) {
@@ -200,7 +200,7 @@ impl Chunks<'_> {
         }
     }
 
-    /// Lets the next comparison try again to read the segment with this end, if that has failed.
+    /// Lets the next comparison retry the segment of the chunk index that ends with `span`, if its read has failed.
     pub(crate) fn retry_unreadable(&mut self, span: ChunkSpan) {
         let segment = self.state.sums.segment_of(span.partition, span.last);
         if let Some(segment) = segment.filter(|segment| segment.state == SumState::Unreadable) {
@@ -208,8 +208,8 @@ impl Chunks<'_> {
         }
     }
 
-    /// The class of a piece, and its digest in comparisons. All fragments of a stripe have the same one, so
-    /// their homes agree although their bytes differ (rule E5). That of a copy is zero, as older members expect.
+    /// The class of a piece, and its digest in comparisons. All fragments of a stripe have the same digest, so their
+    /// homes agree although their bytes differ (rule E5). A copy's digest is zero, as older members expect.
     pub(crate) fn classify(&self, entry: &IndexEntry) -> (PieceClass, Digest) {
         let (sums, piece) = (&self.state.sums, entry.id.piece);
         let blocks = entry.chunk_length / self.config().block_bytes;
@@ -249,7 +249,7 @@ impl Chunks<'_> {
         self.state.sums.copies.entry(bucket).or_insert(copies);
     }
 
-    /// Counts an entry that the operation with this token has added or removed.
+    /// Updates the chunk fingerprints for an index entry that the operation with this token has added or removed.
     pub(super) fn update_sums(&mut self, token: ChunkToken, entry: &IndexEntry, is_added: bool) {
         self.remember_class(entry.bucket);
         let (class, hash) = self.hash(entry);
@@ -268,7 +268,7 @@ impl Chunks<'_> {
         }
     }
 
-    /// Reads these whole segments and cuts them, as far as one step may.
+    /// Fingerprints these segments of the chunk index and splits long ones, as far as one step may read.
     pub(crate) fn read_segments(&mut self, spans: &[ChunkSpan]) {
         let mut budget = CHUNKS_PER_STEP;
         for span in spans {
@@ -281,7 +281,7 @@ impl Chunks<'_> {
 
     fn replace_segment(&mut self, span: ChunkSpan, Walked { mut chunks, rest }: Walked) {
         if let Ok(Some(_)) = rest {
-            // Otherwise every step would leave a short segment behind.
+            // Keep only full segments of an unfinished read, or every step would leave a short segment behind.
             chunks.truncate(chunks.len() / SEGMENT_CHUNKS * SEGMENT_CHUNKS);
         }
         for chunk in &chunks {
@@ -333,7 +333,7 @@ impl Chunks<'_> {
             .any(|(of, id)| of == span.partition && span.after < Some(id) && id <= span.last)
     }
 
-    /// Counts the sums that do not match the disk. Only tests call this.
+    /// Counts the chunk fingerprints that do not match the disk. Only tests call this.
     pub(crate) fn count_wrong(&self) -> Result<u64, ReadError> {
         let (mut wrong, mut budget) = (0, usize::MAX);
         let partitions = self.state.sums.segments.keys();

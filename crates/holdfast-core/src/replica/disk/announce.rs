@@ -17,8 +17,8 @@ pub(crate) struct AnnounceOp {
 }
 
 impl AnnounceOp {
-    /// Begins an announcement, unless one to this member is under way. Each connection needs its own: the
-    /// member may have forgotten what it heard.
+    /// Begins to announce this node's start to a member, unless that is under way. Each new connection needs an
+    /// announcement, because the member may have forgotten the last one.
     pub(crate) fn spawn(step: &mut ReplicaStep<'_>, to: NodeId) {
         if step.disk_mut().state.trust.announcing.insert(to) {
             let id = step.new_op();

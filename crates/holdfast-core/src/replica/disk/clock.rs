@@ -13,31 +13,28 @@ use crate::replica::disk::identity::write_tick_bound;
 use crate::types::ids::{Life, Tick};
 use crate::types::storage::{Batch, WriteSeq};
 
-/// How far ahead of the clock the bound is set, in milliseconds. A busy node writes it once in this
-/// time.
+/// How far ahead of the clock the stored tick bound is set, in milliseconds. A busy node writes it once in this time.
 const BOUND_AHEAD_MS: u64 = 20_000;
 
-/// The bound is raised again when less than this is left, so that no write waits for it, in
-/// milliseconds.
+/// The tick bound is raised when it is less than this many milliseconds ahead, so that no write waits for it.
 const BOUND_REFRESH_MS: u64 = 8_000;
 
-/// How far the bound is set above ticks that are themselves ahead of the clock: one millisecond's
-/// worth of counter. [`BOUND_AHEAD_MS`] above those would push a node further into the future with
-/// every restart, until its peers refuse its ticks (rule S4).
+/// How far the tick bound is set above ticks that are themselves ahead of the clock: one millisecond's worth of
+/// counter. [`BOUND_AHEAD_MS`] above those would push a node further into the future with every restart, until its
+/// peers refuse its ticks (rule S4).
 const COUNTER_AHEAD: u64 = 1 << 16;
 
-/// The bound is raised again when less than this is left above such ticks.
+/// The tick bound is raised when it is less than this far above ticks that are ahead of the clock.
 const COUNTER_REFRESH: u64 = 1 << 15;
 
-/// A bound further ahead of the clock than this was raised while the clock was wrong, in
-/// milliseconds (rule S4).
+/// A tick bound more than this many milliseconds ahead of the clock was raised while the clock was wrong (rule S4).
 const BOUND_AHEAD_MAX_MS: u64 = BOUND_AHEAD_MS + 60_000;
 
 /// Ticks further ahead of the wall clock than this are refused, in milliseconds (rule S4).
 pub(crate) const TICK_AHEAD_MAX_MS: u64 = 60_000;
 
-/// Whether the clock was far ahead in an earlier run, as the bound on disk says. The clock may be
-/// wrong now rather than then. Both look the same and are handled the same.
+/// Whether the stored tick bound shows that the clock was far ahead before this start. A clock that is far behind now
+/// looks the same, and is handled the same.
 pub(crate) const fn was_ahead(bound: Tick, started_ms: u64) -> bool {
     bound.millis() > started_ms.saturating_add(BOUND_AHEAD_MAX_MS)
 }
@@ -45,26 +42,26 @@ pub(crate) const fn was_ahead(bound: Tick, started_ms: u64) -> bool {
 /// Issues the ticks and lives of one node.
 #[derive(Debug)]
 pub(crate) struct Clock {
-    /// Every tick and life of earlier runs lies below this.
+    /// The tick bound that was on disk at the start. Every tick and life from before the start lies below it.
     floor: Tick,
-    /// Ticks below this may be issued: the bound is on disk.
+    /// The tick bound that is synced to disk. Only ticks below it may be issued.
     durable: Tick,
-    /// The bound that was written last.
+    /// The tick bound that was written last, which may not be synced yet.
     written: Tick,
-    /// The batch with that bound.
+    /// The batch that holds the last written tick bound.
     written_in: WriteSeq,
-    /// The highest life that began in this run.
+    /// The highest life that began since this process started.
     life_max: Tick,
-    /// New lives begin with ticks above this one, which covers all that this node has forgotten.
+    /// The first tick of a new life must lie above this tick, which covers all tombstones that this node has erased.
     first_tick_max: Tick,
 }
 
-/// The tick would lie above the durable bound. Ask again when the bound is synced.
+/// The next tick would exceed the tick bound that is synced. The caller must retry once a higher bound is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BoundNotDurable;
 
 impl Clock {
-    /// New lives begin above the bound of earlier runs. Their ticks begin no earlier than the time at which it was written.
+    /// Starts the clock from the stored tick bound. New lives begin above it, and ticks after the time it was written.
     pub(crate) const fn start(bound: Tick) -> Self {
         Self {
             floor: bound,
@@ -76,7 +73,7 @@ impl Clock {
         }
     }
 
-    /// When an earlier run last wrote, to within seconds, in Unix milliseconds. `None`: none has.
+    /// When this node last wrote before its start, to within seconds, in Unix milliseconds. `None` if it never did.
     pub(crate) fn last_run_ms(&self) -> Option<u64> {
         self.floor.millis().checked_sub(BOUND_AHEAD_MS)
     }
@@ -91,9 +88,8 @@ impl Clock {
         }
     }
 
-    /// Begins a life above every life and bound of earlier runs, and issues its first tick. Only
-    /// the tick rises above what the key has seen: one key with ticks from the future would
-    /// otherwise push all later lives there (rule S4).
+    /// Begins a life above every earlier life and the stored tick bound, and issues its first tick. Only the tick rises
+    /// above `seen`, or one key with ticks from the future would push all later lives there (rule S4).
     pub(crate) fn life(&mut self, wall_ms: u64, seen: Tick) -> Result<(Life, Tick), BoundNotDurable> {
         let life = Tick::from_millis(wall_ms).max(self.life_max.next()).max(self.floor);
         let first_tick = Tick::from_millis(wall_ms).max(self.first_tick_max.next());
@@ -106,8 +102,8 @@ impl Clock {
         }
     }
 
-    /// This node forgets a record with ticks up to this one, while others may still hold it. Lives
-    /// that begin from now on lie above it, and so do their ticks, whatever the wall clock does.
+    /// Makes new lives and their ticks lie above `tick`, whatever the wall clock does, because this node erases a
+    /// record with such ticks that other nodes may still hold.
     pub(crate) fn forgot(&mut self, tick: Tick) {
         self.life_max = self.life_max.max(tick);
         self.first_tick_max = self.first_tick_max.max(tick);
@@ -120,20 +116,20 @@ impl Clock {
         (!is_covered).then(|| Tick::from_millis(wall_ms.max(tick.millis() + 1) + BOUND_AHEAD_MS))
     }
 
-    /// Whether a life of this run began while the clock was far ahead of what it shows now. New
-    /// lives lie above it, and other nodes refuse them (rule S4).
+    /// Whether a life began since the start while the clock was far ahead of what it shows now. New lives lie above it,
+    /// and other nodes refuse them (rule S4).
     pub(crate) const fn has_lived_ahead(&self, wall_ms: u64) -> bool {
         self.life_max.millis() > wall_ms.saturating_add(TICK_AHEAD_MAX_MS)
     }
 
-    /// Whether [`Self::has_lived_ahead`] holds and another start would end it: a start, too, would conclude
-    /// from the bound on disk that the clock was wrong.
+    /// Whether [`Self::has_lived_ahead`] holds and a restart would end that, because the stored tick bound would show
+    /// it that the clock was wrong.
     pub(crate) const fn is_stuck_ahead(&self, wall_ms: u64) -> bool {
         self.has_lived_ahead(wall_ms) && was_ahead(self.durable, wall_ms)
     }
 
-    /// Adds a higher bound to `batch` if one is due for ticks up to `needed`. Call
-    /// [`Clock::bound_written`] then.
+    /// Adds a higher tick bound to `batch` if ticks up to `needed` require one. Call [`Clock::bound_written`]
+    /// afterwards.
     pub(crate) fn raise(&self, wall_ms: u64, needed: Tick, batch: &mut Batch) -> Option<Tick> {
         let base = needed.max(self.floor).max(self.life_max);
         let above = |clock_ms, counter| Tick::from_millis(wall_ms + clock_ms).max(Tick(base.0.saturating_add(counter)));
@@ -145,31 +141,31 @@ impl Clock {
         Some(bound)
     }
 
-    /// Adds the next higher bound to `batch`, which distinguishes this run from earlier ones. Call
-    /// [`Clock::bound_written`] then.
+    /// Adds a tick bound that is higher by one to `batch`, which distinguishes this process run from earlier ones. Call
+    /// [`Clock::bound_written`] afterwards.
     pub(crate) fn raise_by_one(&self, batch: &mut Batch) -> Tick {
         let bound = self.written.next();
         write_tick_bound(bound, batch);
         bound
     }
 
-    /// The bound of [`Clock::raise`] was written in this batch.
+    /// Records that the tick bound from [`Clock::raise`] was written in batch `seq`.
     pub(crate) fn bound_written(&mut self, bound: Tick, seq: WriteSeq) {
         self.written = self.written.max(bound);
         self.written_in = seq;
     }
 
-    /// The batch with the bound that was written last.
+    /// The batch that holds the last written tick bound.
     pub(crate) const fn written_in(&self) -> WriteSeq {
         self.written_in
     }
 
-    /// No tick of this run or an earlier one lies above this.
+    /// The tick bound that is synced to disk. No tick that this node has ever issued lies above it.
     pub(crate) const fn durable(&self) -> Tick {
         self.durable
     }
 
-    /// Everything up to this batch is on disk.
+    /// Notes that all batches up to `seq` are synced, which may make a higher tick bound usable.
     pub(crate) fn synced(&mut self, seq: WriteSeq) {
         if seq >= self.written_in {
             self.durable = self.written;

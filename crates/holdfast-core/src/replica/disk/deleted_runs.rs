@@ -19,16 +19,16 @@ use crate::wire::format::hint::row_in_hint;
 use crate::wire::format::limit::OBJECT_KEY_BYTES_MAX;
 use crate::wire::format::record::record_in_row;
 
-/// Fewer rows are read faster than another fetch is made.
+/// The fewest tombstones that are remembered as a run. Fewer are read faster than a listing makes another fetch.
 pub(crate) const RUN_ROWS_MIN: usize = 64;
 
-/// With more runs than this, all are forgotten. That also removes those whose tombstones have been collected.
+/// With more runs of tombstones than this, all are forgotten. That also drops those that have been collected.
 const RUNS_MAX: usize = 4_096;
 
-/// The keyspace of the records, or that of the index for walks of versions; and the shard.
+/// Where a run of tombstones lies: the keyspace (records, or the version index), partition, bucket and shard.
 pub(crate) type RunScope = (Space, Partition, BucketId, u16);
 
-/// A range of keys, including both ends.
+/// A range of keys that holds only tombstones on this disk, including both ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Run {
     pub(crate) from: String,
@@ -37,7 +37,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// The first key behind the run.
+    /// The first key after this run of tombstones.
     pub(crate) fn after(&self) -> String {
         format!("{}\0", self.last)
     }
@@ -48,7 +48,7 @@ impl Run {
     }
 }
 
-/// The runs of one shard, which ascend and do not overlap. A load shares them without copying.
+/// The runs of tombstones in one shard, sorted and without overlaps. A load shares them without copying.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ShardRuns(Arc<Vec<Run>>);
 
@@ -58,12 +58,12 @@ impl ShardRuns {
         self.0.get(at).is_some_and(|run| *run.from <= *key).then_some(at)
     }
 
-    /// The run in which a key lies.
+    /// The run of tombstones that contains a key.
     pub(crate) fn around(&self, key: &str) -> Option<&Run> {
         self.index_of(key).map(|at| &self.0[at])
     }
 
-    /// Adds a run, and merges it with those that it touches.
+    /// Adds a run of tombstones, and merges it with the runs that it overlaps or adjoins.
     fn add(&mut self, mut new: Run) {
         let first = self.0.partition_point(|run| run.is_apart_from(&new.from));
         let end = self.0.partition_point(|run| !new.is_apart_from(&run.from));
@@ -72,7 +72,7 @@ impl ShardRuns {
         if touched.iter().any(is_known) || touched.is_empty() && new.row_count < RUN_ROWS_MIN {
             return;
         }
-        // Rows that are walked again must not be counted twice.
+        // Count the rows of overlapping runs only once, because the new run has scanned them again.
         let (mut walked_again, mut beside) = (0, 0);
         for run in touched {
             let overlaps = run.from <= new.last && new.from <= run.last;
@@ -85,8 +85,8 @@ impl ShardRuns {
         Arc::make_mut(&mut self.0).splice(first..end, [new]);
     }
 
-    /// Takes a key out of its run. Each part gets half of the rows, so that many splits cannot leave many tiny runs
-    /// that look long.
+    /// Splits a run of tombstones at a key. Each part is assumed to have half of the rows, so that many splits cannot
+    /// leave many tiny runs that look long.
     fn split(&mut self, key: &str) {
         let Some(at) = self.index_of(key) else { return };
         let Run { from, last, row_count } = self.0[at].clone();
@@ -99,7 +99,7 @@ impl ShardRuns {
     }
 }
 
-/// A string shortly before a key. It may become the marker of a short page, so it is no longer than a key may be.
+/// A string that sorts shortly before a key. It may become a listing's marker, so it obeys the length limit of keys.
 fn text_before(key: &str) -> String {
     let mut text = String::from(key);
     if let Some(lower) = text
@@ -124,7 +124,7 @@ impl DeletedRuns {
         self.shards.get(&scope)
     }
 
-    /// Notes a range in which a walk has found only tombstones. No write may lie between that walk and this call.
+    /// Remembers a range in which a listing has found only tombstones. No write may lie between its scan and this call.
     pub(crate) fn learn(&mut self, scope: RunScope, run: Run) {
         if run.row_count >= RUN_ROWS_MIN {
             self.shards.entry(scope).or_default();
@@ -147,7 +147,7 @@ impl DeletedRuns {
         }
     }
 
-    /// Splits the runs into which a batch puts anything but a tombstone.
+    /// Splits the runs of tombstones into which a batch writes anything but a tombstone.
     pub(super) fn note(&mut self, batch: &Batch) {
         if self.shards.is_empty() {
             return;

@@ -1,6 +1,7 @@
-//! A lost disk that can still be read proves that a half lacks no write (rules T5, R6).
+//! Uses a lost disk that can still be read, a *guarantor*, to prove that the surviving half of a machine's disks lacks
+//! no write (rules T5, R6).
 //!
-//! A write that the half lacks lies on W lost disks. So if the half holds every record of a *guarantor*, only the other
+//! A write that the half lacks lies on W lost disks. So if the half holds every record of a guarantor, only the other
 //! lost disks can hide a write, and they are usually fewer than W.
 //!
 //! **Invariant**: no record of a guarantor is ever served or merged, so it cannot bring back a deletion.
@@ -43,16 +44,16 @@ impl Guarantor {
         })
     }
 
-    /// Whether the member has seen a layout that the half has not. The lost disks may then have removed the half, and
-    /// have acknowledged writes without this one.
+    /// Whether the lost member has seen a layout that the surviving half has not. The lost disks may then have removed
+    /// the half, and have acknowledged writes without this member.
     pub(crate) fn is_ahead_of(&self, layout: &Layout) -> bool {
         self.layout > layout.stamp()
     }
 
-    /// Whether a read would find the same siblings with the guarantor's record as with the half's alone.
+    /// Whether merging the lost disk's record into the surviving half's record leaves the siblings unchanged.
     #[must_use]
     pub fn adds_nothing(of_guarantor: &Record, of_half: &Record) -> bool {
-        // The half may have collected a tombstone that the guarantor was about to collect (rule G3).
+        // A tombstone that only the lost disk has adds nothing: the surviving half may have collected it (rule G3).
         if of_half.siblings().is_empty() && of_guarantor.is_tombstone() {
             return true;
         }

@@ -11,56 +11,54 @@ use crate::types::announcement::FormerActor;
 use crate::types::ids::{ActorId, Tick};
 use crate::types::storage::{Batch, ReadError, Space, Storage};
 
-/// Key of the identity row in [`Space::Meta`].
 pub(in crate::replica) const IDENTITY_KEY: &[u8] = b"identity";
 
 /// Key of the tick bound in [`Space::Meta`]. It is apart from the identity because it is written
 /// while the node runs.
 pub(crate) const TICK_BOUND_KEY: &[u8] = b"tick-bound";
 
-/// First byte of the tick bound's row.
+/// The format version in the first byte of the tick bound's row.
 const TICK_BOUND_VERSION: u8 = 1;
 
-/// First byte of the identity row.
+/// The format version in the first byte of the identity row.
 const IDENTITY_VERSION: u8 = 4;
 
 /// Length of the identity row: version, actor, boot, unclean boot, clean mark, kernel, birth, state
 /// of the disk, former actor with its boot and bound, whether a bound is unproven, and that bound.
 const IDENTITY_BYTES: usize = 1 + 8 + 8 + 8 + 1 + 16 + 8 + 1 + 3 * 8 + 1 + 8;
 
-/// What this node knows of its data (rules S1, S2).
+/// Whether this node's data directory is complete, new, being refilled, or an old copy (rules S1, S2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DataState {
-    /// The data hold all that this node has acknowledged.
+    /// The data directory holds all that this node has acknowledged.
     Whole,
-    /// The data began with this run. No member has said yet whether this node had other data before.
+    /// The data directory is new, and no member has said yet whether this node had another one before.
     New,
-    /// This node had other data before, and these are being filled from other nodes.
+    /// This node has lost an earlier data directory, and is refilling this one from other nodes.
     Lost,
-    /// The data are an old copy. Their rows must not be used.
+    /// The data directory was restored from an old copy. Its rows must not be used.
     Old,
 }
 
-/// The facts in the identity row.
+/// The stored identity of this node's data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Identity {
-    /// A new actor for each new data directory.
+    /// The actor in the dots that this node issues. Each new data directory gets a new one.
     pub(crate) actor: ActorId,
-    /// Raised by every start.
+    /// The number of this start, which every start raises by one.
     pub(crate) boot: u64,
-    /// The last start after a run that may have lost dots which it had sent. Copies whose life
-    /// began before it begin a new one (rule D2).
+    /// The number of the last start after a crash that may have lost dots which had been sent. Copies whose life began
+    /// before that start begin a new life (rule D2).
     pub(crate) unclean_boot: u64,
-    /// When the data began, in Unix milliseconds.
+    /// When the data directory was created, in Unix milliseconds.
     pub(crate) born_ms: u64,
     pub(crate) disk: DataState,
-    /// The actor that these data had before. All zero: none.
+    /// The actor that this data directory had before a wrong clock forced a new one (rule S4), or all zero.
     pub(crate) former: FormerActor,
-    /// The tick bound when others last confirmed the data. `None`: they have confirmed them in this
-    /// run. An old copy of a disk raises its bound like any other disk, so what it has written
-    /// since proves nothing (rule S1).
+    /// The tick bound when other members last confirmed this disk, or `None` if they have since this start. An old copy
+    /// of a disk raises its bound like any other disk, so what it has written since proves nothing (rule S1).
     pub(crate) proven_bound: Option<Tick>,
-    /// The running kernel.
+    /// Identifies the running kernel. A restart under the same kernel has lost no writes (rule D2).
     kernel: [u8; 16],
 }
 
@@ -79,7 +77,7 @@ impl Identity {
     ) -> Result<Self, ReadError> {
         let was_ahead = was_ahead(bound, config.started_ms);
         let is_alone = config.layout.members().len() == 1;
-        // A rolled-back disk must take its old records first (rule T7).
+        // A rolled-back disk does not give up at its start, because it must merge its old records first (rule T7).
         let gives_up = config.gives_up_lost_data && !is_rolled_back(storage);
         let identity = match storage.get(Space::Meta, IDENTITY_KEY)? {
             None => Self {
@@ -88,7 +86,7 @@ impl Identity {
                 unclean_boot: 0,
                 born_ms: config.started_ms,
                 disk: match config.is_disk_lost {
-                    // No other node can fill this disk, or the operator has given up the lost data.
+                    // An empty disk counts as complete if no other node can refill it, or the operator gave up.
                     _ if is_alone || gives_up => DataState::Whole,
                     true => DataState::Lost,
                     false => DataState::New,
@@ -106,9 +104,8 @@ impl Identity {
                 } else {
                     boot
                 };
-                // Of two data directories of a node, the one that was born later is the newer (rule
-                // S1). These are born right after the old actor's, so any directory that has
-                // replaced those since is newer.
+                // Under a new actor, date the directory just after its old creation time. The later of a node's
+                // directories counts as the newer (rule S1), so any that has replaced this one stays newer.
                 let born_ms = last.born_ms.saturating_add(u64::from(was_ahead));
                 let proven = last.proven_bound.unwrap_or(bound);
                 let known_as = FormerActor {
@@ -139,7 +136,7 @@ impl Identity {
         batch.put(Space::Meta, IDENTITY_KEY.to_vec(), self.encode(false));
     }
 
-    /// Marks a clean end.
+    /// Adds the marker of a clean shutdown to a batch.
     pub(crate) fn stop(&self, batch: &mut Batch) {
         batch.put(Space::Meta, IDENTITY_KEY.to_vec(), self.encode(true));
     }
@@ -164,9 +161,9 @@ impl Identity {
 
     pub(super) fn decode(row: &[u8]) -> Option<(Self, bool)> {
         let (born_ms, disk) = match (row.first()?, row.len()) {
-            // Version 1 has no time of birth.
+            // Version 1 of the identity row has no creation time.
             (1, 42) => (0, DataState::Whole),
-            // Version 2 has no former actor, and version 3 no proven bound.
+            // Version 2 of the identity row has no former actor, and version 3 no proven tick bound.
             (2, 51) | (3, 75) | (&IDENTITY_VERSION, IDENTITY_BYTES) => {
                 let born_ms = row[42..50].try_into().ok().map(u64::from_be_bytes)?;
                 let disk = match row[50] {
@@ -208,7 +205,7 @@ impl Identity {
     }
 }
 
-/// The tick bound on disk. Zero: none was ever written.
+/// Reads the stored tick bound, which is zero if none was ever written.
 pub(crate) fn read_tick_bound(storage: &dyn Storage) -> Result<Tick, ReadError> {
     let row = storage.get(Space::Meta, TICK_BOUND_KEY)?;
     row.map_or(Ok(Tick(0)), |row| decode_tick_bound(&row))

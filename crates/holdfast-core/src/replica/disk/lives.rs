@@ -13,10 +13,10 @@ impl Disk<'_> {
         local.life.0 > 0 && local.life_boot >= self.state.identity.unclean_boot
     }
 
-    /// Issues a tick for a write of a key whose copy is `local`, and the life that it belongs to. A
-    /// copy continues its life if that began after the last unclean start. Otherwise a new life
-    /// begins with this write (rule D2). While some members have not confirmed this disk, a life of
-    /// an earlier run may have gone on elsewhere (rule S1).
+    /// Issues a tick for a write of a key whose copy is `local`, and the life that it belongs to. A copy continues its
+    /// life if that began after the last unclean start. Otherwise a new life begins with this write (rule D2). Until
+    /// all members have confirmed this disk, a life from before the start is not continued either: the disk may be an
+    /// old copy that lacks later ticks of that life (rule S1).
     pub(crate) fn issue_tick(&mut self, local: &RowLocal, seen: Tick) -> Result<(RowLocal, Tick), BoundNotDurable> {
         let wall_ms = self.now().wall_ms;
         if self.is_planted(Planted::LivesLeftOut) {

@@ -41,22 +41,22 @@ use crate::types::invariant::invariant;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
 use crate::wire::message::{Envelope, Message};
 
-/// What a node remembers of its disk between two inputs.
+/// The state in memory of this node's disk: its identity, trust, clock and pending syncs.
 pub(crate) struct DiskState {
     identity: Identity,
     /// Whether this node may answer for what its disk holds.
     trust: DiskTrust,
     refill: RefillState,
-    /// The old homes whose rows and acceptor states this node has copied in this layout.
+    /// The homes of the old layout whose rows and acceptor states this node has copied since the layout changed.
     filled_from: BTreeSet<NodeId>,
     /// What this node has heard of the other members' disks.
     peer_history: PeerHistory,
     clock: Clock,
-    /// Since when this node has known that it must start again, in monotonic microseconds.
+    /// Since when a restart has been due because the clock was far ahead (rule S4), in monotonic microseconds.
     stuck_ahead_since_us: Option<u64>,
     syncs: SyncQueue,
     deleted_runs: DeletedRuns,
-    /// Requests refused in this run because too much was in flight.
+    /// The number of requests that were refused since the start, because too much was in flight.
     refused: u64,
 }
 
@@ -94,7 +94,7 @@ impl DiskState {
             DataState::Lost => RefillState::read(config, storage),
             _ => RefillState::default(),
         };
-        // A last member that was rolled back can still be filled from its old records.
+        // A rolled-back sole member does not count as alone, because it can still refill from its old records.
         let is_alone = config.layout.members().len() == 1 && !refill.status.is_rolled_back;
         Ok(Self {
             identity,
@@ -130,7 +130,7 @@ impl DiskState {
         self.refused
     }
 
-    /// Everything up to this batch is on disk.
+    /// The last batch that is synced to disk.
     pub(super) const fn synced(&self) -> WriteSeq {
         self.syncs.synced()
     }
@@ -173,8 +173,8 @@ impl Disk<'_> {
         &mut self.state.deleted_runs
     }
 
-    /// Makes new lives begin above this tick, also after a restart, so that a record with ticks up to it can be forgotten.
-    /// Returns false if that needs a higher bound, which an unconfirmed disk must not write (rule S1).
+    /// Makes new lives begin above this tick, also after a restart, so that a record with ticks up to it can be erased.
+    /// Returns false if that needs a higher tick bound, which an unconfirmed disk must not write (rule S1).
     pub(super) fn forget_ticks(&mut self, up_to: Tick) -> bool {
         if let Some(bound) = self.state.clock.bound_to_forget(self.now().wall_ms, up_to) {
             if !self.state.trust.is_confirmed() {
@@ -194,12 +194,12 @@ impl Disk<'_> {
         self.io().storage.is_full()
     }
 
-    /// Whether half of that reserve is gone, too, so that repairs are refused.
+    /// Whether half of the reserve of free space is used, so that even repairs are refused.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.io().storage.is_exhausted()
     }
 
-    /// Whether even a deletion finds no room.
+    /// Whether the disk is so full that even deletions are refused.
     pub(crate) fn refuses_deletions(&self) -> bool {
         self.io().storage.refuses_deletions()
     }
@@ -209,7 +209,7 @@ impl Disk<'_> {
         self.io().storage.has_lasting_damage()
     }
 
-    /// A row of [`Space::Meta`], in which background work keeps its progress.
+    /// Reads a row of [`Space::Meta`], the keyspace in which background work keeps its progress.
     pub(crate) fn read_meta(&self, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         self.io().storage.get(Space::Meta, key)
     }
@@ -230,7 +230,7 @@ impl Disk<'_> {
         self.wait(seq, SyncWaiter::Reply(to, envelope));
     }
 
-    /// Waits until everything up to `seq` is on disk. If it already is, the waiter is served at the end of this input.
+    /// Queues `waiter` until all batches up to `seq` are synced. If they are, it is served at the end of this input.
     pub(crate) fn wait(&mut self, seq: WriteSeq, waiter: SyncWaiter) {
         invariant!(
             self,
@@ -264,12 +264,12 @@ impl Disk<'_> {
         waiters
     }
 
-    /// Whether the disk is so far behind that nothing more may wait for it.
+    /// Whether so many replies wait for a sync that no further one may be queued.
     pub(crate) fn is_far_behind(&self) -> bool {
         self.state.syncs.is_full()
     }
 
-    /// Whether a member's write must be refused because the disk is far behind.
+    /// Whether a member's write must be refused because too many replies wait for a sync. Counts the refusal.
     pub(super) fn refuses_more(&mut self) -> bool {
         let refuses = self.is_far_behind();
         if refuses {
@@ -283,9 +283,9 @@ impl Disk<'_> {
         self.state.refused += 1;
     }
 
-    /// Writes a batch whose highest tick is `seen` (0: the batch has no ticks), and raises the tick bound
-    /// in it if that is due. Until others have confirmed this disk, the bound stays: the node does not know
-    /// yet whether its clock is right, and must not report a higher bound (rule S1).
+    /// Writes a batch whose highest tick is `seen` (0: the batch has no ticks), and raises the tick bound in it if that
+    /// is due. Until other members have confirmed this disk, the bound stays: the node does not know yet whether its
+    /// clock is right, and must not report a higher bound (rule S1).
     pub(crate) fn write(&mut self, mut batch: Batch, seen: Tick) -> WriteSeq {
         self.fingerprints.note_in_fingerprints(&batch);
         self.state.deleted_runs.note(&batch);
@@ -311,8 +311,7 @@ impl Disk<'_> {
         }
     }
 
-    /// After [`BoundNotDurable`]: raises the bound if that has not begun, and returns the batch to
-    /// wait for.
+    /// Raises the tick bound after [`BoundNotDurable`], unless that has begun, and returns the batch to wait for.
     pub(crate) fn await_bound(&mut self, _: BoundNotDurable, seen: Tick) -> WriteSeq {
         let mut batch = Batch::default();
         if let Some(bound) = self.state.clock.raise(self.now().wall_ms, seen, &mut batch) {

@@ -16,51 +16,50 @@ use crate::types::member::facts::NodeFacts;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
 use crate::types::time::Now;
 
-/// Key of the row in [`Space::Meta`].
+/// The key of the row in [`Space::Meta`] that stores the history of the other members' disks.
 pub(crate) const HEARD_KEY: &[u8] = b"heard";
 
-/// First byte of the row.
+/// The format version in the first byte of the peer history's row.
 const HEARD_VERSION: u8 = 1;
 
-/// A bound is noted on disk again when it has grown by this much, in milliseconds.
+/// A member's tick bound is stored again once it has grown by this much, in milliseconds.
 const NOTE_EVERY_MS: u64 = 60_000;
 
-/// All members are written in one row, so its length and the news for it both grow with them. After
-/// news from gossip was written, further news waits a second for every so many members.
+/// After the peer history was written for gossip, the next such write waits a second for each this many members. All
+/// members share one row, so both its length and its rate of change grow with them.
 const MEMBERS_PER_SECOND_OF_PAUSE: usize = 25;
 
-/// What was heard of one member.
+/// What this node has heard of one member's data directory, its starts and its tick bounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct PeerRecord {
     actor: ActorId,
     born_ms: u64,
-    /// The last run that was heard of, and the number of its start.
+    /// The id of the member's latest known process run, and the number of that start.
     run: u64,
     boot: u64,
-    /// The highest tick bound heard from that run.
+    /// The highest tick bound heard from the member's latest run.
     bound: Tick,
-    /// The highest of earlier runs.
+    /// The highest start number and the highest tick bound heard from the member's earlier runs.
     boot_before: u64,
     bound_before: Tick,
-    /// The member had other data before.
+    /// The member's data directory has replaced an earlier one.
     is_replacement: bool,
 }
 
-/// What was heard of all other members.
+/// What this node has heard of the data directories of all other members.
 #[derive(Debug, Default)]
 pub(crate) struct PeerHistory {
     members: BTreeMap<NodeId, PeerRecord>,
-    /// The bound of each member when it was last noted, in milliseconds.
+    /// The tick bound of each member when it was last marked for storing, in milliseconds.
     noted_ms: BTreeMap<NodeId, u64>,
-    /// News from gossip has not been written yet.
+    /// Gossip has changed the peer history since it was last written to disk.
     is_unwritten: bool,
-    /// That news waits until this time, in monotonic microseconds.
+    /// Changes from gossip are not written to disk before this time, in monotonic microseconds.
     paused_until_us: u64,
 }
 
 impl PeerHistory {
-    /// Reads what is on disk. If that cannot be read, the history begins anew: the members announce
-    /// themselves again.
+    /// Reads the stored peer history. A damaged one begins anew, because the members announce themselves again.
     pub(crate) fn read(storage: &dyn Storage) -> Result<Self, ReadError> {
         let row = match storage.get(Space::Meta, HEARD_KEY) {
             Ok(Some(row)) => row,
@@ -84,8 +83,7 @@ impl PeerHistory {
         past.is_some_and(|past| past.actor == actor && past.boot <= boot && past.bound.max(past.bound_before) <= bound)
     }
 
-    /// A member announces itself. Returns what is known of it, and whether there is something new
-    /// to be written.
+    /// Records a member's announcement of its start. Returns what was known before, and whether a write is needed.
     pub(crate) fn announced(&mut self, node: NodeId, said: &Announcement) -> (PriorKnowledge, bool) {
         let fresh = PeerRecord::beginning_with(said);
         let Some(past) = self.members.get_mut(&node) else {
@@ -114,7 +112,7 @@ impl PeerHistory {
             return (known, is_newer);
         }
         if past.run == said.run {
-            // Gossip may have told of this start first, and a start is on disk before it is answered.
+            // Gossip may have reported this start first, but it must still be written before it is answered.
             return (past.judge(said), self.is_unwritten);
         }
         let next = PeerRecord {
@@ -131,7 +129,7 @@ impl PeerHistory {
         (known, is_news)
     }
 
-    /// A member reports its tick bound in gossip. Returns whether that should be written.
+    /// Records the tick bound that a member reports in gossip. Returns whether the history should be written.
     pub(crate) fn told(&mut self, node: NodeId, facts: &NodeFacts) -> bool {
         let NodeFacts {
             actor,
@@ -141,7 +139,7 @@ impl PeerHistory {
             ..
         } = *facts;
         let Some(past) = self.members.get_mut(&node) else {
-            // This node has forgotten what it heard, or was not told yet.
+            // The member is unknown, because this node has lost its history or has had no announcement yet.
             let first = PeerRecord::beginning_with(&Announcement {
                 actor,
                 born_ms: 0,
@@ -157,8 +155,8 @@ impl PeerHistory {
             return false;
         }
         if past.run != run && boot > past.boot {
-            // The member has started again, and has not announced itself to this node yet. News of
-            // its earlier run comes late.
+            // The member has restarted, and has not announced that to this node yet. Later gossip about its earlier run
+            // is ignored.
             past.boot_before = past.boot_before.max(past.boot);
             past.bound_before = past.bound_before.max(past.bound);
             (past.run, past.boot, past.bound) = (run, boot, bound);
@@ -175,7 +173,7 @@ impl PeerHistory {
         is_due
     }
 
-    /// Whether to write now what gossip has told. `is_news`: it has just told something that must be written.
+    /// Whether to write the changes from gossip now. `is_news` says that gossip has just made a change worth writing.
     pub(crate) fn is_write_due(&mut self, is_news: bool, now: Now) -> bool {
         self.is_unwritten |= is_news;
         let is_due = self.is_unwritten && now.mono_us >= self.paused_until_us;
@@ -207,7 +205,7 @@ impl PeerHistory {
 }
 
 impl PeerRecord {
-    /// The first announcement that is heard of a member.
+    /// Creates the record of a member from the first announcement that this node hears.
     const fn beginning_with(said: &Announcement) -> Self {
         Self {
             actor: said.actor,
@@ -221,7 +219,7 @@ impl PeerRecord {
         }
     }
 
-    /// Whether nothing was heard of these data that is later than their end under the former actor.
+    /// Whether this node has heard nothing later than the start and tick bound with which the former actor ended.
     fn ends_with(&self, former: &FormerActor) -> bool {
         let (boot, bound) = (self.boot.max(self.boot_before), self.bound.max(self.bound_before));
         boot < former.boot && bound <= former.bound

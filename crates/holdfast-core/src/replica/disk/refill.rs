@@ -21,7 +21,7 @@ use crate::types::place::Place;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::effect::Effect;
 
-/// What the status shows of a refill. Both are false on a disk that is not refilling.
+/// What the status shows of a disk's refill. Both flags are false on a disk that is not refilling.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RefillStatus {
     /// The disk was an old copy. It has kept its pieces, and its records have been moved aside.
@@ -43,9 +43,9 @@ pub struct RefillWaits {
 enum GivingUp {
     #[default]
     No,
-    /// An operator has given up. That takes effect once the refill is stuck.
+    /// An operator has given up the lost data. That takes effect once the refill is stuck.
     Ordered,
-    /// Old records are being read. Another layout has other homes, so reading restarts if this one changes.
+    /// The old records are being merged under this layout. A new layout has other homes, so it restarts the merge.
     TakingOldRecords(LayoutStamp),
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn is_rolled_back(storage: &dyn Storage) -> bool {
 }
 
 impl RefillState {
-    /// The state of a disk that is refilling.
+    /// Reads the stored refill state of a disk that is refilling.
     pub(super) fn read(config: &NodeConfig, storage: &dyn Storage) -> Self {
         let row = storage.get(Space::Meta, ROLLED_BACK_KEY).ok().flatten();
         let (ids, _) = row.as_deref().unwrap_or_default().as_chunks();
@@ -90,7 +90,7 @@ impl Disk<'_> {
         }
     }
 
-    /// Updates whether the refill is stuck, and if so carries out an order to give up. Runs at the end of each input.
+    /// Updates after each input whether the refill is stuck, and if so carries out an operator's order to give up.
     pub(crate) fn judge_refill(&mut self) {
         if !self.state.trust.is_filling() {
             return;
@@ -139,7 +139,7 @@ impl Disk<'_> {
         }
     }
 
-    /// Whether this rolled-back disk is a home of these keys, and has copied them from no sound home.
+    /// Whether this rolled-back disk is a home in this partition, and has copied it from no home with complete data.
     pub(super) fn lacks_sound_home(&self, partition: Partition, n: Copies) -> bool {
         let (refill, homes) = (&self.state.refill, || self.layout().old_homes(partition, n));
         refill.status.is_rolled_back
@@ -147,8 +147,8 @@ impl Disk<'_> {
             && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
     }
 
-    /// Whether an old record may be merged. Rows of the registry never are, because they would revive revoked keys and
-    /// deleted buckets.
+    /// Whether a record from before the rollback may be merged. Rows of the registry never are, because they would
+    /// revive revoked keys and deleted buckets.
     pub(in crate::replica) fn takes_old_record(&self, place: &Place) -> bool {
         let bucket = self.buckets().registry().bucket_by_id(place.bucket);
         self.state.refill.giving_up == GivingUp::TakingOldRecords(self.layout().stamp())
@@ -157,7 +157,7 @@ impl Disk<'_> {
             && self.lacks_sound_home(place.partition, self.buckets().copies_of(place.bucket))
     }
 
-    /// A page of old records is on disk. `next` is `None` after the last one.
+    /// Continues after a page of old records is synced: reads the page at `next`, or ends the refill if that is `None`.
     pub(in crate::replica) fn old_records_taken(&mut self, next: Option<OldRecordsCursor>) {
         let GivingUp::TakingOldRecords(stamp) = self.state.refill.giving_up else {
             return;
@@ -173,7 +173,7 @@ impl Disk<'_> {
         }
     }
 
-    /// The old records cannot be read, so the disk waits for an operator again.
+    /// Cancels the order to give up because the old records are unreadable, so the refill waits for an operator again.
     pub(crate) const fn old_records_failed(&mut self) {
         self.state.refill.giving_up = GivingUp::No;
     }

@@ -16,7 +16,7 @@ use crate::wire::effect::Effect;
 const TURN_MS: u64 = 15_000;
 
 impl Disk<'_> {
-    /// Asks for a restart if that helps, it is this node's turn, and all other members are up.
+    /// Asks for a restart if lives lie in the future (rule S4), it is this node's turn, and all other members are up.
     pub(crate) fn judge_lives(&mut self) {
         let helps = self.state.clock.is_stuck_ahead(self.now().wall_ms)
             && self.membership().gossip.is_clock_confirmed(self.io().clock);

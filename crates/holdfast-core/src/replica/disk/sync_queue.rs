@@ -8,8 +8,7 @@ use crate::types::ids::NodeId;
 use crate::types::storage::WriteSeq;
 use crate::wire::message::{Envelope, OpId};
 
-/// The most replies that may wait for the disk. A working disk has some hundreds waiting; each is some
-/// hundred bytes.
+/// The most replies that may wait for a sync. A working disk has some hundreds waiting, of some hundred bytes each.
 const WAITING_MAX: usize = 32_768;
 
 /// What waits for a batch to be on disk.
@@ -20,13 +19,13 @@ const WAITING_MAX: usize = 32_768;
 pub(crate) enum SyncWaiter {
     /// A reply that promises that the batch is on disk.
     Reply(NodeId, Envelope),
-    /// An operation that counts this node's copy.
+    /// An operation that counts this node's copy towards its quorum once the batch is synced.
     OwnCopy(OpId),
-    /// An operation that needs a tick above the bound that was on disk when it asked.
+    /// An operation that waits for a higher tick bound to be synced, so that it can issue its tick.
     TickBound(OpId),
 }
 
-/// Who waits for which batch, in the order of the batches.
+/// The replies and operations that wait for a sync, in the order of their batches.
 #[derive(Default)]
 pub(crate) struct SyncQueue {
     synced: WriteSeq,
@@ -34,17 +33,17 @@ pub(crate) struct SyncQueue {
 }
 
 impl SyncQueue {
-    /// Everything up to this batch is on disk.
+    /// The last batch that is synced to disk.
     pub(crate) const fn synced(&self) -> WriteSeq {
         self.synced
     }
 
-    /// Whether the disk is so far behind that nothing more may wait for it.
+    /// Whether so many replies wait for a sync that no further one may be queued.
     pub(crate) fn is_full(&self) -> bool {
         self.waiting.len() >= WAITING_MAX
     }
 
-    /// Waits for a batch. One that is on disk already is answered with the next sync.
+    /// Queues a waiter for the sync of batch `seq`. If that is synced already, the next sync releases the waiter.
     pub(crate) fn push(&mut self, seq: WriteSeq, waiter: SyncWaiter) {
         if seq <= self.synced {
             return self.waiting.push_front((seq, waiter));

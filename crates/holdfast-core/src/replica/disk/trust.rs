@@ -30,37 +30,36 @@ use crate::types::storage::{Batch, WriteSeq};
 use crate::wire::effect::Effect;
 use crate::wire::message::{Message, OpId, Refusal};
 
-/// After this many message lives, no node can accept a write that began while the lost disk still
-/// counted: two lives for the message, and one for the difference between clocks (rule G2).
+/// A refill waits this many message lifetimes, after which no node accepts a write that began while the lost disk still
+/// counted: two for the message, and one for the difference between clocks (rule G2).
 const LIVES_TO_WAIT: u64 = 3;
 
-/// How long a node waits after its start for members that do not answer, in milliseconds. Healthy
-/// members are connected sooner.
+/// How long a starting node waits for all members to confirm its disk, in milliseconds. Healthy ones answer sooner.
 const PATIENCE_MS: u64 = 5_000;
 
-/// Missing rows that are remembered for one comparison. A comparison that finds more is repeated.
+/// The most missing rows that one comparison of a refill remembers. A comparison that finds more is repeated.
 pub(crate) const MISSING_MAX: usize = 4_096;
 
-/// The pause between two comparisons while the disk is filled, in milliseconds.
+/// The pause between two comparisons while the disk is being refilled, in milliseconds.
 pub(crate) const FILL_EVERY_MS: u64 = 1_000;
 
 /// A row that a comparison found missing here: the stage of the comparison, and the row's key.
 pub(crate) type MissingRow = (usize, Vec<u8>);
 
-/// What this node knows about the state of its own disk.
+/// Whether other members have confirmed that this node's disk is no old copy, and how far a refill has come.
 #[derive(Debug)]
 pub(crate) struct DiskTrust {
-    /// What this node tells the others at its start.
+    /// The announcement of its start that this node sends to the other members.
     pub(super) announcement: Announcement,
-    /// The members that have answered, with the run that each was in.
+    /// The members that have answered the announcement of this node's start, each with the id of its process run.
     answered: BTreeMap<NodeId, u64>,
-    /// The members that are being asked.
+    /// The members to which this node is announcing its start.
     pub(super) announcing: BTreeSet<NodeId>,
-    /// The batch that notes that enough members have confirmed the disk, once they have.
+    /// The batch that records the disk's confirmation, or `None` until enough members have confirmed the disk.
     confirmed_in: Option<WriteSeq>,
     /// The disk proved to be an old copy. Nothing on it is used any more.
     is_condemned: bool,
-    /// After this no member is waited for, in monotonic microseconds.
+    /// Until when the disk's confirmation waits for all members, not just a majority, in monotonic microseconds.
     patient_until_us: Option<u64>,
     filling: Option<Filling>,
 }
@@ -68,11 +67,11 @@ pub(crate) struct DiskTrust {
 /// Progress of filling a lost disk from the other members.
 #[derive(Debug, Default)]
 struct Filling {
-    /// Comparisons that begin at or after this count, in monotonic microseconds.
+    /// Only comparisons that begin at or after this time count for the refill, in monotonic microseconds.
     from_us: Option<u64>,
-    /// Whether a comparison that counts has covered all rows, and with them the registry.
+    /// Whether a comparison that counts for the refill has covered all rows, and with them the registry.
     has_registry: bool,
-    /// What the last comparison that counts found missing, by member.
+    /// For each member, the rows that this node lacked in the last comparison that counted for the refill.
     missing: BTreeMap<NodeId, BTreeSet<MissingRow>>,
     /// Members whose rows are all here, and whose acceptor states are being copied (rule C6).
     copying: BTreeSet<NodeId>,
@@ -93,7 +92,7 @@ impl DiskTrust {
         }
     }
 
-    /// A lost disk is filled from the homes of one layout, so it begins again in the next (rule S2).
+    /// Restarts a refill in a new layout, because a lost disk must be filled from the homes of one layout (rule S2).
     fn begin_layout(&mut self, layout: &Layout) {
         self.answered.retain(|node, _| layout.role(*node).is_some());
         if let Some(filling) = &mut self.filling {
@@ -117,14 +116,14 @@ impl DiskTrust {
         self.confirmed_in.is_some()
     }
 
-    /// Whether the confirmation is on disk, so that no crash makes this node forget it. Only then may it
-    /// report a higher bound than it announced. Otherwise its next start would announce less than the
-    /// others have heard, and look like an old copy (rule S1).
+    /// Whether the disk's confirmation is synced, so that no crash makes this node forget it. Only then may the node
+    /// report a higher tick bound than it announced. Otherwise its next start would announce less than the other
+    /// members have heard, and look like an old copy (rule S1).
     pub(crate) fn is_proven(&self, synced: WriteSeq) -> bool {
         self.confirmed_in.is_some_and(|seq| seq <= synced)
     }
 
-    /// Whether all of this many members have confirmed the disk.
+    /// Whether all other members of a cluster of this size have confirmed the disk.
     pub(crate) fn is_confirmed_by_all(&self, members: usize) -> bool {
         self.answered.len() + 1 >= members
     }
@@ -155,12 +154,12 @@ impl DiskTrust {
         (self.filling.as_ref()).is_some_and(|filling| filling.done.contains(&node))
     }
 
-    /// Whether the disk is being filled, and no comparison that counts has brought it the registry yet.
+    /// Whether the disk is being refilled, and no comparison that counts for the refill has brought the registry yet.
     pub(crate) fn may_lack_buckets(&self) -> bool {
         (self.filling.as_ref()).is_some_and(|filling| !filling.has_registry)
     }
 
-    /// From when on comparisons count, in monotonic microseconds.
+    /// The time from which comparisons count for the refill, in monotonic microseconds.
     pub(crate) fn fills_from_us(&self) -> Option<u64> {
         self.filling.as_ref().and_then(|filling| filling.from_us)
     }
@@ -172,13 +171,13 @@ impl Disk<'_> {
         !self.state.trust.is_confirmed() || self.state.trust.is_filling()
     }
 
-    /// Whether this disk answers clients' reads as part of a half, confirmed or not (rule T5).
+    /// Whether this disk answers reads, confirmed or not, as part of a machine's surviving half of disks (rule T5).
     pub(crate) fn reads_in_half(&self) -> bool {
         self.half().is_some() && self.is_fit_for_half()
     }
 
     /// Whether this disk has lost nothing, as far as the members that are up can tell. After a start it first waits for
-    /// the other half, which could expose it as an old copy.
+    /// the machine's other half of disks, which could expose it as an old copy.
     pub(in crate::replica) fn is_fit_for_half(&self) -> bool {
         let trust = &self.state.trust;
         let has_waited = (trust.patient_until_us).is_some_and(|until_us| until_us <= self.now().mono_us);
@@ -206,7 +205,7 @@ impl Disk<'_> {
         }
     }
 
-    /// The same for a get or a listing. Only a proven old copy refuses a salvage read (rule M11).
+    /// Refuses a get or listing if the disk abstains. Only a proven old copy refuses a salvage read (rule M11).
     pub(crate) fn refuse_read(&self, partition: Partition, bucket: BucketId, is_salvage: bool) -> Result<(), Refusal> {
         if is_salvage && !self.state.trust.is_condemned {
             return Ok(());
@@ -214,8 +213,8 @@ impl Disk<'_> {
         self.refuse_if_abstaining(partition, bucket)
     }
 
-    /// Refuses only if the disk may be an old copy. Enough for what is merged with other copies,
-    /// which need not be complete.
+    /// Refuses a read only if the disk may be an old copy. That suffices for a repair's read, which need not be
+    /// complete.
     pub(in crate::replica) fn refuse_if_unconfirmed(&self) -> Result<(), Refusal> {
         if self.abstains() && !self.state.trust.is_confirmed() {
             Err(Refusal::Abstains)
@@ -224,7 +223,7 @@ impl Disk<'_> {
         }
     }
 
-    /// Answers a member's announcement, once what is new in it is synced.
+    /// Answers a member's announcement of its start, once that start is synced in the peer history.
     pub(in crate::replica) fn serve_announce(&mut self, from: NodeId, op: OpId, said: &Announcement) {
         let (known, is_news) = self.state.peer_history.announced(from, said);
         let mut seq = self.io().storage.last_write();
@@ -234,7 +233,7 @@ impl Disk<'_> {
         let run = self.state.trust.announcement.run;
         let answer = Message::Announced { op, known, run };
         if known == PriorKnowledge::Later {
-            // This answer needs no sync, and must be sent even if the disk hangs.
+            // Tell an old copy so at once, even if this disk hangs, because that answer needs no sync.
             self.reply(from, answer);
         } else {
             self.reply_when_synced(seq, from, answer);
@@ -271,8 +270,7 @@ impl Disk<'_> {
         self.write(batch, Tick(0))
     }
 
-    /// A member has answered the announcement. [`Self::judge_trust`] draws the conclusion at
-    /// the end of the input.
+    /// Records a member's answer to this node's announcement. [`Self::judge_trust`] concludes at the end of the input.
     pub(super) fn confirmed_by(&mut self, node: NodeId, known: PriorKnowledge, run: u64) {
         if known == PriorKnowledge::OtherData && self.state.identity.disk != DataState::Whole {
             let io = self.io_mut();
@@ -281,8 +279,7 @@ impl Disk<'_> {
         match known {
             PriorKnowledge::Nothing => {}
             PriorKnowledge::OtherData if self.state.identity.disk == DataState::New => self.begin_filling(),
-            // The member was told of these data before, or will be. They are whole, or being
-            // filled.
+            // The member remembers an earlier disk, but this one is complete or is being refilled already.
             PriorKnowledge::OtherData => {}
             PriorKnowledge::Later => {
                 self.tell(ClusterEvent::OldCopyFound { by: node });
@@ -294,8 +291,8 @@ impl Disk<'_> {
         self.state.trust.answered.insert(node, run);
     }
 
-    /// Decides whether enough members have confirmed the disk: a majority, this node included. For
-    /// a while it waits for all members that gossip does not hold down.
+    /// Decides whether enough members have confirmed the disk: a majority, this node included. Shortly after the start
+    /// it waits for all members that gossip does not report as down.
     pub(crate) fn judge_trust(&mut self) {
         if self.state.trust.is_confirmed() {
             return;
@@ -344,14 +341,14 @@ impl Disk<'_> {
         self.io_mut().membership.gossip.set_trust(trust);
     }
 
-    /// Resets the progress of filling, which was valid only for the previous layout.
+    /// Resets the progress of copying rows from other homes, which was valid only for the previous layout.
     pub(in crate::replica) fn forget_layout(&mut self) {
         self.state.filled_from.clear();
         let layout = self.layout();
         self.state.trust.begin_layout(layout);
     }
 
-    /// Begins to fill this disk, because this node had other data before.
+    /// Begins to refill this disk, because this node had another data directory before.
     pub(in crate::replica) fn begin_filling(&mut self) {
         self.set_data_state(DataState::Lost);
         self.state.trust.filling = Some(Filling::default());
@@ -359,7 +356,7 @@ impl Disk<'_> {
         self.announce_trust();
     }
 
-    /// Decides once, when the node has begun to act, from when on comparisons count.
+    /// Sets the time from which comparisons count for the refill, unless it is set already.
     pub(crate) fn plan_filling(&mut self) {
         let wait_ms = self.config().message_life_ms.saturating_mul(LIVES_TO_WAIT);
         let from_us = self.now().after_ms(wait_ms);
@@ -371,17 +368,17 @@ impl Disk<'_> {
         }
     }
 
-    /// What gossip says of a member's disk, if that is about the run which has answered this node.
+    /// The trust of a member's disk by gossip, if the gossip is about the process run that has answered this node.
     pub(crate) fn trust_of(&self, node: NodeId) -> Option<Trust> {
         let facts = self.membership().gossip.facts_of(node)?;
         (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
     }
 
-    /// A comparison with a member has covered all rows. `missing` holds the rows that this node lacked;
-    /// `None` if there were too many to remember, or if they are not all known. Returns whether all
-    /// rows of the member are here now, so that its acceptor states must be copied next (rule C6).
+    /// Records for the refill that a comparison with a member has covered all rows. `missing` holds the rows that this
+    /// node lacked, or `None` if there were too many or not all are known. Returns whether all rows of the member are
+    /// here now, so that its acceptor states must be copied next (rule C6).
     pub(crate) fn compared(&mut self, node: NodeId, begun_us: u64, missing: Option<BTreeSet<MissingRow>>) -> bool {
-        // A member that is filling its own disk lacks what it should give.
+        // A comparison with a member that is refilling or unconfirmed does not count, because it may lack rows itself.
         let is_sound = self.trust_of(node) == Some(Trust::Sound);
         let Some(filling) = &mut self.state.trust.filling else {
             return false;
@@ -397,7 +394,7 @@ impl Disk<'_> {
         has_all_rows && !filling.done.contains(&node) && filling.copying.insert(node)
     }
 
-    /// Copying a member's acceptor states has ended. If it failed, it follows the next comparison again.
+    /// Records that copying a member's acceptor states has ended. A failed copy is retried after the next comparison.
     pub(in crate::replica) fn acceptor_states_copied(&mut self, node: NodeId, is_whole: bool) {
         if let Some(filling) = &mut self.state.trust.filling
             && filling.copying.remove(&node)
@@ -420,7 +417,7 @@ impl Disk<'_> {
             let homes: Vec<NodeId> = layout.old_homes(partition, n).collect();
             let count = layout.old_list(partition, n).len();
             let compared = homes.iter().filter(|home| filling.done.contains(home)).count();
-            // A round is chosen by a majority, however high W is.
+            // Cap W at a majority, because only a majority has stored a round's result, however high W is.
             let w = usize::from(w).clamp(1, majority(count));
             let needed = (count - w + 1).min(homes.len().saturating_sub(1));
             !homes.contains(&self.me()) || compared >= needed && !self.lacks_sound_home(partition, n.into())
@@ -440,10 +437,10 @@ impl Disk<'_> {
         self.tell(ClusterEvent::Filled);
     }
 
-    /// The members of which this node must copy some before it is filled. None: it is filled.
+    /// The members from some of which this node must still copy rows. The set is empty once the node is filled.
     ///
-    /// After a lost disk it must also hear enough voters, in any layout. It may have voted for a next
-    /// layout, and must not give this one its quorums back then (rule S2).
+    /// After a lost disk the node must also hear enough voters, in any layout. It may have voted for a next layout, and
+    /// must then not help the current one to a quorum again (rule S2).
     pub(crate) fn sources_to_fill_from(&self) -> BTreeSet<NodeId> {
         let (layout, me, is_lost) = (self.layout(), self.me(), self.state.trust.is_filling());
         let mut wanted: Vec<(Partition, Copies)> =
@@ -479,8 +476,8 @@ impl Disk<'_> {
         sources
     }
 
-    /// Whether copying that begins at this time counts. A lost disk first waits until its forgotten
-    /// answers have expired.
+    /// Whether copying rows from `begun_us` on counts. A lost disk first waits until its forgotten answers have
+    /// expired.
     pub(crate) fn may_fill_at(&self, begun_us: u64) -> bool {
         let trust = &self.state.trust;
         trust.is_confirmed()

@@ -24,31 +24,31 @@ use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::record::{bytes_digest, row_digest};
 use crate::wire::load::Load;
 
-/// The keyspaces whose rows homes have in common.
+/// The keyspaces whose rows are replicated, and which homes therefore compare.
 pub(crate) const COMPARED_SPACES: [Space; 3] = [Space::Rows, Space::Uploads, Space::Parts];
 
-/// The most segments that one step reads after a start. Each costs a seek.
+/// The most segments that one step fingerprints after a start. Each costs a seek.
 const SMALL_SEGMENTS_AT_ONCE: usize = 32;
 
-/// Fingerprints of all that homes have in common.
+/// The fingerprints of all replicated rows on this disk, by keyspace and segment.
 pub(crate) struct FingerprintIndex {
     key: FingerprintKey,
     rows: [Segments; COMPARED_SPACES.len()],
 }
 
-/// The pieces that a segment is cut into: first key and fingerprint of each.
+/// The smaller segments that a segment of rows is split into: the first key and the fingerprint of each.
 type CutSegment = Vec<(Vec<u8>, Fingerprint)>;
 
-/// Rows that were read one after the other.
+/// The range and the fingerprint of some consecutive rows that were just read.
 struct ReadRows {
     first: Option<Vec<u8>>,
-    /// The end, exclusive. Empty: the end of the space.
+    /// The exclusive end of the rows that were read, or empty for the end of the keyspace.
     to: Vec<u8>,
     fingerprint: Fingerprint,
 }
 
 impl FingerprintIndex {
-    /// The index of a disk that has not been read yet.
+    /// Creates the fingerprints of a disk that has not been read yet, which are all unknown.
     pub(crate) fn unread(key: FingerprintKey) -> Self {
         Self {
             key,
@@ -56,7 +56,7 @@ impl FingerprintIndex {
         }
     }
 
-    /// The segments of a keyspace, if homes have it in common.
+    /// The segments of a keyspace, or `None` if homes do not compare that keyspace.
     fn of(&mut self, space: Space) -> Option<&mut Segments> {
         let at = COMPARED_SPACES.iter().position(|compared| *compared == space)?;
         self.rows.get_mut(at)
@@ -67,7 +67,7 @@ impl FingerprintIndex {
         self.rows.get(at)
     }
 
-    /// Whether the whole disk has been read.
+    /// Whether the fingerprints of all rows have been computed since the start.
     pub(crate) fn are_known(&self) -> bool {
         self.rows.iter().all(|segments| segments.read_to().is_none())
     }
@@ -78,13 +78,12 @@ impl FingerprintIndex {
     }
 }
 
-/// Where a scan of a range ends. Every key begins with the number of a partition, and no partition
-/// has a number as high as this.
+/// The exclusive end for a scan of a range. An open range ends at a key above every partition's number.
 pub(crate) fn end_of_scan(range: &KeyRange) -> &[u8] {
     if range.to.is_empty() { &[0xff; 64] } else { &range.to }
 }
 
-/// All rows of a range.
+/// A load of all rows in a range of a keyspace.
 pub(crate) fn load_whole(space: Space, range: &KeyRange) -> Load {
     Load::range(space, &range.from, end_of_scan(range), usize::MAX)
 }
@@ -122,7 +121,7 @@ pub(super) fn compared_digest(space: Space, value: &[u8]) -> Digest {
 }
 
 impl Fingerprints<'_> {
-    /// Whether the whole disk has been read.
+    /// Whether the fingerprints of all rows have been computed since the start.
     pub(crate) fn are_known(&self) -> bool {
         self.state.are_known()
     }
@@ -137,7 +136,7 @@ impl Fingerprints<'_> {
         if is_learning && self.is_planted(Planted::WrittenWhileReadUncounted) {
             return;
         }
-        // If a row changes several times, the last change counts.
+        // If a batch changes a row several times, only the last change counts for the fingerprint.
         let mut last: BTreeMap<(Space, &[u8]), Option<&Bytes>> = BTreeMap::new();
         for (space, key, value) in &batch.changes {
             if COMPARED_SPACES.contains(space) {
@@ -155,13 +154,13 @@ impl Fingerprints<'_> {
             };
             match before {
                 Ok(before) => segments.note(key, before, after),
-                // The old row cannot be read, so it is unknown whether it had been counted.
+                // The old row is unreadable, so it cannot be subtracted from the fingerprint, which becomes unknown.
                 Err(_) => segments.mark_damaged(key),
             }
         }
     }
 
-    /// What [`Self::read_next_segments`] reads.
+    /// The rows that must be loaded before [`Self::read_next_segments`] runs.
     pub(crate) fn load_for_next_segments(&self, space: Space) -> Load {
         let Some(from) = self.state.segments(space).and_then(Segments::read_to).cloned() else {
             return Load::NONE;
@@ -184,19 +183,18 @@ impl Fingerprints<'_> {
         })
     }
 
-    /// Reads the next rows of a keyspace that were not read in this run. Returns whether it reached
-    /// the end.
+    /// Fingerprints the next rows of a keyspace that were not read since the start. Returns whether it reached the end.
     ///
-    /// Each bucket has a segment of its own in each of its partitions. The small ones of a partition are
-    /// read together, because the caller pauses after each call, and a disk may have thousands of them.
+    /// Each bucket has a segment of its own in each of its partitions. The small segments of a partition are read
+    /// together, because the caller pauses after each call, and a disk may have thousands of them.
     pub(crate) fn read_next_segments(&mut self, space: Space) -> bool {
         let mut rows = 0;
         for _ in 0..SMALL_SEGMENTS_AT_ONCE {
             let Some(from) = self.state.segments(space).and_then(Segments::read_to).cloned() else {
                 return true;
             };
-            // One damaged block can fail every scan that might touch it. The rows of the next partition
-            // are not behind it.
+            // Retry a failed scan within its partition, because one damaged block can fail every scan that might touch
+            // it.
             let to = after_partition_of(&from);
             let read = self
                 .read_segment(space, &KeyRange::new(from.clone(), Vec::new()))
@@ -231,8 +229,8 @@ impl Fingerprints<'_> {
         true
     }
 
-    /// Reads the first rows of a range: of one bucket in one partition, at most one segment, up to
-    /// the first damage. `None`: the range begins with damage.
+    /// Fingerprints the first rows of a range: of one bucket in one partition, at most one segment, and up to the first
+    /// damage. Returns `None` if the range begins with damage.
     fn read_segment(&self, space: Space, range: &KeyRange) -> Option<ReadRows> {
         let hash = self.state.key;
         let mut rows = ReadRows {
@@ -261,8 +259,8 @@ impl Fingerprints<'_> {
         Some(rows)
     }
 
-    /// Reads a segment again, and cuts it if it has grown. Returns whether its fingerprint was
-    /// right; `None` if it cannot be read, which comparisons will repair.
+    /// Recomputes a segment's fingerprint from the disk, and splits the segment if it has grown. Returns whether the
+    /// old fingerprint was right, or `None` if the segment is unreadable, which comparisons will repair.
     pub(crate) fn read_again(&mut self, space: Space, segment: &KeyRange) -> Option<bool> {
         let cut = self.cut(space, segment, SEGMENT_ROWS);
         let segments = self.state.of(space)?;
@@ -286,7 +284,7 @@ impl Fingerprints<'_> {
         }
     }
 
-    /// Cuts a segment that has grown too large, if there is one.
+    /// Splits a segment of fingerprinted rows that has grown too large, if there is one.
     pub(crate) fn cut_grown(&mut self) {
         for space in COMPARED_SPACES {
             if let Some(segment) = self.state.of(space).and_then(Segments::first_grown)
@@ -298,18 +296,18 @@ impl Fingerprints<'_> {
         }
     }
 
-    /// The segment after a key.
+    /// The key range of the next fingerprinted segment after `key`, or of the first one if `key` is `None`.
     pub(crate) fn segment_after(&self, space: Space, key: Option<&[u8]>) -> Option<KeyRange> {
         self.state.segments(space)?.next_after(key)
     }
 
-    /// How many places of a keyspace cannot be read, as far as it was tried.
+    /// The number of unreadable ranges that have been found so far in a keyspace.
     pub(crate) fn damage_count(&self, space: Space) -> u64 {
         let segments = self.state.segments(space);
         segments.map_or(0, |segments| segments.damage_count() as u64)
     }
 
-    /// The places of a keyspace that cannot be read, as far as it was tried.
+    /// The unreadable ranges that have been found so far in a keyspace.
     pub(crate) fn damages(&self, space: Space) -> Vec<KeyRange> {
         let segments = self.state.segments(space);
         segments.map_or_else(Vec::new, |segments| segments.damages().to_vec())
@@ -321,7 +319,7 @@ impl Fingerprints<'_> {
         segments.map_or(0, Segments::row_count)
     }
 
-    /// How many rows the segment has that begins with this key.
+    /// The number of rows in the segment that begins at `start`.
     pub(crate) fn row_count_at(&self, space: Space, start: &[u8]) -> u64 {
         let segments = self.state.segments(space);
         segments.map_or(0, |segments| segments.row_count_at(start))
@@ -334,7 +332,7 @@ impl Fingerprints<'_> {
         pieces.into_iter().flatten().map(|piece| piece.range).collect()
     }
 
-    /// Reads a range and cuts it into pieces of this many rows.
+    /// Reads a range, and returns the first key and the fingerprint of each group of `rows` rows.
     fn cut(&self, space: Space, range: &KeyRange, rows: usize) -> Result<CutSegment, ReadError> {
         let hash = self.state.key;
         let mut pieces: CutSegment = Vec::new();

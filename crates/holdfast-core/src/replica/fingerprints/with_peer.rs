@@ -1,4 +1,4 @@
-//! The rows of a range that this node and a peer should both hold, as fingerprints or as a list (rule A1).
+//! Computes fingerprints and lists of the rows in a range that this node and a peer should both hold (rule A1).
 
 use alloc::vec::Vec;
 
@@ -18,12 +18,12 @@ impl Fingerprints<'_> {
             .are_both_old_homes([self.me(), peer], partition, self.buckets().copies_of(bucket))
     }
 
-    /// Whether a range has been read since the start.
+    /// Whether the fingerprints of a range have been computed since the start.
     pub(crate) fn knows(&self, space: Space, range: &KeyRange) -> bool {
         self.state.segments(space).is_some_and(|segments| segments.knows(range))
     }
 
-    /// What [`Self::shared_row_pieces`] and [`Self::of_range`] read: the parts of segments at the two ends of the range.
+    /// The rows to load for [`Self::shared_row_pieces`] and [`Self::of_range`]: the partial segments at both ends.
     pub(crate) fn load_for_pieces(&self, space: Space, range: &KeyRange) -> Load {
         let Some(segments) = self.state.segments(space).filter(|segments| segments.knows(range)) else {
             return Load::NONE;
@@ -60,7 +60,7 @@ impl Fingerprints<'_> {
         Some(sum)
     }
 
-    /// What [`Self::shared_rows`] reads.
+    /// The rows that must be loaded before [`Self::shared_rows`] runs.
     pub(crate) fn load_for_shared_rows(&self, peer: NodeId, space: Space, range: &KeyRange, rows_max: usize) -> Load {
         let args = (
             self.buckets().homes(),
@@ -101,8 +101,7 @@ impl Fingerprints<'_> {
         }
         let mut pieces = Vec::new();
         let mut unreadable = Vec::new();
-        // The answer for the bucket of the last segment. A bucket may have thousands of segments,
-        // and the layout is asked once.
+        // Caches whether both nodes hold the last segment's bucket, because a bucket may have thousands of segments.
         let mut shared: Option<(Option<(Partition, BucketId)>, bool)> = None;
         for (part, is_sound) in segments.sound_parts(range) {
             if !is_sound {
@@ -144,7 +143,7 @@ impl Fingerprints<'_> {
     ) -> Result<RangeRows, Refusal> {
         let mut rows: Vec<(Vec<u8>, Digest)> = Vec::new();
         let mut end = to.to_vec();
-        // Every key is shorter than this and begins with the number of a partition.
+        // An open range ends at a key above all real ones, which begin with the number of a partition.
         let last = if to.is_empty() {
             alloc::vec![0xff; 64]
         } else {
@@ -158,7 +157,7 @@ impl Fingerprints<'_> {
             }
             let common = bucket_of_row(key).is_some_and(|(partition, bucket)| self.both_hold(peer, partition, bucket));
             if !common {
-                // In a large cluster two members share a small part of their disks, perhaps only the registry.
+                // Seek past a bucket that is not shared: in a large cluster, two members share little of their disks.
                 let next_bucket = key
                     .get(..BUCKET_PREFIX_BYTES)
                     .map(|prefix| after_prefix(prefix.to_vec()));

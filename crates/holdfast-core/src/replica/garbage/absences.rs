@@ -17,39 +17,40 @@ use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space, WriteSeq};
 use crate::wire::format::rows::{decode, encode};
 
-/// The rows of [`Space::Meta`] with this prefix hold the contacts.
+/// The prefix of the rows in [`Space::Meta`] that store each member's [`Contact`].
 const CONTACT_PREFIX: &[u8] = b"contact/";
 
-/// What this node remembers of a member. Times are in Unix milliseconds.
+/// When this node last compared with a member, and when that member left. Times are in Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Contact {
-    /// This node has all siblings that the member held at this time, or what has replaced them.
+    /// The time up to which this node has all siblings that the member held, or what has replaced them.
     pub(crate) compared_ms: u64,
-    /// When this node last heard of the member, or later. `None`: the member is not known to be absent.
+    /// A time at or after this node last heard from the absent member, or `None` if it is not known to be absent.
     pub(crate) left_ms: Option<u64>,
 }
 
-/// What makes a new comparison necessary in this run.
+/// The recent writes of chunked bodies, which make a new comparison with each member necessary (rule X1).
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecentBodies {
     /// When this node last stored a sibling with chunks, or that sibling's tick if it is later, in Unix milliseconds.
     last_ms: u64,
-    /// The completions that each member has announced lately, oldest first. One entry stands for those of a commit span.
+    /// The completions of uploads that each member has announced lately, oldest first, one entry for each commit span.
     completions: BTreeMap<NodeId, Vec<LateCompletions>>,
-    /// When the commit span of the last body ends, in monotonic microseconds.
+    /// When all attempts to commit the last body have ended and comparisons are due, in monotonic microseconds.
     pub(super) compare_us: Option<u64>,
 }
 
-/// Completions that may give old bodies another sibling. Times are in Unix milliseconds.
+/// Late completions of uploads, which may give old bodies another sibling. Times are in Unix milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct LateCompletions {
-    /// When the first of them was announced. All have ended two commit spans later.
+    /// When the first of these completions was announced. All have ended two commit spans (rule X1) later.
     first_ms: u64,
-    /// When the oldest of their uploads was created.
+    /// When the oldest of the completed uploads was created.
     created_ms: u64,
 }
 
-/// Further entries for one member are merged into the last. They arise only while no comparison with it counts.
+/// The most entries of late completions for one member; further ones are merged into the last. They pile up only while
+/// no comparison with that member counts.
 const COMPLETIONS_MAX: usize = 8;
 
 fn contact_key(member: NodeId) -> Vec<u8> {
@@ -57,7 +58,7 @@ fn contact_key(member: NodeId) -> Vec<u8> {
 }
 
 impl Garbage<'_> {
-    /// A disk that has no such row, or a damaged one, has compared nothing. It may have replaced a disk that knew better.
+    /// Reads a member's stored [`Contact`]. A missing or damaged row means never compared, as the disk may be new.
     pub(crate) fn contact(&self, member: NodeId) -> Contact {
         let row = self.disk().read_meta(&contact_key(member)).ok().flatten();
         let (compared_ms, left_ms) = row.and_then(|row| decode("contact", &row).ok()).unwrap_or_default();
@@ -75,8 +76,8 @@ impl Garbage<'_> {
         self.disk_mut().write_changes(batch)
     }
 
-    /// Notes that the member itself has reached this node. Hearsay does not count, because each restart would then move the
-    /// departure. Returns when the member had left, if it was absent.
+    /// Notes that the member itself has reached this node, and returns when it had left, if it was absent. Gossip
+    /// through other members does not count, because each restart would then move the time of departure.
     pub(crate) fn member_heard(&mut self, member: NodeId) -> Option<u64> {
         let left_ms = self.contact(member).left_ms;
         if left_ms.is_some() {
@@ -88,13 +89,14 @@ impl Garbage<'_> {
         left_ms
     }
 
-    /// Notes that gossip holds a member down. A tick may be ahead of the clock, and its body must not look new for that.
+    /// Notes that gossip reports a member as down. The departure is dated no earlier than the last stored body, whose
+    /// tick may be ahead of the clock, so that this body does not look newer than the departure.
     pub(crate) fn member_left(&mut self, member: NodeId) {
         let left_ms = self.now().wall_ms.max(self.state.recent.last_ms);
         self.change_contact(member, |contact| contact.left_ms = contact.left_ms.or(Some(left_ms)));
     }
 
-    /// Plans comparisons for the time when no further sibling can name this body.
+    /// Schedules comparisons for the time when no retry can give this newly stored body a further sibling.
     pub(super) fn body_stored(&mut self, tick: Tick) {
         self.plan_comparisons(tick.millis(), self.config().commit_span_ms());
     }
@@ -105,15 +107,16 @@ impl Garbage<'_> {
         recent.compare_us = recent.compare_us.max(Some(now.after_ms(after_ms + after_ms / 16)));
     }
 
-    /// Whether those comparisons are due. The answer is true only once.
+    /// Whether the comparisons that follow the last stored body are due. Returns true only once.
     pub(crate) fn take_due_comparisons(&mut self) -> bool {
         let now_us = self.now().mono_us;
         self.state.recent.compare_us.take_if(|at_us| *at_us <= now_us).is_some()
     }
 
-    /// Whether some body on this disk would wait for the member if that left now. An idle node writes nothing otherwise.
+    /// Whether the collection of some body on this disk would have to wait for the member if that left now. If not, no
+    /// comparison is recorded, so an idle node writes nothing.
     pub(crate) fn lacks_comparison(&self, member: NodeId) -> bool {
-        // An earlier run may have stored a body until the start of this one.
+        // Only a first start knows that no body was stored. After a restart, assume one at the time of the start.
         if self.state.recent.last_ms == 0 && self.disk().identity().boot <= 1 {
             return false;
         }
@@ -122,8 +125,8 @@ impl Garbage<'_> {
         member != self.me() && self.contact(member).compared_ms <= needed_ms
     }
 
-    /// Notes that this node has all siblings that a member held at that time. That says nothing about the uploads that it was
-    /// completing then. This node forgets those at a restart, so no comparison counts for a commit span.
+    /// Notes that this node has all siblings that a member held at `as_of_ms`, except those of the uploads that it was
+    /// completing then. A restart forgets those uploads, so no comparison counts for a commit span after it.
     pub(crate) fn note_compared(&mut self, member: NodeId, as_of_ms: u64) {
         let span_ms = self.config().commit_span_ms();
         if as_of_ms <= self.config().started_ms.saturating_add(span_ms) || self.disk().refuses_deletions() {
@@ -135,8 +138,8 @@ impl Garbage<'_> {
         self.change_contact(member, |contact| contact.compared_ms = compared_ms);
     }
 
-    /// A member completes an upload that may have been completed long ago, which a client can ask for at any time. That can give
-    /// the body another sibling, so the comparisons since the upload began no longer count. Returns the batch to wait for.
+    /// Notes that a member completes an upload, which a client may repeat at any time. That can give the body another
+    /// sibling, so the comparisons since the upload began no longer count. Returns the batch to wait for.
     pub(crate) fn completion_announced(&mut self, member: NodeId, created_ms: u64) -> WriteSeq {
         let (now, span_ms) = (self.now(), self.config().commit_span_ms());
         self.plan_comparisons(now.wall_ms, 2 * span_ms);
@@ -154,15 +157,16 @@ impl Garbage<'_> {
 }
 
 impl Contact {
-    /// Whether the last comparison has shown every other sibling with the body of this one. An imported sibling has no date
-    /// in its tick, and needs none: its other attempts lose against whatever replaces it (rules M2, V2).
+    /// Whether the last comparison with the member has revealed every other sibling with the same body as `dot`. An
+    /// imported sibling has no date in its tick, and needs none: its other attempts lose against whatever replaces it
+    /// (rules M2, V2).
     pub(crate) fn has_compared(self, dot: Dot, span_ms: u64, planted: Option<Planted>) -> bool {
         dot.is_imported()
             || dot.tick.millis().saturating_add(span_ms) < self.compared_ms
             || Planted::DepartureIgnored.is(planted) && !self.had_left(dot.tick.millis(), span_ms)
     }
 
-    /// Whether the member had left before anything could name what was written at this time.
+    /// Whether the member had left more than a commit span before `at_ms`, so it cannot know what was written then.
     pub(crate) fn had_left(self, at_ms: u64, span_ms: u64) -> bool {
         self.left_ms
             .is_some_and(|left_ms| left_ms.saturating_add(span_ms) < at_ms)

@@ -21,16 +21,16 @@ use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::format::rows::{decode, encode};
 use crate::wire::salvage::Recollection;
 
-/// The rows of [`Space::Meta`] with this prefix hold the cells.
+/// The prefix of the rows in [`Space::Meta`] that hold the cells of the log of erased tombstones.
 pub(crate) const CELLS_PREFIX: &[u8] = b"erased/";
 
-/// This row of [`Space::Meta`] holds the last boot that kept the log, and the time until which earlier runs did not.
+/// The row of [`Space::Meta`] with the last start that kept the erasure log, and the time until which it has gaps.
 const KEPT_KEY: &[u8] = b"erasure-log";
 
-/// A node has all of [`Space::Meta`] in memory, so cells share rows. The 4,096 rows take about 1 MB.
+/// The erasure log's cells share rows, because all of [`Space::Meta`] is in memory. The 4,096 rows take about 1 MB.
 const CELLS_PER_ROW: u16 = 16;
 
-/// The cell of one key. All versions share it, so that a lost version does not return to a key that was purged.
+/// A key's cell in the erasure log. All versions share it, so that a lost version does not return to a purged key.
 pub(crate) struct LogCell {
     pub(crate) row_key: Vec<u8>,
     index: usize,
@@ -46,7 +46,7 @@ impl LogCell {
         }
     }
 
-    /// The cell's time in Unix milliseconds. `None`: the row is damaged.
+    /// When a tombstone of this cell was last erased, in Unix milliseconds, or `None` if the row is damaged.
     pub(crate) fn time_in(&self, row: Option<&Bytes>) -> Option<u64> {
         cells_in(row).map(|cells| cells[self.index])
     }
@@ -64,7 +64,7 @@ fn read_kept(storage: &dyn Storage) -> Option<(u64, u64)> {
     decode("log of erasures", &storage.get(Space::Meta, KEPT_KEY).ok()??).ok()
 }
 
-/// Notes that this run keeps the log. A boot that has left no such note ran a release before 0.5.0.
+/// Records that this start keeps the erasure log. A start without that record ran a release before 0.5.0.
 pub(crate) fn continue_log(storage: &dyn Storage, boot: u64, started_ms: u64, batch: &mut Batch) {
     let unlogged_until_ms = match read_kept(storage) {
         _ if boot == 1 => 0,
@@ -74,9 +74,9 @@ pub(crate) fn continue_log(storage: &dyn Storage, boot: u64, started_ms: u64, ba
     batch.put(Space::Meta, KEPT_KEY.to_vec(), encode(&(boot, unlogged_until_ms), 17));
 }
 
-/// Adds the note of an erasure to the batch that erases the tombstone.
+/// Logs the erasure of a tombstone, in the batch that erases it.
 pub(crate) fn log_erasure(step: &ReplicaStep<'_>, place: &Place, batch: &mut Batch) {
-    // The queues in the cluster's own buckets would fill the log, and their records never return.
+    // Skip deleted and internal buckets: a salvage never restores their records, and their queues would fill the log.
     let bucket = step.buckets().registry().bucket_by_id(place.bucket);
     if bucket.is_some_and(|bucket| !may_return_to(bucket)) {
         return;
@@ -87,14 +87,14 @@ pub(crate) fn log_erasure(step: &ReplicaStep<'_>, place: &Place, batch: &mut Bat
         Some((.., unwritten)) => Ok(unwritten.clone()),
         None => step.disk().read_meta(&cell.row_key),
     };
-    // Any cell of a damaged row may have had a time up to now.
+    // Set all cells of a damaged row to now, because any of them may have held a time up to now.
     let cells = row.ok().and_then(|row| cells_in(row.as_ref()));
     let mut cells = cells.unwrap_or_else(|| alloc::vec![now_ms; CELLS_PER_ROW.into()]);
     cells[cell.index] = cells[cell.index].max(now_ms);
     batch.put(Space::Meta, cell.row_key, encode(&cells, 130));
 }
 
-/// What this disk remembers of a key, besides the record that it holds.
+/// A salvage's evidence about a key: its record on this disk, and when a tombstone of it may have been erased.
 pub(crate) fn recollect(step: &ReplicaStep<'_>, place: &Place, record: Record) -> Recollection {
     let cell = LogCell::of(place);
     let row = step.disk().read_meta(&cell.row_key).ok();

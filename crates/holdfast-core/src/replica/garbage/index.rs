@@ -10,20 +10,18 @@ use crate::types::storage::{Space, Storage};
 use crate::wire::format::garbage::decode_garbage;
 use crate::wire::load::Load;
 
-/// The most notes that one step reads.
+/// The most notes of garbage that one step reads.
 const PAGE_ROWS: usize = 256;
 
-/// Pages that are counted before the node serves. A busy node has millions of notes, and its first
-/// collection counts the rest.
+/// The pages of garbage notes counted at the start. A busy node has millions, so its first collection counts the rest.
 const PAGES_AT_START: usize = 16;
 
-/// Notes are counted by their time in intervals of this length, in milliseconds: 288 counters for each
-/// day of backlog.
+/// Garbage notes are counted by age in intervals of this many milliseconds: 288 counters for each day of backlog.
 const INTERVAL_MS: u64 = 300_000;
 
-/// Visits one page of the notes with `from <= key < to`. The page ends early when the visitor returns
-/// false. Returns the key of the next note, if there is one. A damaged note stays where it is, and so do
-/// its chunks until a sweep or another home finds them.
+/// Visits one page of the garbage notes with `from <= key < to`, until the visitor returns false. Returns the key of
+/// the next note, if there is one. A damaged note is skipped, and its chunks stay until a sweep or another home finds
+/// them.
 pub(super) fn read_page(
     storage: &dyn Storage,
     from: &[u8],
@@ -34,7 +32,7 @@ pub(super) fn read_page(
         return None;
     }
     let (mut rows_left, mut next) = (PAGE_ROWS, None);
-    // A disk that cannot be read keeps its garbage until a later pass.
+    // Ignore a failed scan. The garbage that it has missed stays until a later pass.
     let _ = scan_skipping_corruption(storage, Space::Dead, from, to, &mut |key, row| {
         if rows_left == 0 {
             next = Some(key.to_vec());
@@ -49,29 +47,29 @@ pub(super) fn read_page(
     next
 }
 
-/// What [`read_page`] reads.
+/// The rows that must be loaded before [`read_page`] runs.
 pub(crate) fn load_for_notes(from: &[u8], to: &[u8]) -> Load {
     Load::range(Space::Dead, from, to, PAGE_ROWS)
 }
 
-/// How much garbage this node has noted, as on disk.
+/// The counts of the garbage notes on this disk, and of the bytes that they name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GarbageIndex {
     bodies: u64,
     bytes: u64,
-    /// The number of notes in each interval of [`INTERVAL_MS`], and their bytes.
+    /// The number of garbage notes that were written in each interval of [`INTERVAL_MS`], and their bytes.
     by_interval: BTreeMap<u64, (u64, u64)>,
-    /// Notes from this key on are not in the counts yet, and changes to them are left out, too.
+    /// The key from which garbage notes are not counted yet. Changes to those notes leave the counts alone.
     uncounted_from: Option<Vec<u8>>,
     freed_bodies: u64,
     freed_bytes: u64,
-    /// Notes of bodies that absent members must still remove. They are in none of the other counts.
+    /// The number of notes of bodies that absent members must still remove. They are in none of the other counts.
     owed_bodies: u64,
     pub(super) recent: RecentBodies,
 }
 
 impl GarbageIndex {
-    /// Counts the first notes on disk.
+    /// Counts the first pages of garbage notes on disk. [`Self::count_more`] counts the rest later.
     pub(crate) fn read(storage: &dyn Storage) -> Self {
         let mut index = Self {
             uncounted_from: Some(Vec::new()),
@@ -81,7 +79,7 @@ impl GarbageIndex {
         index
     }
 
-    /// What [`Self::count_more`] reads.
+    /// The rows that must be loaded before [`Self::count_more`] runs.
     pub(crate) fn load_for_count(&self) -> Load {
         self.uncounted_from
             .as_ref()
@@ -119,12 +117,12 @@ impl GarbageIndex {
         self.bodies == 0 && !self.may_owe()
     }
 
-    /// When the comparisons after the last body are due, in monotonic microseconds.
+    /// When the comparisons that follow the last stored body are due (rule X1), in monotonic microseconds.
     pub(crate) const fn next_comparison_us(&self) -> Option<u64> {
         self.recent.compare_us
     }
 
-    /// When the oldest note with bytes since `from_ms` was written, in Unix milliseconds, rounded up.
+    /// When the oldest garbage note since `from_ms` that names any bytes was written, in Unix milliseconds, rounded up.
     pub(crate) fn oldest_body_ms(&self, from_ms: u64) -> Option<u64> {
         let mut intervals = self.by_interval.range(from_ms / INTERVAL_MS..);
         let (interval, _) = intervals.find(|(_, (_, bytes))| *bytes > 0)?;
@@ -135,7 +133,7 @@ impl GarbageIndex {
         self.owed_bodies = self.owed_bodies.saturating_sub(count);
     }
 
-    /// The counts. A note is overdue if its interval ended before `overdue_before_ms`.
+    /// The garbage counts for the status. A note is overdue if its interval ended before `overdue_before_ms`.
     pub(crate) fn stats(&self, overdue_before_ms: u64) -> GarbageStats {
         let in_time = self.by_interval.range(overdue_before_ms / INTERVAL_MS..);
         let add = |(bodies, bytes): (u64, u64), (_, of): (_, &(u64, u64))| (bodies + of.0, bytes.saturating_add(of.1));
@@ -167,7 +165,7 @@ impl GarbageIndex {
         }
     }
 
-    /// Takes a note out of the counts that is about to be replaced.
+    /// Subtracts a garbage note from the counts, because it is about to be replaced.
     pub(super) fn subtract(&mut self, key: &[u8], body: &GarbageBody) {
         if !self.covers(key) {
             return;
@@ -183,7 +181,7 @@ impl GarbageIndex {
         }
     }
 
-    /// Takes a note out of the counts whose garbage is gone.
+    /// Moves a note whose garbage was collected from the pending counts to the freed ones.
     pub(super) fn free(&mut self, key: &[u8], body: &GarbageBody) {
         self.subtract(key, body);
         self.freed_bodies += 1;

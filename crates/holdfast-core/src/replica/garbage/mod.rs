@@ -25,31 +25,30 @@ use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::format::garbage::{decode_garbage, encode_garbage, garbage_row, garbage_since};
 use crate::wire::format::rows::decode_part;
 
-/// A page of notes ends early once it has this many parts, because one note can have 10,000.
+/// A page of garbage notes ends early once it names this many parts, because one note can name 10,000.
 const PAGE_PARTS: usize = 256;
 
-/// The garbage is the body of a dropped sibling. In the key of a garbage row, this byte or one of the next
-/// two follows the key of the record.
+/// Marks a garbage note for the body of a dropped sibling. In a note's key, this byte follows the record's key.
 const LEFT_BY_SIBLING: u8 = 1;
 
-/// The garbage is the parts of a closed upload.
+/// Marks a garbage note for the parts of a closed upload.
 pub(super) const LEFT_BY_UPLOAD: u8 = 2;
 
-/// The garbage is a body that never became a sibling.
+/// Marks a garbage note for a body that never became a sibling.
 const ABANDONED: u8 = 3;
 
-/// What a sweep found of a part on this disk.
+/// The chunks and bytes of an abandoned part that a sweep has found on this disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PartSeen {
-    /// One more than the highest index of a chunk.
+    /// One more than the highest index among the part's chunks that were found.
     pub(crate) chunks: u32,
     pub(crate) bytes: u64,
 }
 
-/// The key of a garbage row, the place of the object, and the garbage.
+/// A stored garbage note: its key, the place of its object, and its content.
 pub(crate) type FiledGarbage = (Vec<u8>, Place, GarbageBody);
 
-/// The key of a garbage row: the key of the record, followed by what left the garbage.
+/// The key of a garbage note: the record's key, a byte for the kind of garbage, and the id of what left it.
 pub(crate) fn garbage_key(place: &Place, left_by: u8, what: &[u8]) -> Vec<u8> {
     let mut key = place.row_key();
     key.push(left_by);
@@ -67,7 +66,7 @@ pub(super) fn dropped_sibling_key(place: &Place, dot: Dot) -> Vec<u8> {
     garbage_key(place, LEFT_BY_SIBLING, &place.body_key(dot)[place.row_key().len()..])
 }
 
-/// The dot in a key of [`dropped_sibling_key`]. `None`: the note is of another kind.
+/// The dot in a key that [`dropped_sibling_key`] has built, or `None` for another kind of garbage note.
 pub(crate) fn dropped_dot(key: &[u8]) -> Option<Dot> {
     let (_, [LEFT_BY_SIBLING, dot @ ..]) = Place::parse(key)? else {
         return None;
@@ -82,7 +81,7 @@ pub(crate) fn dropped_dot(key: &[u8]) -> Option<Dot> {
     })
 }
 
-/// The chunks that the note of an abandoned part names, and then its bytes.
+/// The number of chunks and of bytes that the garbage note of an abandoned part names.
 fn extent(body: &GarbageBody) -> Option<(u64, u64)> {
     let part = body.manifest.parts.first()?;
     Some((part.size.div_ceil(part.chunk_bytes.max(1).into()), part.size))
@@ -117,17 +116,16 @@ impl Garbage<'_> {
         self.state
     }
 
-    /// Counts a page of the notes that the start has left uncounted.
+    /// Counts the next page of the garbage notes that were not counted at the start.
     pub(crate) fn count_more(&mut self) {
         self.state.count_more(self.layouts.io().storage);
     }
 
-    /// Notes parts that no sibling and no upload names. Returns those whose note has grown.
+    /// Writes garbage notes for parts that no sibling and no upload names. Returns the parts whose note has grown.
     pub(crate) fn note_abandoned(&mut self, parts: BTreeMap<(Place, PartId), PartSeen>) -> Vec<PartId> {
         let (mut batch, mut grown) = (Batch::default(), Vec::new());
         for ((place, id), met) in parts {
-            // The length of the whole part is unknown. This names at least as many chunks as there
-            // are.
+            // The part's true length is unknown, so choose sizes that name at least as many chunks as were found.
             let size = met.bytes.max(u64::from(met.chunks));
             let part = ManifestPart {
                 id,
@@ -146,7 +144,7 @@ impl Garbage<'_> {
             let key = abandoned_key(&place, id);
             let known = self.io().storage.get(Space::Dead, &key).ok().flatten();
             match known.and_then(|row| decode_garbage(row).ok()) {
-                // An earlier batch of a sweep found fewer chunks of this part.
+                // Extend the note if an earlier batch of the sweep found fewer chunks of this part.
                 Some(known) if extent(&known) < extent(&body) => {
                     self.replace_note(key, &known, &body, &mut batch);
                     grown.push(id);
@@ -159,7 +157,7 @@ impl Garbage<'_> {
         grown
     }
 
-    /// Adds to a batch the chunked bodies that this node's record no longer names.
+    /// Adds garbage notes to a batch for the chunked bodies of the siblings that a record's change drops.
     pub(super) fn note_dropped_siblings(&mut self, place: &Place, before: &Record, after: &Record, batch: &mut Batch) {
         let has_chunks = |sibling: &&Sibling| matches!(sibling.content.body, BodyForm::Manifest { .. });
         let mut added = after.siblings().iter().filter(has_chunks);
@@ -179,7 +177,7 @@ impl Garbage<'_> {
         }
     }
 
-    /// Adds to a batch the parts of an upload that this batch closes.
+    /// Adds a garbage note for the parts of an upload to the batch that closes the upload.
     pub(super) fn note_closed_upload(
         &mut self,
         place: &Place,
@@ -231,7 +229,7 @@ impl Garbage<'_> {
         batch.put(Space::Dead, key, encode_garbage(&body));
     }
 
-    /// Reads one page of those notes, and returns their keys and parts, and where the next page begins.
+    /// Reads a page of the notes of parts that absent members must remove. Returns keys, parts and the next page's key.
     pub(crate) fn owed_from(&self, from: &[u8]) -> (Vec<Vec<u8>>, Vec<ManifestPart>, Option<Vec<u8>>) {
         let (mut keys, mut parts) = (Vec::new(), Vec::new());
         let next = read_page(self.io().storage, from, &END, |key, row| {
@@ -242,7 +240,8 @@ impl Garbage<'_> {
         (keys, parts, next)
     }
 
-    /// Removes a page of those notes. The last page also corrects the count, in which a repeated collection has counted twice.
+    /// Deletes a page of the notes of parts that absent members had to remove. The last page resets their count,
+    /// because a repeated collection counts a note twice.
     pub(crate) fn forget_owed(&mut self, keys: Vec<Vec<u8>>, is_last_page: bool) {
         self.state
             .forget_owed(if is_last_page { u64::MAX } else { keys.len() as u64 });
@@ -269,7 +268,7 @@ impl Garbage<'_> {
         }
     }
 
-    /// Adds the removal of a note to a batch. `body` is what the note says, if it can be read.
+    /// Adds the removal of a garbage note to a batch. `body` is the note's content, if it is readable.
     pub(super) fn remove_note(&mut self, key: Vec<u8>, body: Option<&GarbageBody>, batch: &mut Batch) {
         if let Some(body) = body {
             self.state.free(&key, body);
@@ -277,7 +276,7 @@ impl Garbage<'_> {
         batch.remove(Space::Dead, key);
     }
 
-    /// Reads one page of the notes with `from <= key < to`, and returns those that were written until
+    /// Reads one page of the garbage notes with `from <= key < to`, and returns those that were written until
     /// `until_ms`. Also returns where the next page begins, if there is one.
     ///
     /// A note from a clock that was ahead gets the present time. It could otherwise wait for years.

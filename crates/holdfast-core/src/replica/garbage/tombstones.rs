@@ -15,23 +15,22 @@ use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::Batch;
 
-/// The tombstone is a record of deletions. In [`Space::Dead`], this byte or one of the next two follows the
-/// key of the record, as for chunks that are garbage.
+/// Marks a garbage note for a record that holds only deletions. In a note's key, this byte follows the record's key.
 pub(in crate::replica) const TOMBSTONE: u8 = 4;
 
-/// The tombstone is the row of a closed upload.
+/// Marks a garbage note for the row of a closed upload.
 pub(in crate::replica) const CLOSED_UPLOAD: u8 = 5;
 
-/// The tombstone is a set of finished lives in a record's context.
+/// Marks a garbage note for finished lives in a record's context.
 pub(in crate::replica) const MANY_LIVES: u8 = 6;
 
-/// Lives that are removed from one record at once.
+/// The most finished lives that are removed from one record's context at once.
 const LIVES_AT_ONCE: usize = 64;
 
 impl Garbage<'_> {
-    /// Adds the tombstones in this node's record to a batch. The registry's rows are never removed:
-    /// they are few, and bucket ids are derived from how often a name was deleted. If this node
-    /// does not know the bucket, the other homes note the tombstone.
+    /// Adds a garbage note to a batch if this record is a tombstone or has many finished lives. The registry's rows are
+    /// never removed: they are few, and bucket ids are derived from how often a name was deleted. If this node does not
+    /// know the bucket, the other homes note the tombstone.
     pub(in crate::replica) fn note_tombstones(&mut self, place: &Place, after: &Record, batch: &mut Batch) {
         let is_null = place.version.is_null();
         if place.bucket == SYSTEM_BUCKET || is_null && round_tick(after.context()) > Tick(0) {
@@ -67,7 +66,7 @@ impl Garbage<'_> {
         }
     }
 
-    /// Notes the tombstones of a record that a scrub has read.
+    /// Writes the garbage note of a tombstone that a scrub has read, if that note is missing.
     pub(crate) fn file_tombstones(&mut self, place: &Place, record: &Record) {
         let mut batch = Batch::default();
         self.note_tombstones(place, record, &mut batch);
@@ -79,13 +78,12 @@ impl Garbage<'_> {
         self.file_tombstone(place, CLOSED_UPLOAD, &upload.0.to_be_bytes(), batch);
     }
 
-    /// Whether a record knows of so many lives that removing some pays.
+    /// Whether a record's context has so many lives that pruning the finished ones is worth it.
     pub(in crate::replica) fn knows_many_lives(&self, record: &Record) -> bool {
         record.context().len() > self.config().lives_kept
     }
 
-    /// Lives without siblings that are over, as far as this node can tell. Each home confirms its
-    /// own.
+    /// The lives in a record's context that have no sibling and seem finished. Each home confirms that for its own.
     pub(in crate::replica) fn lives_over(&self, place: &Place, record: &Record, homes: u8) -> Vec<(ActorId, Life)> {
         let homes = self.layout().homes(place.partition, place.copies(homes));
         let actors: Vec<ActorId> = homes.filter_map(|home| self.actor_of(home)).collect();

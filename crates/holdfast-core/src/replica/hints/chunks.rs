@@ -1,5 +1,4 @@
-//! Hints for chunks (rule H1). The chunk is stored like any other, and its hint only names the homes that
-//! it is owed to.
+//! Hints for chunks (rule H1). A stand-in stores the chunk like any other, and the hint only names its absent homes.
 
 use alloc::vec::Vec;
 
@@ -12,7 +11,7 @@ use crate::wire::format::hint::{decode_chunk_hint, encode_chunk_hint};
 use crate::wire::message::Refusal;
 
 impl Hints<'_> {
-    /// The homes that this node owes a chunk to.
+    /// The homes to which this node must still hand off a chunk.
     pub(crate) fn read_chunk_hint(&self, key: &[u8]) -> Result<Vec<NodeId>, ReadError> {
         let row = self.io().storage.get(Space::ChunkHints, key)?;
         row.map_or(Ok(Vec::new()), |row| {
@@ -20,7 +19,7 @@ impl Hints<'_> {
         })
     }
 
-    /// Owes a chunk to these homes, too.
+    /// Adds homes to a chunk's hint, and returns the batch to wait for.
     pub(crate) fn owe_chunk(&mut self, key: &[u8], owes: &[NodeId]) -> Result<WriteSeq, Refusal> {
         let before = self.read_chunk_hint(key)?;
         let after = united(&before, owes);
@@ -36,13 +35,13 @@ impl Hints<'_> {
         Ok(())
     }
 
-    /// The chunk is garbage: it is owed to no home any more.
+    /// Deletes the hint of a chunk that is garbage.
     pub(crate) fn disown_chunk(&mut self, key: &[u8]) -> Result<WriteSeq, Refusal> {
         let before = self.read_chunk_hint(key)?;
         Ok(self.write_chunk_hint(key, &before, &[]))
     }
 
-    /// Changes the homes that a chunk is owed to from `before` to `after`.
+    /// Changes the homes in a chunk's hint from `before` to `after`, and deletes the hint if none is left.
     pub(crate) fn write_chunk_hint(&mut self, key: &[u8], before: &[NodeId], after: &[NodeId]) -> WriteSeq {
         if before == after {
             return self.io().storage.last_write();

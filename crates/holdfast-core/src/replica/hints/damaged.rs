@@ -43,7 +43,6 @@ impl DamagedHints {
 }
 
 impl Hints<'_> {
-    /// Hints that are damaged on this disk.
     pub(crate) fn damaged(&self) -> Vec<(Space, Vec<u8>)> {
         self.state.damaged.known.keys().cloned().collect()
     }
@@ -52,14 +51,12 @@ impl Hints<'_> {
         self.state.damaged.note(space, key);
     }
 
-    /// Notes that the homes of a damaged hint's key are being read, and what the hint's record is
-    /// now.
+    /// Notes that a read repair of a damaged hint's key has begun, and the digest that the hint's record has now.
     pub(crate) fn note_repair(&mut self, key: Vec<u8>, record: Option<Digest>) {
         self.state.damaged.known.insert((Space::Hints, key), record);
     }
 
-    /// All homes of a key have been read and are equal. A hint that was damaged before that is owed
-    /// no longer.
+    /// Deletes a damaged hint once all homes of its key were read and made equal, unless it has changed meanwhile.
     pub(crate) fn end_repair(&mut self, place: &Place) {
         let key = (Space::Hints, place.row_key());
         let Some(Some(before)) = self.state.damaged.known.get(&key).copied() else {
@@ -70,7 +67,7 @@ impl Hints<'_> {
         }
         let read = self.read_whole_hint(place);
         if matches!(read, Err(ReadError::Io | ReadError::Overloaded)) {
-            // The disk cannot tell now whether the hint is damaged.
+            // Keep the hint, because a transient error does not show whether it is still damaged.
             return;
         }
         self.state.damaged.known.remove(&key);
@@ -98,8 +95,8 @@ impl Hints<'_> {
         self.recount();
     }
 
-    /// The digest of a hint's record. A record that cannot be read takes no writes, so its digest
-    /// is always the same.
+    /// The digest of a hint's record, or `None` after a transient error. A damaged record takes no writes, so it gets a
+    /// constant digest.
     pub(crate) fn digest(&self, place: &Place) -> Option<Digest> {
         match self.read(place) {
             Ok(hint) => Some(hint.map_or_else(Digest::default, |hint| record_digest(&hint.record))),
@@ -115,7 +112,7 @@ impl Hints<'_> {
         Ok(())
     }
 
-    /// Writes over the damaged hint of a chunk. The caller must have the hints counted again.
+    /// Overwrites the damaged hint of a chunk. The caller must call [`Self::recount`] afterwards.
     pub(crate) fn replace_damaged_chunk_hint(&mut self, key: &[u8], owed: &[NodeId]) {
         let mut batch = Batch::default();
         if owed.is_empty() {
@@ -130,8 +127,7 @@ impl Hints<'_> {
     /// Counts all hints anew. Damage is rare, and a scan of all hints is cheap compared with their
     /// delivery.
     pub(crate) fn recount(&mut self) {
-        // If the scan fails, the counts stay too high. Then less garbage is collected until the
-        // next damage leads to another count.
+        // If the scan fails, the hint counts stay too high, which delays garbage collection until the next recount.
         let io = self.acceptor.io();
         if self.state.recount(io.storage, io.now.mono_us).is_ok() {
             let partitions = self.state.partitions();

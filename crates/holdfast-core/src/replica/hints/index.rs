@@ -9,14 +9,14 @@ use crate::types::ids::{NodeId, Partition};
 use crate::types::storage::{ReadError, Space, Storage};
 use crate::wire::format::hint::decode_owed;
 
-/// What this node owes a home.
+/// The undelivered hints that this node holds for one home.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Owed {
     pub home: NodeId,
-    /// Hints for records and chunks together.
+    /// The number of hints for the home, for records and chunks together.
     pub count: u64,
-    /// Since when this node has owed the home something without a break, in microseconds since the
-    /// start. Hints found on disk count from the start.
+    /// Since when this node has held hints for the home without a break, in microseconds since the start. Hints found
+    /// on disk count from the start.
     pub since_us: u64,
 }
 
@@ -25,9 +25,8 @@ pub struct Owed {
 pub(crate) struct HintIndex {
     owed: BTreeMap<NodeId, Owed>,
     partitions: BTreeMap<Partition, u64>,
-    /// How many hints of each partition were added in this run.
+    /// How many hints of each partition were added since this process started.
     begun: BTreeMap<Partition, u64>,
-    /// Hints that were found damaged.
     pub(super) damaged: DamagedHints,
 }
 
@@ -56,7 +55,7 @@ impl HintIndex {
         Ok(index)
     }
 
-    /// Counts again after hints were removed whose homes are unknown.
+    /// Recounts all hints on disk, which is needed after the removal of damaged hints whose homes are unknown.
     pub(super) fn recount(&mut self, storage: &dyn Storage, now_us: u64) -> Result<(), ReadError> {
         let mut counted = Self::read(storage)?;
         for owed in counted.owed.values_mut() {
@@ -68,7 +67,7 @@ impl HintIndex {
         Ok(())
     }
 
-    /// Updates the counts. Returns whether the set of partitions with hints has changed.
+    /// Updates the counts for a hint whose homes change. Returns whether the set of partitions with hints has changed.
     pub(super) fn change(&mut self, partition: Partition, before: &[NodeId], after: &[NodeId], now_us: u64) -> bool {
         for home in after.iter().filter(|home| !before.contains(home)) {
             let first = Owed {
@@ -105,18 +104,18 @@ impl HintIndex {
         self.partitions.contains_key(&partition)
     }
 
-    /// How many hints of a partition were added in this run. If this is the same at two moments
-    /// without hints, there was no hint in between.
+    /// How many hints of a partition were added since the start. If this is the same at two moments without hints,
+    /// there was no hint in between.
     pub(crate) fn begun(&self, partition: Partition) -> u64 {
         self.begun.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Hints for a home, records and chunks together.
+    /// The number of undelivered hints for a home, for records and chunks together.
     pub(crate) fn owed_to(&self, home: NodeId) -> u64 {
         self.owed.get(&home).map_or(0, |owed| owed.count)
     }
 
-    /// Homes that are owed something, and how much.
+    /// Each home for which this node holds hints, with their number.
     pub(crate) fn all(&self) -> impl Iterator<Item = Owed> + '_ {
         self.owed.values().copied()
     }
@@ -131,7 +130,7 @@ fn lower<K: Ord, V>(counts: &mut BTreeMap<K, V>, key: K, count_of: impl Fn(&mut 
     }
 }
 
-/// The keys of both keyspaces begin with the partition.
+/// The partition of a hint, with which the keys of both record hints and chunk hints begin.
 pub(super) fn partition_of_key(key: &[u8]) -> Partition {
     Partition(key.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes)))
 }

@@ -44,12 +44,12 @@ use crate::wire::request::WantedBodies;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
     Home,
-    /// A stand-in for these homes, which it owes the copy to.
+    /// This node stands in for these homes, and must hand the copy off to them.
     StandIn(Vec<NodeId>),
 }
 
 impl Role {
-    /// A stand-in keeps its rows apart from those that it holds as a home.
+    /// The keyspaces for this role. A stand-in keeps its hints apart from the rows that it holds as a home.
     pub(crate) const fn held(&self) -> Held {
         match self {
             Self::Home => Held::AsHome,
@@ -58,10 +58,10 @@ impl Role {
     }
 }
 
-/// There may be millions of hints for other homes, so one step reads only this many.
+/// The most hints that one step of a handoff scans, because there may be millions for other homes.
 const ROWS_AT_ONCE: usize = 1_000;
 
-/// What [`Hints::owed_keys`] reads.
+/// The rows that must be loaded before [`Hints::owed_keys`] runs.
 pub(crate) fn load_for_owed_keys(space: Space, home: NodeId, from: &[u8], count_max: usize) -> Load {
     let args = (space, home, from.to_vec(), count_max);
     Load::scan(args, |&(space, home, ref from, count_max), loader| {
@@ -158,7 +158,7 @@ impl Hints<'_> {
         count_max: usize,
     ) -> (Vec<Vec<u8>>, Option<Vec<u8>>) {
         let (mut keys, mut rows, mut next) = (Vec::new(), 0, None);
-        // On an error the hints stay, and the next reader of the disk reports it.
+        // Ignore a failed scan. The hints stay, and the next reader of the disk reports the error.
         let _ = scan_skipping_corruption(self.acceptor.io().storage, space, from, &END, &mut |key, row| {
             if keys.len() == count_max || rows == ROWS_AT_ONCE {
                 next = Some(key.to_vec());
@@ -177,7 +177,7 @@ impl Hints<'_> {
         (keys, next)
     }
 
-    /// Replaces this node's copy. A stand-in owes it to these homes from then on.
+    /// Replaces this node's copy of a key: its row as a home, or its hint, to which the role's homes are added.
     pub(crate) fn write_held(
         &mut self,
         place: &Place,
@@ -201,7 +201,7 @@ impl Hints<'_> {
         }
     }
 
-    /// Merges a copy into this node's hint for a key, and owes it to these homes from then on.
+    /// Merges a copy into this node's hint for a key, and adds `owes` to the homes of that hint.
     pub(crate) fn merge(&mut self, place: &Place, theirs: &RecordCopy, owes: &[NodeId]) -> Result<Merged, Refusal> {
         if theirs.record.version() != place.version {
             return Err(Refusal::Malformed);
@@ -273,8 +273,8 @@ impl Hints<'_> {
         Ok(seq)
     }
 
-    /// A home has confirmed the hint with this digest. It is owed the hint no longer, unless the
-    /// hint has changed since (rule H3). `held` is the context that the home has reported of its own copy.
+    /// Removes a home from a hint whose record it has confirmed, unless the hint no longer has the digest `confirmed`
+    /// (rule H3). `held` is the context that the home has reported of its own copy.
     pub(crate) fn strike_off(
         &mut self,
         place: &Place,
@@ -282,7 +282,7 @@ impl Hints<'_> {
         confirmed: Digest,
         held: &Context,
     ) -> Result<(), Refusal> {
-        // The hint may be owed to homes that it does not name yet (rule H2).
+        // Keep the hint until it is redirected after a layout change, because new homes may need it too (rule H2).
         if self.layouts().handover() == HandoverStage::Hints {
             return Ok(());
         }
@@ -307,7 +307,7 @@ impl Hints<'_> {
         Ok(())
     }
 
-    /// Owes a hint to the homes of the present layout (rule H2). `None`: that is not possible yet.
+    /// Redirects a hint to the homes of the present layout (rule H2). Returns `None` if that is not possible yet.
     pub(crate) fn redirect(&mut self, key: &[u8]) -> Option<()> {
         let (place, _) = Place::parse(key)?;
         let before = self.read(&place).ok()??;

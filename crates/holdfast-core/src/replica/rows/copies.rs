@@ -24,10 +24,10 @@ use crate::wire::format::record::{RowLocal, decode_row, encode_row, row_digest};
 use crate::wire::message::{RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 
-/// A copy as it lies on this disk.
+/// This node's copy of a key: the record, and the state that is never replicated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalCopy {
-    /// What only this node needs: the life of the copy (rule D2).
+    /// The state that is never replicated: the life of this node's copy (rule D2).
     pub(crate) local: RowLocal,
     pub(crate) record: Record,
 }
@@ -60,7 +60,7 @@ impl Rows<'_> {
         }
     }
 
-    /// The body rows of a record's siblings. A copy with a missing body row is damaged.
+    /// Reads the body rows of a record's wanted siblings. A missing body row counts as damage.
     pub(crate) fn read_bodies(
         &self,
         place: &Place,
@@ -70,7 +70,7 @@ impl Rows<'_> {
         self.read_bodies_in(Space::Bodies, place, wanted_siblings(record, wanted))
     }
 
-    /// The body rows of some siblings, in the keyspace that goes with their record.
+    /// Reads the body rows of some siblings from `space`, which holds the bodies of either homes or hints.
     pub(crate) fn read_bodies_in<'v>(
         &self,
         space: Space,
@@ -134,7 +134,7 @@ impl Rows<'_> {
         })
     }
 
-    /// Whether a planted fault keeps a copy from being merged.
+    /// Whether a fault that the simulator has planted keeps a copy from being merged.
     fn is_merge_left_out(&self, own: &Record, theirs: &Record) -> bool {
         let is_covered = || own.context().includes(theirs.context());
         let is_amended = || {
@@ -193,8 +193,8 @@ impl Rows<'_> {
         self.note_replaced(place, before, &after.record);
         self.report_siblings(place, before, &after.record);
         self.layouts_mut().note_if_stray(place, &mut batch);
-        // A former home may have begun a later life in a hint. Garbage collection then treats this life as
-        // finished (rule G3).
+        // End this copy's life if this node has begun a later one in a hint, because garbage collection then treats it
+        // as finished (rule G3).
         let is_over = after.record.context().last_life_of(self.disk().identity().actor) > Some(after.local.life);
         let local = if is_over { RowLocal::default() } else { after.local };
         batch.put(Space::Rows, place.row_key(), encode_row(local, &after.record));
@@ -241,7 +241,7 @@ impl Rows<'_> {
         }
     }
 
-    /// Remembers the client writes that took effect here and leave with this change (rule D7).
+    /// Remembers the client writes whose siblings this change replaces, so that a late retry is recognised (rule D7).
     pub(in crate::replica) fn note_replaced(&mut self, place: &Place, before: &Record, after: &Record) {
         let siblings = before.siblings().iter();
         for sibling in siblings.filter(|sibling| after.find_request(sibling.request).is_none()) {
@@ -249,7 +249,7 @@ impl Rows<'_> {
         }
     }
 
-    /// Remembers a client write that must not be written again.
+    /// Remembers a client write that took effect, so that a retry does not apply it again.
     pub(crate) fn remember_write(&mut self, place: &Place, request: RequestId, dot: Dot, content: &Content) {
         self.state
             .replaced_writes
@@ -269,14 +269,14 @@ impl Rows<'_> {
         keys
     }
 
-    /// Body rows of a key that a record does not name, as far as they can be found.
+    /// The keys of a key's body rows that `record` does not name, as far as damage lets them be found.
     fn other_bodies(&self, place: &Place, record: &Record) -> Vec<Vec<u8>> {
         let named: Vec<Vec<u8>> = record
             .siblings()
             .iter()
             .map(|sibling| place.body_key(sibling.dot))
             .collect();
-        // A damaged row ends the search, but the record from before may name the rest.
+        // Start with the bodies that the stored record names, because a damaged row would end the scan before them.
         let before = self.read_copy(place).ok().flatten().unwrap_or_default();
         let left = before
             .record
@@ -324,7 +324,7 @@ impl Rows<'_> {
         Ok(())
     }
 
-    /// The batch that clears away what an unreadable record has left, before `after` replaces it.
+    /// Returns a batch that removes the bodies and the count of an unreadable record, before `after` replaces it.
     pub(in crate::replica) fn clear_damaged(&mut self, place: &Place, after: &Record) -> Result<Batch, ReadError> {
         let mut batch = Batch::default();
         for key in self.other_bodies(place, after) {
@@ -346,7 +346,7 @@ impl Rows<'_> {
             local: RowLocal::default(),
             record: copy.record.clone(),
         };
-        // The damaged record may have had siblings. `write_copy` counts only those that it sees.
+        // Correct the sibling count here, because `write_over` cannot see the siblings of the damaged record.
         if after.record.siblings().len() <= 1 {
             self.count_siblings(place, &after.record, &mut batch);
         }
@@ -361,7 +361,7 @@ impl Rows<'_> {
     }
 }
 
-/// Whether `theirs` justifies the absence of each own sibling that the merged record lacks (rules D3, M2, V8).
+/// Whether each local sibling that the merge has dropped was really superseded by `theirs` (rules D3, M2, V8).
 fn drops_only_replaced(own: &Record, theirs: &Record, merged: &Record) -> bool {
     if !own.version().is_null() {
         let is_removed_by_round = || theirs.is_tombstone() && theirs.find(Dot::default()).is_none();
@@ -419,18 +419,18 @@ pub(crate) fn change_bodies(
     Ok(())
 }
 
-/// What a merge changed.
+/// The result of merging another node's copy of a key into this node's.
 pub(crate) struct Merged {
-    /// The record before the merge.
+    /// This node's record of the key before the merge, if it had one.
     pub(crate) before: Option<Record>,
-    /// The context of the copy after it.
+    /// The context of this node's copy after the merge.
     pub(crate) context: Context,
-    /// The batch to wait for.
+    /// The batch that must be synced before the merge is confirmed.
     pub(crate) seq: WriteSeq,
 }
 
 impl Content {
-    /// Length of the body row, if there is one.
+    /// The length of the sibling's body row, which holds a small body or a manifest. `None` for an empty body.
     pub(crate) const fn body_length(&self) -> Option<u32> {
         match self.body {
             BodyForm::Empty => None,

@@ -1,8 +1,8 @@
-//! The objects and bytes of each bucket in each partition, as far as this node holds them.
+//! Counts the objects and bytes that this node holds of each bucket in each partition.
 //!
-//! When a damaged row is repaired while others of its bucket cannot be read, the bucket's count is
-//! a guess. The node looks for the other damaged rows at once. The count is exact again when the
-//! last one is repaired; until then another home is asked.
+//! When a damaged row is repaired while others of its bucket cannot be read, the bucket's count is a guess. The node
+//! looks for the other damaged rows at once. The count is exact again when the last one is repaired; until then another
+//! home is asked.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,12 +24,12 @@ use crate::wire::load::Load;
 use crate::wire::message::Refusal;
 use crate::wire::request::ObjectCount;
 
-/// The objects on a disk whose bucket is deleted.
+/// Counts the objects on a disk whose bucket is deleted, by bucket.
 pub fn count_orphans(registry: &Registry, storage: &dyn Storage) -> Result<BTreeMap<BucketId, ObjectCount>, ReadError> {
     let mut orphans: BTreeMap<BucketId, ObjectCount> = BTreeMap::new();
     scan_skipping_corruption(storage, Space::Counts, &[], &END, &mut |key, row| {
         if let (Some((partition, id)), ScannedRow::Sound(row)) = (bucket_of_row(key), row)
-            // Longer keys count siblings, which no listing of orphans shows.
+            // Skip the longer keys, which count siblings that no listing of orphans shows.
             && key == count_key(partition, id).as_slice()
             && let Ok(count) = decode_counts(row)
             && count.objects > 0
@@ -63,8 +63,8 @@ impl Rows<'_> {
         Ok(count)
     }
 
-    /// Counts row by row, because the stored count cannot be read. A damaged row blocks every write
-    /// to the bucket, so other homes are asked for it soon.
+    /// Recounts a bucket's objects in a partition row by row, because the stored count is unreadable. A damaged row
+    /// would block every write to the bucket, so it is marked for repair by the next comparison.
     fn count_anew(&mut self, partition: Partition, bucket: BucketId) -> Result<ObjectCount, ReadError> {
         let rows = rows_counted(partition, bucket);
         let counted = self.count_between(&rows.from, &rows.to);
@@ -74,7 +74,7 @@ impl Rows<'_> {
         counted
     }
 
-    /// The count without one key, whose row may be damaged.
+    /// Counts a bucket's objects in a partition row by row, except the key at `place`, whose row may be damaged.
     fn count_others(&self, place: &Place) -> Result<ObjectCount, ReadError> {
         let rows = rows_counted(place.partition, place.bucket);
         let row = place.row_key();
@@ -114,7 +114,7 @@ impl Rows<'_> {
             self.guess_others(place, size)?
         };
         self.state.counts.insert(counted, count);
-        // A visible sibling changes the count once more, in the same batch.
+        // Store the count only for a deletion, because writing a visible sibling stores it in the same batch.
         if size.is_none() {
             batch.put(
                 Space::Counts,
@@ -125,10 +125,9 @@ impl Rows<'_> {
         Ok(())
     }
 
-    /// Guesses the count of a bucket's other keys when another row cannot be read either. The
-    /// damaged key was counted, most likely as what replaces it now. The count is certain after the
-    /// last such row is repaired, so those rows are looked for at once. A wrong guess would
-    /// otherwise stand until the next scrub.
+    /// Guesses the count of a bucket's other keys when a second row is unreadable, too. The guess assumes that the
+    /// damaged key was counted with the size of its replacement. The count is exact again after the last damaged row is
+    /// repaired, so those rows are looked for at once. A wrong guess would otherwise stand until the next scrub.
     fn guess_others(&mut self, place: &Place, size: Option<u64>) -> Result<ObjectCount, ReadError> {
         self.fingerprints_mut()
             .find_damage(Space::Rows, &rows_counted(place.partition, place.bucket));
@@ -162,13 +161,13 @@ impl Rows<'_> {
     }
 }
 
-/// The rows that a count covers: those whose keys begin with the key of the count.
+/// The key range of a bucket's rows in a partition, which one stored count covers.
 fn rows_counted(partition: Partition, bucket: BucketId) -> KeyRange {
     let prefix = count_key(partition, bucket);
     KeyRange::new(prefix.clone(), after_prefix(prefix))
 }
 
-/// Key of a row in [`Space::Counts`].
+/// The key under which [`Space::Counts`] holds the count of a bucket in a partition.
 pub(in crate::replica) fn count_key(partition: Partition, bucket: BucketId) -> Vec<u8> {
     let mut key = Vec::with_capacity(10);
     key.extend_from_slice(&partition.0.to_be_bytes());
@@ -177,7 +176,7 @@ pub(in crate::replica) fn count_key(partition: Partition, bucket: BucketId) -> V
 }
 
 impl Rows<'_> {
-    /// What [`Self::count_in`] reads: the counts that are not in memory yet.
+    /// The rows that must be loaded before [`Self::count_in`] runs: the counts that are not cached yet.
     pub(crate) fn load_for_counts(&self, bucket: BucketId, partitions: &[Partition]) -> Load {
         let is_known = |of| self.state.counts.contains_key(&of) && self.state.sibling_counts.contains_key(&of);
         let unknown = partitions.iter().filter(|partition| !is_known((**partition, bucket)));

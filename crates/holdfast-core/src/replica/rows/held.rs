@@ -1,4 +1,4 @@
-//! Whether a node reads its copies, as a home, or its hints, as a stand-in; and from where it reads them.
+//! Selects the keyspaces of a home's copies or of a stand-in's hints, and abstracts over where rows are read from.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -63,7 +63,7 @@ impl Held {
 }
 
 impl Rows<'_> {
-    /// How this node holds the keys of a bucket in a partition.
+    /// Whether this node holds the keys of a bucket in a partition as a home or as a stand-in.
     pub(crate) fn held_as(&self, partition: Partition, bucket: BucketId) -> Held {
         if self
             .layout()

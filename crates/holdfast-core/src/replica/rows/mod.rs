@@ -32,9 +32,9 @@ use crate::wire::request::ObjectCount;
 /// What a node keeps in memory of its rows.
 #[derive(Default)]
 pub(super) struct RowCache {
-    /// Objects and bytes by partition and bucket, as far as they were needed yet.
+    /// The cached counts of objects and bytes, by partition and bucket.
     counts: BTreeMap<(Partition, BucketId), ObjectCount>,
-    /// Objects and bytes of the values that the newest sibling of their key hides, likewise cached.
+    /// The cached counts of the siblings that their key's newest sibling hides, by partition and bucket.
     sibling_counts: BTreeMap<(Partition, BucketId), ObjectCount>,
     /// Counts that are guesses until the last damaged row among them is repaired. Another home is asked meanwhile.
     guessed_counts: BTreeSet<(Partition, BucketId)>,

@@ -17,13 +17,13 @@ use crate::wire::load::{KeyChange, KeyRows, Load, RowLoader};
 use crate::wire::message::{MultipartRow, RangeRows, RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 
-/// The most rows in one page, and the most buckets that one page skips.
+/// The most rows in one page of rows that move to new homes, and the most buckets that one page skips.
 pub(crate) const PAGE_ROWS_MAX: usize = 128;
 
-/// A message takes no further row beyond this length, so that clients' messages do not wait long.
+/// A message of moved rows is full at this many bytes, so that clients' messages do not wait long behind it.
 const MOVED_BYTES_MAX: u64 = 128 << 10;
 
-/// The digest of a row that cannot be read.
+/// The placeholder digest that a page of moved rows lists for a damaged row.
 pub(crate) const UNREADABLE: Digest = Digest([0; 16]);
 
 /// Loads what [`Rows::page_of_rows`] reads, and returns the keys of the page.
@@ -48,7 +48,7 @@ pub(crate) fn load_page(
     keys
 }
 
-/// What a step reads of a row that is moved: of a record, these rows of its key.
+/// The load for one row that moves to a new home. For a record, it covers the related rows that `rows` selects.
 pub(crate) fn load_for_moved_row(space: Space, key: &[u8], rows: KeyRows) -> Load {
     match Place::parse(key) {
         Some((place, _)) if matches!(space, Space::Rows | Space::Hints) => Load::key(&place, rows),
@@ -57,7 +57,7 @@ pub(crate) fn load_for_moved_row(space: Space, key: &[u8], rows: KeyRows) -> Loa
 }
 
 impl MovedRows {
-    /// What [`Rows::merge_moved`] reads.
+    /// The rows that must be loaded before [`Rows::merge_moved`] runs.
     pub(crate) fn load(&self) -> Load {
         let records = self
             .records
@@ -69,7 +69,7 @@ impl MovedRows {
 }
 
 impl Rows<'_> {
-    /// The next rows of the wanted buckets and partitions, and whether damage hides some.
+    /// The next page of keys and digests in the wanted buckets and partitions, and whether damage hides some rows.
     pub(crate) fn page_of_rows(
         &self,
         space: Space,
@@ -109,7 +109,8 @@ impl Rows<'_> {
         Some(compared_digest(space, &row))
     }
 
-    /// Reads the first of these rows. A damaged one is repaired first, unless the operator has given up.
+    /// Reads as many wanted rows as fit a message. A damaged one fails the read and is repaired, unless the operator
+    /// has given up lost data.
     pub(crate) fn read_moved(&mut self, space: Space, wanted: &[(Vec<u8>, Digest)]) -> Result<MovedRows, Refusal> {
         let mut moved = MovedRows::default();
         for (key, _) in wanted {

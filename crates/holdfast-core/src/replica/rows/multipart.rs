@@ -1,9 +1,7 @@
-//! Rows of multipart uploads and their parts (rule D9). They lie beside the key that they will
-//! become.
+//! Rows of multipart uploads and their parts (rule D9). They have the same homes as the key that they will become.
 //!
-//! They need no contexts. The state of an upload only rises, *open < aborted < completed*, and of
-//! two attempts at one part the one with the higher stamp wins. So a merge is a maximum, and any
-//! node may coordinate.
+//! They need no contexts. The state of an upload only rises, *open < aborted < completed*, and of two attempts at one
+//! part the one with the higher stamp wins. So a merge is a maximum, and any node may coordinate.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -23,10 +21,10 @@ use crate::wire::load::Load;
 use crate::wire::message::{MultipartRange, MultipartRow, Refusal};
 use crate::wire::request::{UploadInfo, UploadState};
 
-/// Bytes of rows in one answer: half of what a message may hold.
+/// The most bytes of upload and part rows in one answer: half of what a message may hold.
 const MULTIPART_BYTES_MAX: usize = 4 << 20;
 
-/// Merges two encoded values of one row. `None`: neither can be decoded.
+/// Merges two encoded values of an upload's or part's row. Returns `None` if either cannot be decoded.
 pub(crate) fn merge_values(space: Space, ours: Option<&Bytes>, theirs: &Bytes) -> Option<Bytes> {
     let Some(ours) = ours else {
         let readable = match space {
@@ -56,8 +54,7 @@ pub(crate) fn merge_values(space: Space, ours: Option<&Bytes>, theirs: &Bytes) -
     }
 }
 
-/// Merges two rows of an upload. The upload may have been begun twice with different values. The
-/// earlier ones are kept, whichever node asks.
+/// Merges two rows of an upload. If it was created twice with different headers, every node keeps the earlier ones.
 fn merge_uploads(a: UploadInfo, b: UploadInfo) -> UploadInfo {
     let state = a.state.max(b.state);
     let commit_deadline_ms = a.commit_deadline_ms.max(b.commit_deadline_ms);
@@ -85,7 +82,7 @@ pub(crate) fn is_closed(upload: &[u8]) -> bool {
     decode_upload(upload).is_ok_and(|row| row.info.state != UploadState::Open)
 }
 
-/// Whether a row only closes an upload, which frees space.
+/// Whether a row aborts or completes an upload, which frees space.
 pub(crate) fn closes_upload(row: &MultipartRow) -> bool {
     row.space == Space::Uploads && is_closed(&row.value)
 }
@@ -96,8 +93,8 @@ fn completes_upload(row: &MultipartRow) -> bool {
 }
 
 impl Rows<'_> {
-    /// Adds rows to a batch, merged with those on disk. Rows that would not change are left out. A damaged row may
-    /// have been newer, so it is repaired first, unless the new row completes the upload.
+    /// Adds rows of uploads and parts to a batch, merged with those on disk, unless they would not change. A damaged
+    /// row on disk may have been newer, so it is repaired first, unless the new row completes the upload.
     pub(crate) fn merge_multipart_rows(&mut self, rows: &[MultipartRow], batch: &mut Batch) -> Result<(), Refusal> {
         let mut stored = Vec::new();
         for row in rows {
@@ -115,7 +112,7 @@ impl Rows<'_> {
         (stored.into_iter().zip(rows)).try_for_each(|(ours, row)| self.merge_over(ours, row, batch))
     }
 
-    /// Writes a row that has been merged from all other homes, also over damage.
+    /// Writes an upload's or part's row that was merged from all other homes, even over a damaged row.
     pub(crate) fn repair_multipart_row(&mut self, row: &MultipartRow) -> Result<(), Refusal> {
         let mut batch = Batch::default();
         self.merge_over(self.io().storage.get(row.space, &row.key), row, &mut batch)?;
@@ -165,7 +162,7 @@ impl Rows<'_> {
     /// more.
     pub(crate) fn expired_uploads(&self, from: &[u8], rows_max: usize) -> (Vec<(Place, UploadId)>, Option<Vec<u8>>) {
         let (mut expired, mut rows, mut next) = (Vec::new(), 0, None);
-        // A damaged row is reported by the operation that must read it.
+        // Ignore a failed scan, because the operation that needs a damaged row reports it.
         let _ = self
             .io()
             .storage
@@ -185,8 +182,7 @@ impl Rows<'_> {
         (expired, next)
     }
 
-    /// An upload is closed: its parts are garbage unless a sibling names them, and its row is a
-    /// tombstone.
+    /// Writes the garbage notes of a closed upload: for its parts, unless a sibling names them, and for its own row.
     fn note_closed(&mut self, key: &[u8], row: &[u8], batch: &mut Batch) -> Result<(), Refusal> {
         if let Some((place, upload)) = parse_upload_key(key) {
             let is_completed = decode_upload(row).is_ok_and(|row| row.info.state == UploadState::Completed);
@@ -196,11 +192,10 @@ impl Rows<'_> {
         Ok(())
     }
 
-    /// Notes the tombstones of closed uploads in a range that were not noted, because their bucket
-    /// was unknown when they came.
+    /// Writes the garbage notes that closed uploads in a range lack because their bucket was unknown when they arrived.
     pub(crate) fn file_closed_uploads(&mut self, range: &KeyRange) {
         let mut closed = Vec::new();
-        // Comparisons ask other homes for what lies behind a damaged row.
+        // Ignore a failed scan, because comparisons fetch the rows behind a damaged one from other homes.
         let _ = self
             .io()
             .storage
@@ -238,8 +233,8 @@ impl Rows<'_> {
         Some(MultipartRow { space, key, value })
     }
 
-    /// Reads the rows of some ranges, at most `count_max` of each and as much as fits a message,
-    /// and says of each range whether it was cut short. A range that has rows returns at least one.
+    /// Reads rows of uploads or parts: at most `count_max` from each range, and as many as fit a message. Also returns
+    /// whether each range was cut short. A range that has rows returns at least one.
     pub(crate) fn read_multipart(
         &self,
         ranges: &[MultipartRange],
@@ -271,7 +266,7 @@ impl Rows<'_> {
     }
 }
 
-/// What [`Rows::file_closed_uploads`] reads.
+/// The rows that must be loaded before [`Rows::file_closed_uploads`] runs.
 pub(crate) fn load_for_closed_uploads(range: &KeyRange) -> Load {
     Load::scan(range.clone(), |range, loader| {
         let mut notes = Vec::new();
@@ -293,7 +288,7 @@ pub(crate) fn upload_row(place: &Place, info: &UploadInfo) -> MultipartRow {
     }
 }
 
-/// All keys of a space with this prefix.
+/// The range of all upload or part rows whose keys begin with `prefix`.
 pub(crate) fn range_of(space: Space, prefix: Vec<u8>) -> MultipartRange {
     let to = after_prefix(prefix.clone());
     MultipartRange {

@@ -11,15 +11,14 @@ use crate::types::content::Content;
 use crate::types::ids::{Dot, RequestId};
 use crate::types::place::Place;
 
-/// Writes that are remembered: some tens of seconds of a busy node, as long as a request's
-/// deadline; about 3 MiB.
+/// The most replaced writes remembered: about 3 MiB, and tens of seconds on a busy node, like a request's deadline.
 const REMEMBERED_MAX: usize = 32_768;
 
 /// A write that took effect before it was replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ReplacedWrite {
     pub(crate) dot: Dot,
-    /// A hash of key and content. A different write under the same id has a different hash.
+    /// A hash of the write's key and content, which tells a retry from a different write under the same request id.
     what: u64,
 }
 
@@ -29,18 +28,18 @@ impl ReplacedWrite {
         Self { dot, what }
     }
 
-    /// Whether it wrote this content to this key.
+    /// Whether the remembered write had this key and this content.
     pub(crate) fn was(&self, place: &Place, content: &Content) -> bool {
         self.what == what(place, content)
     }
 }
 
-/// Hashes what makes two writes with one id the same.
+/// Hashes the fields that must match for two writes with one request id to be the same write.
 fn what(place: &Place, content: &Content) -> u64 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&[content.kind as u8]);
     hasher.update(&content.size.to_be_bytes());
-    // The row key tells where it ends, so the next field cannot run into it.
+    // The row key is self-delimiting, so the ETag that follows it in the hash needs no separator.
     hasher.update(&place.row_key());
     hasher.update(content.etag.as_bytes());
     hasher.finalize().as_bytes()[..8]
@@ -67,7 +66,7 @@ impl ReplacedWrites {
         }
     }
 
-    /// The write with this id, if it took effect here before it was replaced.
+    /// The write with this request id, if it took effect on this node and has been replaced since.
     pub(crate) fn find(&self, request: RequestId) -> Option<ReplacedWrite> {
         self.writes.get(&request).copied()
     }

@@ -26,15 +26,14 @@ pub(crate) fn after_text(prefix: &str) -> Option<String> {
     None
 }
 
-/// The limits of a walk, as row keys of null versions.
+/// The range of row keys that a listing scans in one shard, as keys of null versions.
 pub(super) struct WalkRange {
     pub(super) from: Vec<u8>,
     pub(super) to: Vec<u8>,
 }
 
 impl WalkRange {
-    /// From the cursor to the end of the prefix, or up to and including the last key of another copy's
-    /// walk.
+    /// The range from the cursor to the end of the prefix, or through the last key that another copy has listed.
     pub(super) fn of(walk: &ShardWalk, cursor: &ShardCursor, until: Option<&WalkEnd>) -> Self {
         let shard_key = |text: &str| seek_key(cursor.partition, walk.bucket, cursor.shard, text);
         let versions = [shard_key(""), vec![VERSION_TAG]].concat();

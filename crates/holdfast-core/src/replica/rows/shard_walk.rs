@@ -23,17 +23,16 @@ use crate::wire::message::{Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, 
 use crate::wire::paging::group_of;
 use crate::wire::request::WantedBodies;
 
-/// The rows that a walk found, and their digest.
+/// The rows that a listing has found in one shard, where its scan ended, and their digest.
 pub(crate) struct Walked {
     pub(crate) rows: Vec<(String, EncodedRecord)>,
     pub(crate) end: WalkEnd,
     pub(crate) digest: Digest,
 }
 
-/// Computes the digest of a walk, over the escaped key and the encoded record of each row, as on
-/// disk. Rows are gathered first: BLAKE3 hashes a few large pieces several times faster than many
-/// small ones. A walk that returns its rows keeps the gathered bytes, since the rows are parts of
-/// them.
+/// Computes the digest of a shard's listing, over the escaped key and the encoded record of each row, as on disk. Rows
+/// are buffered first, because BLAKE3 hashes a few large inputs several times faster than many small ones. A scan that
+/// returns its rows keeps the buffer, since the rows are slices of it.
 struct Digester {
     hasher: blake3::Hasher,
     gathered: Vec<u8>,
@@ -42,7 +41,7 @@ struct Digester {
 }
 
 impl Digester {
-    /// Enough for BLAKE3 to use its widest instructions.
+    /// The bytes that are buffered before they are hashed: enough for BLAKE3 to use its widest instructions.
     const PIECE_BYTES: usize = 32 * 1024;
 
     fn new() -> Self {
@@ -61,7 +60,7 @@ impl Digester {
         }
     }
 
-    /// Adds a row. Returns where its record lies in the kept bytes.
+    /// Adds a row to the digest, and returns where its record lies in the buffer.
     fn add(&mut self, escaped_key: &[u8], record: &[u8]) -> ByteRange<usize> {
         for field in [escaped_key, record] {
             self.gathered.extend_from_slice(&(field.len() as u32).to_be_bytes());
@@ -83,7 +82,7 @@ impl Digester {
         }
     }
 
-    /// The digest, and the kept bytes.
+    /// Returns the digest of all rows, and the buffer with their bytes if it was kept.
     fn finish(mut self) -> (Digest, Bytes) {
         self.hash();
         let mut digest = Digest::default();
@@ -92,7 +91,7 @@ impl Digester {
     }
 }
 
-/// The digest of a walk that found these rows.
+/// The digest of a shard's listing that has found these rows.
 pub(crate) fn rows_digest(rows: &[(String, EncodedRecord)]) -> Digest {
     let mut digester = Digester::new();
     for (key, record) in rows {
@@ -101,14 +100,14 @@ pub(crate) fn rows_digest(rows: &[(String, EncodedRecord)]) -> Digest {
     digester.finish().0
 }
 
-/// Whether this copy is compared with a walk that has returned no rows, and so may have skipped some. The coordinator
-/// then only wants to know whether the range holds anything but tombstones.
+/// Whether this copy is compared with a listing that has returned no rows, and so may have skipped tombstones. The
+/// coordinator then only wants to know whether the range holds anything but tombstones.
 fn checks_skip(walk: &ShardWalk, cursor: &ShardCursor) -> bool {
     walk.skips_runs && (cursor.known.as_ref()).is_some_and(|(_, digest)| *digest == rows_digest(&[]))
 }
 
-/// Loads the rows that [`Rows::serve_walk`] visits: as far as another copy's walk came, or else as far
-/// as the walk's limits allow. It goes a little further, because keys may be deleted meanwhile.
+/// Loads the rows that [`Rows::serve_walk`] visits: as far as another copy's scan came, or else as far as the listing's
+/// limits allow. It loads a little more, because keys may be deleted meanwhile.
 fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &ShardCursor, skips: Option<&Skips>) {
     let until = cursor.known.as_ref().map(|(end, _)| end);
     let WalkRange { from, to } = WalkRange::of(walk, cursor, until);
@@ -132,7 +131,7 @@ fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &
     });
 }
 
-/// Where a walk goes on after a live key: behind its group, if it is in one.
+/// Where a listing continues after a live key: behind the key's common prefix, if it has one.
 fn after_live_key(walk: &ShardWalk, cursor: &ShardCursor, key: &str) -> Visit {
     match group_of(key, &walk.prefix, &walk.delimiter).and_then(after_text) {
         Some(beyond) => Visit::SeekTo(seek_key(cursor.partition, walk.bucket, cursor.shard, &beyond)),
@@ -140,7 +139,7 @@ fn after_live_key(walk: &ShardWalk, cursor: &ShardCursor, key: &str) -> Visit {
     }
 }
 
-/// The reads that answer the questions of a cursor.
+/// The reads that answer a listing's questions about the versions of single keys.
 fn questions(held: Held, walk: &ShardWalk, cursor: &ShardCursor) -> impl Iterator<Item = VersionsRead> {
     cursor.questions.iter().map(move |(key, question)| VersionsRead {
         held,
@@ -159,7 +158,7 @@ fn questions(held: Held, walk: &ShardWalk, cursor: &ShardCursor) -> impl Iterato
 }
 
 impl Rows<'_> {
-    /// What the walks of these shards read.
+    /// The rows that must be loaded before these shards are listed.
     pub(crate) fn load_for_walks(&self, walk: &ShardWalk, cursors: &[ShardCursor]) -> Load {
         let shards = cursors.iter().map(|cursor| {
             let held = self.held_as(cursor.partition, walk.bucket);
@@ -185,7 +184,7 @@ impl Rows<'_> {
         })
     }
 
-    /// Answers a member's question about one shard. As for all walks, the caller checks that the disk may answer.
+    /// Answers a member's request to list one shard. The caller must have checked that the disk does not abstain.
     pub(crate) fn serve_walk(&mut self, walk: &ShardWalk, cursor: &ShardCursor) -> Result<ShardRows, Refusal> {
         if !cursor.questions.is_empty() {
             let reads = questions(self.held_as(cursor.partition, walk.bucket), walk, cursor);
@@ -213,9 +212,8 @@ impl Rows<'_> {
         })
     }
 
-    /// The digest of a walk without a delimiter. Nothing is decoded, which makes the usual case of
-    /// equal copies cheap. `None`: there are more rows than the walk may have, since the other copy
-    /// may lack millions.
+    /// The digest of a shard's listing without a delimiter. Nothing is decoded, which makes the usual case of equal
+    /// copies cheap. Returns `None` if the range exceeds the limit of rows, since the other copy may lack millions.
     fn walk_digest(&self, walk: &ShardWalk, cursor: &ShardCursor, until: &WalkEnd) -> Result<Option<Digest>, Refusal> {
         if walk.kind != WalkKind::Records {
             let mut digester = Digester::new();
@@ -249,7 +247,7 @@ impl Rows<'_> {
         Ok((rows <= walk.rows_max).then(|| digester.finish().0))
     }
 
-    /// Walks a shard from its cursor: as far as the walk's limits allow, or exactly up to `until`.
+    /// Lists a shard from its cursor: as far as the listing's limits allow, or exactly up to `until`.
     pub(crate) fn walk_rows(
         &mut self,
         walk: &ShardWalk,
@@ -291,7 +289,7 @@ impl Rows<'_> {
                 let is_live = seen.is_visible();
                 let next = if let Some(run) = skips.as_ref().and_then(|skips| skips.run_at(&place.key)) {
                     if !wanted_all {
-                        // Only a walk without rows counts as a skip, so any other leaves the run to the next fetch.
+                        // Skip a run of tombstones only at the start. After other rows, leave it to the next fetch.
                         has_skipped = rows.is_empty();
                         let last = if has_skipped { &run.last } else { &place.key };
                         if last.starts_with(&walk.prefix) {
@@ -316,7 +314,7 @@ impl Rows<'_> {
             .into_iter()
             .map(|(key, record, seen)| (key, EncodedRecord::seen(kept.slice(record), seen)));
         let mut rows = Vec::from_iter(rows);
-        // Runs that are still shared would be copied when they change.
+        // Release the shared runs of tombstones first, or `learn_runs` would have to copy them.
         drop(skips);
         self.learn_runs(walk, cursor, &rows);
         if has_skipped || checks_skip && rows.iter().all(|(_, record)| record.is_tombstone()) {

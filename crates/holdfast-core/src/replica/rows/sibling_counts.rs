@@ -18,8 +18,8 @@ use crate::wire::format::rows::{decode_counts, encode_counts};
 use crate::wire::request::ObjectCount;
 
 impl Record {
-    /// What the key stores in addition to its visible object. A key whose values all lie behind a
-    /// deletion is one object. Attempts at one client write count once (rule D7).
+    /// What a key's hidden siblings store in addition to its visible object. A key whose values all lie behind a
+    /// deletion counts as one object. Attempts at one client write count once (rule D7).
     #[must_use]
     pub fn sibling_usage(&self) -> ObjectCount {
         let (siblings, mut usage) = (self.siblings(), ObjectCount::default());
@@ -43,7 +43,7 @@ impl Rows<'_> {
         let (prefix, mut sum) = (count_key(partition, bucket), ObjectCount::default());
         let end = after_prefix(prefix.clone());
         scan_skipping_corruption(self.io().storage, Space::Counts, &prefix, &end, &mut |key, row| {
-            // A damaged row is left out until the next scrub writes it again.
+            // A damaged count of siblings is left out of the sum until the next scrub rewrites it.
             if let ScannedRow::Sound(row) = row
                 && key != prefix.as_slice()
             {
@@ -55,7 +55,7 @@ impl Rows<'_> {
         Ok(sum)
     }
 
-    /// Adds to the batch what makes the key's row match this record. Returns whether the row changes.
+    /// Updates the stored count of a key's hidden siblings in a batch. Returns whether that count changes.
     pub(super) fn count_siblings(&mut self, place: &Place, record: &Record, batch: &mut Batch) -> bool {
         let (key, new) = (place.row_key(), record.sibling_usage());
         let old = match self.io().storage.get(Space::Counts, &key) {
@@ -81,7 +81,7 @@ impl Rows<'_> {
         true
     }
 
-    /// For the scrub: corrects the row of a key that an earlier release wrote, or that is damaged.
+    /// Corrects a key's count of hidden siblings during a scrub, if it is damaged or an earlier release left it stale.
     pub(crate) fn recount_siblings(&mut self, place: &Place, record: &Record) {
         let mut batch = Batch::default();
         if self.count_siblings(place, record, &mut batch) {

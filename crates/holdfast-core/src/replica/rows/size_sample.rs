@@ -1,9 +1,10 @@
-//! Samples the sizes of a bucket's objects, for the estimate of the room. The size decides whether bytes are stored with
-//! their record, as copies of a chunk, or as fragments.
+//! Samples the sizes of a bucket's objects, for the estimate of the remaining capacity. The size decides whether bytes
+//! are stored with their record, as copies of a chunk, or as fragments.
 //!
 //! Keys are hashed to shards (rule B6), so the shards on one disk are a fair sample.
 //!
-//! **Weak**: of a shard that exceeds the sample, only the first keys are read. The parts of an upload count as one body.
+//! **Weak**: of a shard that exceeds the sample, only the first keys are read. The parts of an upload count as one
+//! body.
 
 use alloc::collections::BTreeMap;
 use bytes::Bytes;
@@ -16,15 +17,15 @@ use crate::types::place::after_prefix;
 use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::wire::format::record::decode_row;
 
-/// Bounds a sample to some megabytes of rows.
+/// The most rows in a sample of object sizes, which bounds it to some megabytes.
 const ROWS_MAX: usize = 20_000;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct SizeSample {
     pub objects: u64,
-    /// The bytes of bodies that lie with their records.
+    /// The bytes of the sampled bodies that are small enough to be stored with their records.
     pub inline_bytes: u64,
-    /// The bytes of the last chunks of the other bodies, by their length rounded down to whole blocks.
+    /// The bytes in the last chunks of the sampled large bodies, by chunk length rounded down to whole blocks.
     last_chunks: BTreeMap<u64, u64>,
 }
 
@@ -46,7 +47,7 @@ impl SizeSample {
                 rows += 1;
                 if rows < ROWS_MAX { Visit::Next } else { Visit::Stop }
             })?;
-            // A further shard might be cut off, which would favour its first keys.
+            // Stop at half of the limit, because a further shard might be cut off, which would favour its first keys.
             if rows >= ROWS_MAX / 2 {
                 break;
             }
@@ -67,7 +68,7 @@ impl SizeSample {
         }
     }
 
-    /// The bytes in chunks below this length, which is a multiple of a block.
+    /// The sampled bytes in chunks that are shorter than `length`, which must be a multiple of the block size.
     #[must_use]
     pub fn chunk_bytes_below(&self, length: u64) -> u64 {
         self.last_chunks.range(..length).map(|(_, bytes)| bytes).sum()

@@ -14,18 +14,18 @@ use crate::types::storage::Visit;
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::message::{ShardCursor, ShardWalk, WalkKind};
 
-/// A skip costs another fetch, which pays if it saves this many rows for each live row that is wanted.
+/// Skipping tombstones costs another fetch, which pays if it saves this many rows for each live row that is wanted.
 const SKIPPED_PER_LIVE_ROW: usize = 32;
 
-/// Half of the rows of a fetch are always worth skipping.
+/// Caps the wanted live rows in the threshold for a skip, so that half of a fetch's rows are always worth skipping.
 const LIVE_ROWS_COUNTED_MAX: usize = 64;
 
-/// The shortest run for which a walk ends, and leaves the rest to another fetch.
+/// The shortest run of tombstones at which a listing's scan ends, and leaves the rest to another fetch.
 pub(super) fn rows_worth_skipping(walk: &ShardWalk) -> usize {
     RUN_ROWS_MIN.max(SKIPPED_PER_LIVE_ROW * LIVE_ROWS_COUNTED_MAX.min(walk.live_max as usize))
 }
 
-/// The runs that one walk of records skips. Its load gets a copy, so that both decide alike (rule Q5).
+/// The runs of tombstones that one scan of a shard skips. Its load gets a copy, so that both decide alike (rule Q5).
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Skips {
     runs: ShardRuns,
@@ -38,7 +38,7 @@ impl Skips {
     }
 }
 
-/// Where a walk goes on after the first row of a run. The first copy stops, and the others read on behind the run.
+/// Where a scan continues in a run of tombstones: the first copy stops, and compared copies seek past the run.
 pub(super) fn after_run(walk: &ShardWalk, cursor: &ShardCursor, run: &Run) -> Visit {
     match cursor.known {
         Some(_) => Visit::SeekTo(seek_key(cursor.partition, walk.bucket, cursor.shard, &run.after())),
@@ -64,7 +64,7 @@ impl Rows<'_> {
         self.disk().deleted_runs().of(self.run_scope(walk, cursor))
     }
 
-    /// What a walk of records skips. `checks_skip`: it is compared with a walk that has returned no rows.
+    /// The runs of tombstones that a scan skips. `checks_skip` says that it is compared with a scan without rows.
     pub(super) fn skips(
         &self,
         walk: &ShardWalk,
@@ -81,7 +81,7 @@ impl Rows<'_> {
         Some(Skips { runs, rows_min })
     }
 
-    /// Learns from the rows of a walk of records.
+    /// Remembers the runs of tombstones among the rows that a listing has scanned.
     pub(super) fn learn_runs(&mut self, walk: &ShardWalk, cursor: &ShardCursor, rows: &[(String, EncodedRecord)]) {
         let (scope, start) = (self.run_scope(walk, cursor), first_key(walk, cursor));
         let runs = self.disk_mut().deleted_runs_mut();
@@ -100,7 +100,7 @@ impl Rows<'_> {
         }
     }
 
-    /// Moves the cursor of a walk of versions behind the run in which it lies.
+    /// Moves the cursor of a versioned bucket's listing past the run of removed versions in which it lies.
     pub(super) fn behind_run<'c>(&self, walk: &ShardWalk, cursor: &'c ShardCursor) -> Cow<'c, ShardCursor> {
         let runs = self.runs(walk, cursor);
         match runs.and_then(|runs| runs.around(first_key(walk, cursor))) {
@@ -113,9 +113,9 @@ impl Rows<'_> {
         }
     }
 
-    /// Learns that a walk of versions has begun with so many rows that show nothing, up to the key `last`.
+    /// Remembers that a versioned bucket's listing began with `row_count` removed versions, up to the key `last`.
     pub(super) fn learn_leading_run(&mut self, walk: &ShardWalk, cursor: &ShardCursor, last: String, row_count: usize) {
-        // A walk that begins inside a key has not seen its newer versions.
+        // A scan that begins among a key's versions proves no run, because it has not seen the newer versions.
         if cursor.below.is_none() {
             let (scope, from) = (self.run_scope(walk, cursor), first_key(walk, cursor).into());
             let runs = self.disk_mut().deleted_runs_mut();

@@ -24,7 +24,7 @@ use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::request::UploadState;
 
-/// What [`forget_garbage`] reads.
+/// The rows that must be loaded before [`forget_garbage`] runs.
 pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
     let of_note = |key: &Vec<u8>| {
         let tombstone = Place::parse(key).map_or(Load::NONE, |(place, _)| load_for_tombstone(key, &place));
@@ -33,7 +33,7 @@ pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
     keys.iter().map(of_note).collect()
 }
 
-/// What [`serve_gc_request`] reads.
+/// The rows that must be loaded before [`serve_gc_request`] runs.
 pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Load {
     match ask {
         GcRequest::Named(parts) => load_for_names(by_key(parts)),
@@ -55,9 +55,9 @@ pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Lo
     }
 }
 
-/// What [`named_parts`] reads.
+/// The rows that must be loaded before [`named_parts`] runs.
 fn load_for_names(parts: PartsByKey) -> Load {
-    // The rows of a change include the manifests, and no small bodies.
+    // Load the key as for a change, because that includes the manifests and no small bodies.
     let rows = KeyRows {
         change: KeyChange::OneValue,
         ..KeyRows::ROUNDS
@@ -81,11 +81,11 @@ pub(crate) fn forget_garbage(
         let filed = match step.io().storage.get(Space::Dead, key) {
             Ok(None) => continue,
             Ok(Some(row)) => decode_garbage(&row).ok(),
-            // The row is damaged, but its garbage is gone.
+            // Remove a damaged garbage note too, because its garbage is gone.
             Err(ReadError::Corrupt) => None,
             Err(error) => return Err(error),
         };
-        // A sweep notes only the chunks on its own disk, so another collector may have removed fewer than this note names.
+        // Keep a sweep's note unless this node collected it: another collector may have removed fewer of its chunks.
         if collector != step.me()
             && let Some(part) = filed.as_ref().and_then(|body| body.manifest.parts.first())
             && Place::parse(key).is_some_and(|(place, _)| *key == abandoned_key(&place, part.id))
@@ -93,7 +93,7 @@ pub(crate) fn forget_garbage(
             continue;
         }
         let homes = filed.as_ref().map_or(0, |body| body.homes);
-        // The object was alive when the collector checked it, and has been deleted again since.
+        // Keep the note if the object was alive when the collector checked it, and has been deleted again since.
         if let Some((place, _)) = Place::parse(key)
             && read_tombstone(step, key, &place, homes).is_some()
         {
@@ -115,9 +115,8 @@ pub(crate) fn serve_gc_request(step: &mut ReplicaStep<'_>, from: NodeId, op: OpI
         .reply_when_synced(seq, from, Message::GcReply { op, result });
 }
 
-/// Answers every request but [`GcRequest::Remove`], and returns the batch that must be synced
-/// before the answer is given. Otherwise a power cut could bring back a row that names the
-/// garbage.
+/// Answers every collector's request but [`GcRequest::Remove`], and returns the batch that must be synced before the
+/// answer is sent. Otherwise a power cut could bring back a row that names the garbage.
 fn answer_gc_request(
     step: &mut ReplicaStep<'_>,
     from: NodeId,
@@ -127,7 +126,7 @@ fn answer_gc_request(
     if step.disk().abstains() && !(is_for_read && step.disk().reads_in_half()) {
         return Err(Refusal::Abstains);
     }
-    // Clients cause these requests, so their replies must not pile up behind a stalled disk.
+    // Clients cause announcements of completions, so the replies must not pile up behind a stalled disk.
     if matches!(ask, GcRequest::Completing(_)) && step.disk_mut().refuses_more() {
         return Err(Refusal::Overloaded);
     }
@@ -196,7 +195,7 @@ fn named_parts(step: &ReplicaStep<'_>, parts: PartsByKey) -> Vec<PartId> {
             names.extend(by_versions);
             named.extend(asked.intersection(&names));
         } else {
-            // A row that cannot be read may name them. `GcReply::Named` lists such parts twice.
+            // Keep all asked parts, because an unreadable row may name them. `GcReply::Named` lists such parts twice.
             named.extend(asked.iter().chain(&asked));
         }
     }
@@ -238,7 +237,7 @@ fn parts_of_siblings(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<PartId
     Ok(parts)
 }
 
-/// A round may still finish an accepted proposal, also after the commit deadline of its body.
+/// The parts that a key's unfinished proposal names. A round may still finish it, even after its commit deadline.
 fn parts_of_proposal(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<PartId>, ReadError> {
     let proposal = step.acceptor().unfinished_proposal(place)?.unwrap_or_default();
     let bodies = proposal
@@ -272,7 +271,7 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
         Visit::Next
     })?;
     step.io().storage.scan(Space::Parts, &from, &to, &mut |key, row| {
-        // An upload that is unknown here may be open on other homes.
+        // Skip only the parts of uploads that are closed here. An unknown upload may be open on other homes.
         let upload = upload_key_of(key);
         if closed.contains(upload) {
             return Visit::SeekTo(after_prefix(upload.to_vec()));
@@ -287,7 +286,7 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
 }
 
 fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
-    // A row on a former home could bring back what was deleted, as a hint could (rule G3).
+    // Report rows of a former home like hints, because they too could bring back what was deleted (rule G3).
     let may_hold_strays = may_hold_former_rows(step) && !step.is_planted(Planted::CollectedBesideFormerHomes);
     let held = partitions.iter().map(|partition| {
         (

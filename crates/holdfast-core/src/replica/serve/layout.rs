@@ -20,7 +20,7 @@ use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
 use crate::wire::request::WantedBodies;
 
-/// Asks a member. This node answers itself without the network.
+/// Sends a request about the layout to a member. A request to this node is served directly.
 pub(crate) fn ask_about_layout(step: &mut ReplicaStep<'_>, member: NodeId, op: OpId, ask: LayoutRequest) {
     if member == step.me() {
         serve_layout(step, member, op, &ask);
@@ -61,10 +61,10 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
         .reply_when_synced(seq, from, Message::LayoutReply { op, result });
 }
 
-/// Agrees to serve reads without these disks (rule T5).
+/// Agrees to serve reads as part of a machine's surviving half, without the `lost` disks, if that is safe (rule T5).
 fn agree_on_half(step: &ReplicaStep<'_>, lost: &[NodeId]) -> Result<LayoutReply, Refusal> {
     let (layout, accepted) = (step.layout(), step.layouts().vote().accepted.as_ref());
-    // The lost disks may have learnt that a layout which this member has accepted was chosen, and have gone on in it.
+    // If this member has accepted a next layout, the lost disks may have adopted it and taken writes without us.
     let may_have_missed_writes = accepted.is_some_and(|(_, next)| {
         !step.disk().trust().is_confirmed() || layout.may_be_outrun_in(next, |node| step.is_up(node))
     });
@@ -78,7 +78,7 @@ fn agree_on_half(step: &ReplicaStep<'_>, lost: &[NodeId]) -> Result<LayoutReply,
     }
 }
 
-/// What [`serve_layout`] reads.
+/// The rows that must be loaded before [`serve_layout`] runs.
 pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask: &LayoutRequest) -> Load {
     match ask {
         &LayoutRequest::Digests(space, ref cursor) => {
@@ -115,7 +115,7 @@ fn layout_report(step: &ReplicaStep<'_>) -> LayoutReport {
     }
 }
 
-/// Whether a member copies these keys from this source. If the bucket is unknown, it may have to.
+/// Whether `member`, as a new home, must copy a bucket's partition from `source`. True if the bucket's N is unknown.
 pub(crate) fn is_filled_by(
     layout: &Layout,
     member: NodeId,

@@ -16,7 +16,7 @@ use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::Message;
 use crate::wire::request::{Request, WantedBodies};
 
-/// What must be in memory before a request is served. A reply is loaded for by its operation.
+/// The rows that must be loaded before a member's request is served. Operations load the rows for their own replies.
 pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &Message) -> Load {
     match message {
         Message::Write(write) => {
@@ -45,7 +45,7 @@ pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &M
         }
         Message::Read { place, bodies, .. } => Load::key(place, KeyRows::read(*bodies)),
         Message::List { walk, shards, .. } => step.rows().load_for_walks(walk, shards),
-        // A go-ahead would keep other homes from the write while this node waits for its disk (rule D7).
+        // On a stalled disk, load before asking for a go-ahead, which would keep other homes from the write (rule D7).
         Message::Forward { request, .. } if step.is_disk_stalled() => match &request.what {
             Request::Put(put) => Load::key(
                 &step.buckets().place(&put.settings, &put.key),
@@ -66,7 +66,7 @@ pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &M
     }
 }
 
-/// How this node answers a get that looks for the current version.
+/// Builds the read with which this node answers a get that looks for a key's current version.
 pub(super) fn versions_read(
     step: &ReplicaStep<'_>,
     place: &Place,
@@ -84,7 +84,7 @@ pub(super) fn versions_read(
     }
 }
 
-/// How the merge of a record changes a key.
+/// The kind of change that merging a record makes to a key, which decides the rows to load.
 fn change_by(step: &ReplicaStep<'_>, record: &Record) -> KeyChange {
     let is_one_value = record.siblings().len() == 1 && !record.is_tombstone();
     if is_one_value && record.context().len() <= step.config().lives_kept {

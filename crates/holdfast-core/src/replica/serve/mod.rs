@@ -35,7 +35,7 @@ use crate::wire::request::{LOCK_READ, RECALL_READ, SALVAGE_READ, WantedBodies};
 pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope) {
     let settings_version = envelope.header.settings_version;
     let is_salvage = envelope.header.request == SALVAGE_READ;
-    // The copy of a spare counts for no quorum, so a spare need not know the settings.
+    // A spare need not know the bucket's object lock settings, because its copy counts for no quorum.
     let is_before_lock =
         envelope.header.request == LOCK_READ && step.layout().role(step.me()) != Some(MemberRole::Spare);
     match envelope.message {
@@ -69,7 +69,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
             });
             let reply = Message::ReadReply { op, result };
             if is_before_lock {
-                // A power cut must not make this node forget the settings.
+                // Sync before answering, so that a power cut cannot make this node forget the bucket's object lock.
                 let seq = step.io().storage.last_write();
                 step.disk_mut().reply_when_synced(seq, from, reply);
             } else {
@@ -141,7 +141,7 @@ fn serve_read(
     known: Option<Digest>,
     wanted: WantedBodies,
 ) -> Result<ReadResult, Refusal> {
-    // The row of a former home must not hide the hint that it has taken since.
+    // On a former home, prefer the hint that it has taken since to its leftover row.
     let has_hint = step.hints().index().are_of(place.partition)
         && !step.buckets().is_home_of(step.me(), place)
         && step.hints().read(place)?.is_some();
@@ -159,7 +159,7 @@ fn serve_read(
     if known == Some(digest) {
         return Ok(ReadResult::Same);
     }
-    // A coordinator whose own copy differs will merge, and may need any body.
+    // Send all bodies to a coordinator whose own copy differs, because its merge may need any of them.
     let wanted = if known.is_some() && wanted != WantedBodies::None {
         WantedBodies::All
     } else {

@@ -1,6 +1,7 @@
-//! Answers a collector that does without some members, or does not wait for hints (rule X1).
+//! Answers a garbage collector that does not wait for absent members or for hints (rule X1).
 //!
-//! The collector asks every reachable member, and deletes no chunks if one objects. A member that cannot read a row objects.
+//! The collector asks every reachable member, and deletes no chunks if one objects. A member that cannot read a row
+//! objects.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,7 +23,7 @@ use crate::types::storage::{ReadError, Space, Visit};
 use crate::wire::format::rows::{decode_manifest, decode_part, decode_upload};
 use crate::wire::load::Load;
 
-/// The hinted bodies of one key that a step reads. A key with more of them waits for the handoff.
+/// The most hinted bodies of one key that a step reads. With more, the key's garbage waits for the handoff.
 const HINTED_BODIES_MAX: usize = 1_024;
 
 /// The prefixes of the body rows of a key's null version, and of all its other versions.
@@ -30,7 +31,7 @@ fn body_prefixes(place: &Place) -> [Vec<u8>; 2] {
     [place.of_key().row_key(), place.tagged_key(VERSION_TAG)]
 }
 
-/// The rows of all versions of each key, except its null version.
+/// For each key, the range of the rows of all its versions except the null version.
 fn version_ranges<'a>(places: impl Iterator<Item = &'a Place>) -> impl Iterator<Item = (Place, KeyRange)> {
     BTreeSet::from_iter(places.map(Place::of_key)).into_iter().map(|key| {
         let from = key.tagged_key(VERSION_TAG);
@@ -53,7 +54,7 @@ pub(crate) fn fingerprints_of_versions<'a>(
     version_ranges(places).map(fingerprint).collect()
 }
 
-/// What [`objections`] reads, besides the rows that name parts.
+/// The rows that must be loaded before [`objections`] runs, besides the rows that name parts.
 pub(super) fn load_for_objections(step: &ReplicaStep<'_>, bodies: &[ReplacedBody]) -> Load {
     let hinted = |from: Vec<u8>| Load::range(Space::HintBodies, &from, &after_prefix(from.clone()), HINTED_BODIES_MAX);
     let of_body = |body: &ReplacedBody| {
@@ -65,7 +66,7 @@ pub(super) fn load_for_objections(step: &ReplicaStep<'_>, bodies: &[ReplacedBody
     bodies.iter().map(of_body).fold(versions, Load::and)
 }
 
-/// The indexes of the bodies that must stay. `named` has the parts that this node's rows name.
+/// The indexes of the replaced bodies whose collection this node vetoes. `named` has the parts that its rows name.
 pub(super) fn objections(
     step: &ReplicaStep<'_>,
     absent: &[AbsentMember],
@@ -76,8 +77,8 @@ pub(super) fn objections(
     let last_left_ms = absent.iter().map(|member| member.left_ms).max();
     let until =
         Tick::from_millis(last_left_ms.map_or(0, |left_ms| left_ms.saturating_add(step.config().commit_span_ms())));
-    // Two completions with different parts make two versions. One home may alone have removed the other version, which an
-    // absent home and a home that has never heard of it would then serve together.
+    // The homes must agree on the key's versions, because two completions with different parts make two versions. If
+    // one home alone has removed the other version, an absent home and a home that never heard of it would serve it.
     let versions = fingerprints_of_versions(step, bodies.iter().map(|body| &body.place));
     let has_same_versions =
         |body: &ReplacedBody| !body.versions.is_unknown() && versions.get(&body.place.of_key()) == Some(&body.versions);
@@ -98,8 +99,8 @@ pub(super) fn objections(
         .collect()
 }
 
-/// Whether these members may be taking writes among themselves. A gateway that reaches both sides could then commit a
-/// new body there, too.
+/// Whether the absent members may be taking writes among themselves. A gateway that reaches both sides could then
+/// commit a new body there, too.
 pub(crate) fn may_write_alone(step: &ReplicaStep<'_>, absent: impl Iterator<Item = NodeId>) -> bool {
     let (layout, registry, planted) = (step.layout(), step.buckets().registry(), step.config().planted);
     let lost = layout.lost_members(
@@ -109,8 +110,8 @@ pub(crate) fn may_write_alone(step: &ReplicaStep<'_>, absent: impl Iterator<Item
     layout.cover(&lost, &registry.quorums(layout), planted).is_none() && !step.is_planted(Planted::AbsentQuorumIgnored)
 }
 
-/// Whether an absent member can hold no sibling with this body that the homes do not know. Only homes compare the key
-/// with it, so other members go by the collector's comparison.
+/// Whether an absent member cannot hold a sibling with this body that the present homes do not know. Only homes compare
+/// the key with that member, so other nodes rely on the collector's comparison.
 fn is_unknown_to(
     step: &ReplicaStep<'_>,
     member: AbsentMember,
@@ -136,7 +137,7 @@ fn is_unknown_to(
         && (has_early_part(step, body, had_left) == Ok(false) || step.is_planted(Planted::EarlyPartsIgnored))
 }
 
-/// Whether this home's record wins against the sibling in a merge (rules D3, V2).
+/// Whether this home's record supersedes the body's sibling, so that no merge brings that sibling back (rules D3, V2).
 fn is_replaced(step: &ReplicaStep<'_>, body: &ReplacedBody) -> bool {
     let Ok(Some(copy)) = step.rows().read_copy(&body.place) else {
         return false;
@@ -145,15 +146,15 @@ fn is_replaced(step: &ReplicaStep<'_>, body: &ReplacedBody) -> bool {
     if body.place.version.is_null() {
         record.context().covers(body.dot) && record.find(body.dot).is_none()
     } else {
-        // A round that only an absent home has accepted may yet lock the version, and only a round's removal beats that.
+        // Under object lock only a round's removal counts: an absent home's unfinished round may yet lock the version.
         let settings = step.buckets().registry().settings_of(body.place.bucket);
         let may_be_locked = settings.is_none_or(|settings| settings.versioning == Versioning::Locked);
         record.is_tombstone() && (!may_be_locked || record.find(Dot::default()).is_none())
     }
 }
 
-/// Whether this node's copies know of no write from before the departure that the collector does not, and a home of all that it
-/// does. One home may alone have replaced a second sibling, which an absent home and another would then serve together.
+/// Whether this node and the collector agree on the key's writes up to `until`: this node knows no further one and, as
+/// a home, lacks none. If one home alone has replaced a second sibling, an absent home and another would serve it.
 fn knows_the_same(step: &ReplicaStep<'_>, body: &ReplacedBody, is_home: bool, until: Tick) -> bool {
     [Held::AsHome, Held::AsStandIn].into_iter().all(|held| {
         held.read(&mut step.io().storage(), &body.place).is_ok_and(|record| {
@@ -165,7 +166,8 @@ fn knows_the_same(step: &ReplicaStep<'_>, body: &ReplacedBody, is_home: bool, un
     })
 }
 
-/// Whether a hint of any version of the key may name the body. A small body that looks like its manifest only delays it.
+/// Whether a hint of any version of the key may name the body's parts. A small body that looks like such a manifest
+/// only delays the collection.
 fn is_hinted(step: &ReplicaStep<'_>, body: &ReplacedBody) -> Result<bool, ReadError> {
     let mut is_hinted = false;
     for from in body_prefixes(&body.place) {
@@ -185,8 +187,8 @@ fn shares_part(body: &ReplacedBody, parts: impl Iterator<Item = PartId>) -> bool
     body.parts.iter().any(|part| parts.contains(part))
 }
 
-/// Whether the member may have completed the upload of this body with some of its parts. The rows of a closed upload stay
-/// while a member is absent (rule G3).
+/// Whether some parts of this body predate the member's departure, so that it may have completed their upload itself.
+/// The rows of a closed upload stay while a member is absent (rule G3).
 fn has_early_part(
     step: &ReplicaStep<'_>,
     body: &ReplacedBody,
@@ -214,7 +216,7 @@ fn has_early_part(
     Ok(is_damaged || shares_part(body, early.into_iter()))
 }
 
-/// This node's clock, if all siblings that it holds are in the records that it compares.
+/// The present time if comparisons cover all of this node's siblings: none is in a hint, former row or stale proposal.
 pub(super) fn comparable_since_ms(step: &ReplicaStep<'_>) -> Option<u64> {
     let has_others =
         step.hints().index().has_any() || may_hold_former_rows(step) || step.acceptor().has_stale_proposal();

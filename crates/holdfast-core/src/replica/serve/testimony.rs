@@ -1,4 +1,4 @@
-//! Gives this member's testimony to a read that cannot reach a quorum of homes (rule Q6).
+//! Gives this member's testimony, the absences and hints that it knows of, to a read without a quorum (rule Q6).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -14,10 +14,10 @@ use crate::wire::LEVEL_OF_0_5;
 use crate::wire::format::hint::decode_hint;
 use crate::wire::load::Load;
 
-/// A testimony reads the hints of at most so many versions of a key.
+/// The most hinted versions of one key that this member reads for its testimony (rule Q6).
 const VERSION_HINTS_MAX: usize = 64;
 
-/// What [`testify`] reads for a get.
+/// The rows that must be loaded before [`testify`] runs for a get.
 pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load {
     let mut load = Load::NONE;
     if step.hints().index().are_of(place.partition) {
@@ -32,7 +32,7 @@ pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load 
     load
 }
 
-/// `place` is the record that a get wants. A listing names none.
+/// Reports the absences that this member has seen and, for a get of `place`, its hints and former rows of that key.
 pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Place>) -> Result<Testimony, ReadError> {
     let mut testimony = step.membership().witness.testimony();
     if let Some(place) = place {
@@ -55,8 +55,8 @@ fn may_be_former_home(step: &ReplicaStep<'_>, place: &Place) -> bool {
     may_hold_former_rows(step) && !step.buckets().is_home_of(step.me(), place)
 }
 
-/// A record below this tick is older than this member's rows. A get of the null version may be
-/// for the current one, so all versions count for it. A removal takes no tick of its own, and counts as the next one.
+/// The tick below which a record is older than this former home's rows of the key. A get of the null version may be for
+/// the current one, so all versions count for it. A removal has no tick of its own, and counts as the next one.
 fn former_tick(step: &ReplicaStep<'_>, place: &Place) -> Result<Tick, ReadError> {
     let record = step.rows().read_copy(place)?.unwrap_or_default().record;
     if place.version.is_null() {
@@ -77,7 +77,7 @@ fn version_range(place: &Place) -> [Vec<u8>; 2] {
 
 /// Tells a get whether this node holds its key as a hint, and for which homes (rule Q6).
 fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testimony) -> Result<(), ReadError> {
-    // A new home answers from its rows, which include its hints only once it has redirected them (rule H2).
+    // A new home reports no hints until it has redirected them, because it answers from its rows (rule H2).
     let is_redirecting =
         step.layouts().handover() == HandoverStage::Hints && step.buckets().is_home_of(step.me(), place);
     if is_redirecting || !step.hints().index().are_of(place.partition) {
@@ -89,7 +89,7 @@ fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testi
     if !place.version.is_null() {
         return Ok(());
     }
-    // The get may be for the current version. If the key has too many hints to read them all, the index names the homes.
+    // The get may want the current version, so add the homes of all hinted versions, or of all hints if too many.
     let [from, to] = version_range(place);
     let (mut owed, mut count) = (BTreeSet::from_iter(testimony.owed.drain(..)), 0);
     step.io().storage.scan(Space::Hints, &from, &to, &mut |_, row| {

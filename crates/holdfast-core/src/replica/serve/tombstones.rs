@@ -26,17 +26,17 @@ use crate::wire::format::garbage::decode_garbage;
 use crate::wire::format::record::encode_row;
 use crate::wire::load::{KeyRows, Load};
 
-/// What this disk holds in the place of a tombstone.
+/// What this disk holds for a key or upload whose tombstone a collector asks about.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Found {
     Nothing,
-    /// The tombstone, with this digest.
+    /// A collectable tombstone with this digest.
     Over(Digest),
-    /// An object, an open upload, or a life that goes on.
+    /// Something that must stay, such as an object, an open upload, or a life that is not finished.
     Alive,
 }
 
-/// What [`read_tombstone`] and [`is_ahead_of_time`] read.
+/// The rows that must be loaded before [`read_tombstone`] or [`is_ahead_of_time`] runs.
 pub(crate) fn load_for_tombstone(key: &[u8], place: &Place) -> Load {
     match key.strip_prefix(place.row_key().as_slice()) {
         Some([TOMBSTONE | MANY_LIVES]) => Load::key(place, KeyRows::ROUNDS),
@@ -46,7 +46,7 @@ pub(crate) fn load_for_tombstone(key: &[u8], place: &Place) -> Load {
 }
 
 impl Tombstone {
-    /// The key of its note in [`Space::Dead`].
+    /// The key of this tombstone's garbage note in [`Space::Dead`].
     fn note_key(&self) -> Vec<u8> {
         match &self.over {
             TombstoneKind::Record => garbage_key(&self.place, TOMBSTONE, &[]),
@@ -55,12 +55,12 @@ impl Tombstone {
         }
     }
 
-    /// What [`differing_tombstones`] reads of it.
+    /// The rows that must be loaded before [`differing_tombstones`] checks this tombstone.
     pub(super) fn load(&self) -> Load {
         load_for_tombstone(&self.note_key(), &self.place)
     }
 
-    /// What [`erase_tombstones`] reads of it.
+    /// The rows that must be loaded before [`erase_tombstones`] erases this tombstone.
     pub(super) fn load_for_erasure(&self) -> Load {
         let load = self.load().and(Load::row(Space::Dead, &self.note_key()));
         match self.over {
@@ -71,8 +71,7 @@ impl Tombstone {
     }
 }
 
-/// The tombstone that is noted under a key of [`Space::Dead`], as it is on this disk. `None`:
-/// the key notes chunks, or the object lives again.
+/// Reads the tombstone that a garbage note refers to. `None` if the note is about chunks, or the object lives again.
 pub(crate) fn read_tombstone(step: &ReplicaStep<'_>, key: &[u8], place: &Place, homes: u8) -> Option<Tombstone> {
     let over = match key.strip_prefix(place.row_key().as_slice())? {
         [TOMBSTONE] => TombstoneKind::Record,
@@ -98,8 +97,7 @@ pub(crate) fn read_tombstone(step: &ReplicaStep<'_>, key: &[u8], place: &Place, 
     })
 }
 
-/// Whether a tombstone has ticks that lie in the future. It stays until then: without it, lives
-/// that begin here would have to lie above those ticks.
+/// Whether a tombstone has ticks in the future. It then stays, or new lives would have to begin above those ticks.
 pub(crate) fn is_ahead_of_time(step: &ReplicaStep<'_>, key: &[u8], place: &Place) -> bool {
     let is_tombstone = key.strip_prefix(place.row_key().as_slice()) == Some(&[TOMBSTONE]);
     is_tombstone && matches!(step.rows().read_copy(place), Ok(Some(copy)) if !is_past(step, &copy.record))
@@ -109,15 +107,16 @@ fn is_past(step: &ReplicaStep<'_>, record: &Record) -> bool {
     record.tick_max() < Tick::from_millis(step.now().wall_ms) || step.is_planted(Planted::DoomedByTombstone)
 }
 
-/// A client's tombstone stays while its bucket is imported, or the next pass would bring the object back (rule M3).
-/// Its note goes, so that it does not count as overdue for weeks. The first scrub after the import notes it again.
+/// Whether a client's tombstone must stay because its bucket is being imported, and the next pass would bring the
+/// object back (rule M3). Its garbage note is dropped, so that it does not count as overdue for weeks. The first scrub
+/// after the import writes the note again.
 fn hides_source(step: &ReplicaStep<'_>, place: &Place, record: &Record) -> bool {
     let bucket = step.buckets().registry().bucket_by_id(place.bucket);
     let bucket = bucket.filter(|_| !step.is_planted(Planted::ClientDeletionCollected));
     record.tick_max() >= IMPORT_BOUNDARY && bucket.is_some_and(|bucket| bucket.settings.is_importing())
 }
 
-/// What is on this disk in the place of a tombstone.
+/// Checks whether this disk holds a collectable tombstone at `place`, something that must stay, or nothing.
 fn find_tombstone(step: &ReplicaStep<'_>, place: &Place, over: &TombstoneKind) -> Result<Found, ReadError> {
     let found = if let TombstoneKind::Upload(upload) = over {
         let row = step.io().storage.get(Space::Uploads, &place.upload_key(*upload))?;
@@ -143,7 +142,7 @@ fn find_tombstone(step: &ReplicaStep<'_>, place: &Place, over: &TombstoneKind) -
     })
 }
 
-/// Which of these tombstones are not the same here. A node that is not a home may hold nothing.
+/// The indexes of the collector's tombstones that differ on this disk. A missing one differs only on a home.
 pub(super) fn differing_tombstones(step: &ReplicaStep<'_>, tombstones: &[Tombstone]) -> Vec<u32> {
     let is_so = |tombstone: &Tombstone| match find_tombstone(step, &tombstone.place, &tombstone.over) {
         Ok(Found::Over(own)) => own == tombstone.digest,
@@ -164,7 +163,7 @@ fn is_no_home(step: &ReplicaStep<'_>, tombstone: &Tombstone) -> bool {
         .is_home(me, partition, tombstone.place.copies(tombstone.homes))
 }
 
-/// Removes the tombstones that are unchanged. Nothing that they deleted exists on any member.
+/// Erases those of the collector's tombstones that are unchanged. No member holds what they have deleted any more.
 pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombstone]) -> Result<WriteSeq, ReadError> {
     let mut batch = Batch::default();
     for tombstone in tombstones {
@@ -172,9 +171,8 @@ pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombsto
             place, over, digest, ..
         } = tombstone;
         let found = match find_tombstone(step, place, over) {
-            // This home has confirmed the tombstone, and a closed upload stays closed, so the
-            // row has only been damaged since. The other homes may have removed theirs, and
-            // could not repair it.
+            // Erase a closed upload's row even if it was damaged after this home confirmed it: a closed upload stays
+            // closed, and the other homes may have erased theirs and could not repair it.
             Err(ReadError::Corrupt) if matches!(over, TombstoneKind::Upload(_)) => Found::Over(*digest),
             found => found?,
         };
@@ -193,7 +191,7 @@ pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombsto
         let known = step.io().storage.get(Space::Dead, &filed).ok().flatten();
         let body = known.and_then(|row| decode_garbage(row).ok());
         step.garbage_mut().remove_note(filed, body.as_ref(), &mut batch);
-        // The next erasure may change the same row of the index, and must see this one.
+        // Write each version's erasure at once, because the next one may change the same row of the version index.
         if !place.version.is_null() {
             step.disk_mut().write_changes(core::mem::take(&mut batch));
         }
@@ -252,7 +250,7 @@ fn erase_lives(
 ) -> Result<bool, ReadError> {
     if let Some(mut copy) = step.rows().read_copy(place)? {
         copy.record.forget_lives(lives);
-        // A record whose context lacks one of its dots could never be read again.
+        // Check that the context still covers all siblings, or the record could never be read again.
         let is_whole = copy
             .record
             .siblings()

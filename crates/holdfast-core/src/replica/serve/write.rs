@@ -40,7 +40,7 @@ pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &Repl
                 "rule D3: a copy covers the write that it confirms"
             );
         }
-        // A search for the highest version may have rebuilt a damaged index.
+        // A refused write may still have rebuilt a damaged version index while it looked for the highest version.
         Err(_) => invariant!(
             step,
             written == written_before || write.becomes_current,
@@ -48,8 +48,8 @@ pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &Repl
         ),
     }
     match merged {
-        // The write is stored, but does not count as a home's (rule S2). A coordinator that
-        // needs it asks this node to stand in for itself.
+        // An abstaining disk stores the write, but refuses so as not to count as a home (rule S2). A coordinator that
+        // needs the vote asks this node to stand in for itself.
         Ok(_) if step.disk().abstains() && write.purpose == WritePurpose::Commit && write.stands_for.is_empty() => {
             let result = Err(Refusal::Abstains);
             step.reply(from, Message::WriteReply { op, result });
@@ -148,7 +148,7 @@ fn merge_write(
     ))
 }
 
-/// A plain removal would lose against a locked version in the merge, so it must not be confirmed (rule V8).
+/// Refuses a plain removal of a locked version, which would lose in the merge and so must not be confirmed (rule V8).
 pub(crate) fn refuse_removal_of_locked(
     step: &ReplicaStep<'_>,
     place: &Place,
@@ -167,15 +167,14 @@ pub(crate) fn refuse_removal_of_locked(
     }
 }
 
-/// Refuses a client's write, but no deletion, once the reserve of free space is reached.
-/// Repairs and handoffs are refused when half of the reserve is gone. They stay owed and come
-/// again.
+/// Refuses a client's write, but no deletion, once the reserve of free space is reached. Repairs and handoffs are
+/// refused when half of the reserve is gone, and their senders retry later.
 fn refuse_if_full(step: &ReplicaStep<'_>, copy: &RecordCopy, purpose: WritePurpose) -> Result<(), Refusal> {
     if !step.io().storage.is_full() {
         return Ok(());
     }
     let is_refused = match purpose {
-        // A deletion may leave an older sibling alive.
+        // Judge by the visible sibling, because a deletion's record may still hold an older value.
         WritePurpose::Commit => copy.record.visible().is_some(),
         WritePurpose::Repair | WritePurpose::Handoff => step.io().storage.is_exhausted() && !copy.record.is_tombstone(),
     };
@@ -185,8 +184,8 @@ fn refuse_if_full(step: &ReplicaStep<'_>, copy: &RecordCopy, purpose: WritePurpo
     Ok(())
 }
 
-/// What a writer is shown of siblings that it did not know: the whole context. Dots alone would
-/// leave what they had replaced as false siblings on other copies (rule D4).
+/// The context that a writer gets back if it missed siblings: the whole one. With only their dots, what they had
+/// replaced would remain as false siblings on other copies (rule D4).
 fn context_to_show(step: &ReplicaStep<'_>, before: &Record) -> Context {
     if step.is_planted(Planted::DotsWithoutContexts) {
         let mut dots = Context::new();
@@ -204,21 +203,21 @@ fn role_of(step: &ReplicaStep<'_>, place: &Place, stands_for: &[NodeId]) -> Resu
     match (stands_for.is_empty(), is_home) {
         (true, true) => Ok(Role::Home),
         (false, true) if knows_bucket => Ok(Role::Home),
-        // A home with an untrusted disk stands in for itself.
+        // A home whose disk abstains may stand in for itself, and then stores the write as its own row.
         (false, _) if stands_for == [step.me()] => Ok(Role::Home),
         // We cannot tell whether we are a home: the bucket's registry row is damaged and being
         // repaired.
         (true, false) if !knows_bucket && step.buckets().is_registry_damaged() => Err(Refusal::Damaged),
-        // The bucket was deleted and created again, and a release before 0.4.0 forgets how many homes its
-        // keys had. A refusal would leave hints for this node undeliverable for ever.
+        // Accept rows of a bucket that was deleted and created again, whose N a release before 0.4.0 forgets. A refusal
+        // would leave hints for this node undeliverable for ever.
         (true, false) if step.buckets().registry().is_past(place.bucket) => Ok(Role::Home),
         (true, false) => Err(Refusal::NotHome),
         (false, _) => Ok(Role::StandIn(stands_for.to_vec())),
     }
 }
 
-/// Refuses a tick far ahead of the time, from whichever node, unless the key already holds such
-/// a tick (rule S4). A node with a right clock must go above a tick that another copy holds.
+/// Refuses a record whose ticks lie far in the future, unless the sender's clock is right or the key already holds such
+/// a tick (rule S4). A node with a right clock must still exceed the ticks that another copy holds.
 pub(crate) fn refuse_future_ticks(
     step: &ReplicaStep<'_>,
     from: NodeId,
@@ -279,9 +278,9 @@ pub(crate) fn serve_write_multipart(
     Ok(step.disk_mut().write_changes(batch))
 }
 
-/// Whether the writer must be shown this copy's context: if siblings lived here that the write did
-/// not know (rule D4), or if the write covers earlier attempts. One of those may have lived here
-/// until a repair replaced it, and what it had replaced may live elsewhere (rule D7).
+/// Whether the reply to a write must include this copy's earlier context: if it held siblings that the write did not
+/// know (rule D4), or if the write covers earlier attempts. A repair may have replaced such an attempt here, while what
+/// that attempt had replaced survives elsewhere (rule D7).
 pub(crate) fn must_be_shown(before: &Record, own_context: &Context) -> bool {
     before.holds_beyond(own_context) || own_context.covers_attempts() && !own_context.includes(before.context())
 }

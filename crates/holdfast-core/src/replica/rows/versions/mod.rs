@@ -68,7 +68,7 @@ fn read_newest(source: &mut impl RowSource, held: Held, place: &Place) -> Result
     row.map_or_else(|| Ok(NewestRow::default()), |row| decode_newest(&row))
 }
 
-/// The newest version below a rank that is not skipped. The search begins there, and not at the top, because
+/// The newest version below `rank` that is not in `skipped`. The scan begins at that rank and not at the top, because
 /// removed rows slow a scan down until they are compacted.
 fn next_below(
     source: &mut impl RowSource,
@@ -98,7 +98,7 @@ fn manifest_dot(record: Option<&Record>) -> Option<Dot> {
     matches!(sibling.content.body, BodyForm::Manifest { .. }).then_some(sibling.dot)
 }
 
-/// The parts that a version names. Its manifest is one of `bodies`, or on the disk.
+/// The parts that a version's manifest names. The manifest is taken from `bodies`, or else from the disk.
 fn parts_of(
     source: &mut impl RowSource,
     place: &Place,
@@ -118,19 +118,19 @@ fn parts_of(
     Ok(manifest.parts.iter().map(|part| part.id).collect())
 }
 
-/// The record of a version that a batch writes or removes.
+/// A change of one version's record, for which the version index must be updated.
 #[derive(Clone, Copy)]
 pub(in crate::replica) struct IndexChange<'a> {
     pub(in crate::replica) held: Held,
     pub(in crate::replica) place: &'a Place,
-    /// `None`: the row is removed.
+    /// The version's new record, or `None` if its row is removed.
     pub(in crate::replica) after: Option<&'a Record>,
-    /// The body rows that the batch adds.
+    /// The body rows that are written together with the version's record.
     pub(in crate::replica) bodies: &'a [(Dot, Bytes)],
 }
 
 impl IndexChange<'_> {
-    /// Computes the changes to the index. Fails if a row that they depend on is unreadable.
+    /// Computes the changes to the version index. Fails if a row that they depend on is unreadable.
     fn rows(&self, source: &mut impl RowSource, before: Option<&Record>) -> Result<Batch, ReadError> {
         let Self { held, place, after, .. } = *self;
         let (space, mut batch) = (held.index(), Batch::default());
@@ -225,7 +225,7 @@ impl Rows<'_> {
         Ok(highest)
     }
 
-    /// The highest tick of a home's versions of a key, or the next one if that version is removed.
+    /// The highest tick among a home's versions of a key, or the tick after it if that version has been removed.
     pub(in crate::replica) fn tick_of_last_change(&self, place: &Place) -> Result<Tick, ReadError> {
         let row = read_newest(&mut self.io().storage(), Held::AsHome, place)?;
         let of_newest = row.newest.map(|record| record.decode().tick_max());
@@ -291,7 +291,7 @@ pub(in crate::replica) fn load_index(mut loader: &mut dyn RowLoader, place: &Pla
 }
 
 impl Load {
-    /// See [`load_index`].
+    /// A load of the rows of the version index that a change of one version reads. See [`load_index`].
     pub(crate) fn index(place: &Place) -> Self {
         Self::scan(place.clone(), |place, loader| load_index(loader, place))
     }
@@ -316,7 +316,7 @@ impl Load {
         Self::range(held.index(), &from, &after_prefix(from.clone()), changes + 1)
     }
 
-    /// The same for a step that changes the records of several keys.
+    /// Prefetches the rows of the version index for a step that changes versions of several keys.
     pub(crate) fn indexes_for_changes(held: Held, places: impl Iterator<Item = Place>) -> Self {
         let mut changes: BTreeMap<Place, usize> = BTreeMap::new();
         for place in places.filter(|place| !place.version.is_null()) {
@@ -326,7 +326,7 @@ impl Load {
         changes.into_iter().map(of_key).collect()
     }
 
-    /// What [`Rows::named_by_versions`] reads.
+    /// The rows that must be loaded before [`Rows::named_by_versions`] runs.
     pub(in crate::replica) fn part_names(place: Place, parts: Vec<PartId>) -> Self {
         Self::scan((place, parts), |(place, parts), mut loader| {
             drop(named_parts(&mut loader, place, parts))

@@ -1,4 +1,4 @@
-//! Rebuilds the index of one key from its records, after damage to an index row or a record.
+//! Rebuilds the version index of one key from its records, after damage to an index row or a record.
 //!
 //! **Weak**: this reads all versions of the key within one step. We accept that because damage is rare.
 
@@ -24,7 +24,7 @@ use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::format::versions::{NewestRow, decode_ranked};
 use crate::wire::load::Load;
 
-/// Rows by key. `None`: the row is damaged.
+/// Scanned rows by key, with `None` for a damaged row.
 type FoundRows = BTreeMap<Vec<u8>, Option<Bytes>>;
 
 fn rows_with_prefix(storage: &dyn Storage, space: Space, prefix: &[u8]) -> Result<FoundRows, ReadError> {
@@ -47,8 +47,7 @@ fn rows_with_prefix(storage: &dyn Storage, space: Space, prefix: &[u8]) -> Resul
     if is_hidden { Err(ReadError::Corrupt) } else { Ok(rows) }
 }
 
-/// The records of a key's versions. One that is damaged is taken from the index until it is repaired, if the
-/// index has it.
+/// The records of a key's versions. A damaged record is taken from the version index, if the index has it.
 fn records_of(
     storage: &dyn Storage,
     held: Held,
@@ -69,7 +68,7 @@ fn records_of(
     Ok(records.collect())
 }
 
-/// The changes that make the index of a key fit its records, as they will be after `change`.
+/// The changes that make a key's version index match its records, as they will be after `change`.
 pub(in crate::replica) fn corrections(
     storage: &dyn Storage,
     held: Held,
@@ -151,7 +150,7 @@ fn is_indexed(source: &mut impl RowSource, place: &Place, record: &Record) -> Re
     Ok(fits)
 }
 
-/// What [`Rows::scrub_index`] reads for the records of a range.
+/// The rows that must be loaded before [`Rows::scrub_index`] runs for the records of a range.
 pub(crate) fn load_for_scrub(range: KeyRange) -> Load {
     Load::scan(range, |range, mut loader| {
         let mut versions = Vec::new();
@@ -169,14 +168,14 @@ pub(crate) fn load_for_scrub(range: KeyRange) -> Load {
 }
 
 impl Rows<'_> {
-    /// Rebuilds the index of a key. If damage prevents the scan, nothing changes, and the next reader retries.
+    /// Rebuilds a key's version index. If damage prevents the scan, nothing changes, and the next reader retries.
     pub(crate) fn rebuild_index(&mut self, held: Held, place: &Place) {
         if let Ok(batch) = corrections(self.io().storage(), held, place, None) {
             self.disk_mut().write_changes(batch);
         }
     }
 
-    /// Checks the index of a record that the scrub has read.
+    /// Checks the version index against a record that the scrub has read, and rebuilds the key's index if it is wrong.
     pub(crate) fn scrub_index(&mut self, place: &Place, record: &Record) {
         if !record.version().is_null()
             && matches!(

@@ -33,11 +33,11 @@ pub(crate) struct VersionsRead {
     pub(crate) shows_null: bool,
 }
 
-/// An error, and the version whose rows caused it. `None`: it was the index.
+/// A read error, and the version whose rows caused it, or `None` if the version index did.
 type Unreadable = (ReadError, Option<VersionId>);
 
 impl VersionsHeld {
-    /// Equal for nodes that show the same records.
+    /// A digest of the answer about a key's versions, which is equal on nodes that return the same records.
     pub(crate) fn digest(&self) -> Digest {
         let mut bytes = Encoder::with_capacity(512);
         self.newest.write(&mut bytes);

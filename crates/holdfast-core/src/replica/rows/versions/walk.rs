@@ -24,16 +24,16 @@ use crate::wire::load::RowLoader;
 use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd, WalkKind, WalkPosition};
 use crate::wire::paging::group_of;
 
-/// The size of the first batch of rows after a seek. One row is usually enough to show that a group is live.
+/// The rows in the first batch after a seek. One row usually shows that a common prefix has a live key.
 const ROWS_AFTER_SEEK: usize = 2;
 
-/// The most rows that one scan reads.
+/// The most rows that one batch of a versioned listing's read-ahead holds.
 const ROWS_AT_ONCE_MAX: usize = 1_024;
 
-/// The records of a walk, and how far it came.
+/// The records that a listing has found in one shard, and where its scan ended.
 type WalkedRows = (Vec<(String, EncodedRecord)>, WalkEnd);
 
-/// A row of a key, with its record if that is a value or a marker.
+/// A scanned version of a key, with its record if that is a value or a delete marker.
 struct ScannedVersion {
     key: String,
     shown: Option<(VersionRank, EncodedRecord)>,
@@ -49,19 +49,19 @@ impl ScannedVersion {
     }
 }
 
-/// A buffered reader of one of the walk's two ranges. A scan cannot pause, so it reads ahead in batches that double in
-/// size.
+/// A buffered reader of either the null versions or the version index of a shard. A scan cannot pause, so the reader
+/// reads ahead in batches that double in size.
 struct Feed {
     held: Held,
-    /// The tag of the index. `None`: the null versions.
+    /// The tag of the index rows to read, or `None` to read the records of null versions.
     tag: Option<u8>,
-    /// The rows that have not been read yet.
+    /// The key range that has not been scanned yet.
     range: WalkRange,
     rows: VecDeque<ScannedVersion>,
     rows_at_once: usize,
 }
 
-/// Inserts the tag of the index into the key of a null version's row.
+/// Turns the row key of a null version into a key of the version index, by inserting the index's tag.
 fn tagged(tag: Option<u8>, mut key: Vec<u8>) -> Vec<u8> {
     key.splice(SHARD_PREFIX_BYTES..SHARD_PREFIX_BYTES, tag);
     key
@@ -131,7 +131,7 @@ impl Feed {
         Ok(())
     }
 
-    /// Skips the rest of a group. `beyond` is the first key after the group, as the row key of a null version.
+    /// Skips the remaining keys of a common prefix. `beyond` is the first key after it, as a null version's row key.
     fn skip_group(&mut self, group: &str, beyond: Option<Vec<u8>>) {
         while self.rows.pop_front_if(|row| row.key.starts_with(group)).is_some() {}
         let beyond = beyond.map_or_else(|| self.range.to.clone(), |key| tagged(self.tag, key));
@@ -174,8 +174,8 @@ impl<'a> VersionWalk<'a> {
         }
     }
 
-    /// Merges the two ranges, and returns the next row in listing order. In a walk of current versions both ranges may
-    /// have a row for the same key, and the one with the higher rank wins.
+    /// Returns the next row in listing order from the null versions and the version index. In a listing of current
+    /// versions both may have a row for the same key, and the one with the higher rank wins.
     fn next(&mut self, source: &mut impl RowSource) -> Result<Option<ScannedVersion>, ReadError> {
         let (kind, cursor) = (self.walk.kind, self.cursor);
         self.nulls.fill(source)?;
@@ -232,7 +232,7 @@ impl<'a> VersionWalk<'a> {
         Ok(is_possible.then_some(rows))
     }
 
-    /// Walks as far as the walk's limits allow, or exactly up to `until`.
+    /// Lists the shard's versions as far as the listing's limits allow, or exactly up to `until`.
     fn run(&mut self, source: &mut impl RowSource, until: Option<&WalkEnd>) -> Result<WalkedRows, ReadError> {
         let (walk, cursor) = (self.walk, self.cursor);
         let (mut rows, mut scanned, mut live, mut bytes) = (Vec::new(), 0, 0, 0);
@@ -268,7 +268,7 @@ impl<'a> VersionWalk<'a> {
     }
 }
 
-/// Loads what [`Rows::walk_versions`] reads.
+/// Loads the rows that [`Rows::walk_versions`] reads.
 pub(in crate::replica::rows) fn load_walk(
     mut loader: &mut dyn RowLoader,
     held: Held,
@@ -284,15 +284,15 @@ pub(in crate::replica::rows) fn load_walk(
     let skimmed = walker.skim(&mut loader, rows_max, &mut |_, record| {
         live += usize::from(until.is_none() && RecordSummary::peek_visible(record) == Ok(true));
     });
-    // The skim has loaded enough if it exhausted the range or found only live rows. Otherwise we run the full walk.
+    // The fast path has loaded enough if it exhausted the range or found only live rows. If not, run the full walk.
     if !skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max || live == rows)) {
         let _ = walker.run(&mut loader, until);
     }
 }
 
 impl Rows<'_> {
-    /// Visits the rows up to the end of another copy's walk without decoding them. Returns false if that is not
-    /// possible, and the shard must be walked.
+    /// Visits a shard's current versions up to the end of another copy's listing, without decoding them. Returns false
+    /// if that is not possible, and the full walk is needed.
     pub(in crate::replica::rows) fn skim_versions(
         &self,
         walk: &ShardWalk,
@@ -307,7 +307,7 @@ impl Rows<'_> {
         skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max))
     }
 
-    /// Walks a shard. A damaged index row fails the walk, and is rebuilt so that a retry succeeds.
+    /// Lists a shard of a bucket with versions. A damaged index row fails it, and is rebuilt so that a retry succeeds.
     pub(in crate::replica::rows) fn walk_versions(
         &mut self,
         walk: &ShardWalk,
